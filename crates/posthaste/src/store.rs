@@ -65,6 +65,15 @@ pub trait Store: Send + Sync + 'static {
     /// the record is no longer pending.
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error>;
 
+    /// Whether the table still has this record as a pending message. Writes nothing and ignores the token.
+    ///
+    /// The relay asks before it publishes a record that has waited in its buffer, at most four times a second. So it notices
+    /// a table that was replaced by another of the same name. The default answers `true`. A store that wraps another should
+    /// forward it.
+    async fn is_pending(&self, _record: &RecordRef) -> Result<bool, Error> {
+        Ok(true)
+    }
+
     /// Persists publish outcomes in one transaction. Idempotent.
     ///
     /// An outcome is skipped if its token is outdated (stale) or its record is no longer pending (gone). Error messages
@@ -89,6 +98,12 @@ pub trait Store: Send + Sync + 'static {
     /// This method is cancel safe. A notification that arrives between calls is kept for the next call.
     #[doc(alias = "notified")]
     async fn rung(&self);
+
+    /// Whether producers in other processes can wake the relay now. `None` if the database has no notifications.
+    #[doc(hidden)]
+    fn receives_notifications(&self) -> Option<bool> {
+        None
+    }
 }
 
 /// A relay's identifier, generated randomly at each start.

@@ -10,8 +10,8 @@ use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched, Page, ReadRequest};
 use crate::health::RelayReport;
 use crate::store::{
-    BeginAttempt, LeaseRequest, Leases, Outcome, RelayId, SettleReport, SettleRequest, Store, UpkeepReport,
-    UpkeepRequest,
+    BeginAttempt, LeaseRequest, Leases, Outcome, RecordRef, RelayId, SettleReport, SettleRequest, Store,
+    UpkeepReport, UpkeepRequest,
 };
 
 #[async_trait]
@@ -43,6 +43,10 @@ impl Store for MemoryStore {
         let Some(row) = table.pending(record).filter(|_| is_held) else { return Ok(false) };
         row.record.attempts = attempt.attempts;
         Ok(true)
+    }
+
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        Ok(self.table().pending(record).is_some())
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {

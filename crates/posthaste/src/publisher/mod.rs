@@ -26,7 +26,7 @@ use crate::record::Record;
 ///
 /// # Cancel safety
 /// The relay drops the future when the publish timeout expires, when its lease is lost, and when a shutdown is
-/// abandoned. The record may then be published again.
+/// abandoned. It may also drop a slow one while it recovers from a crash. The record may then be published again.
 #[async_trait]
 pub trait Publisher: Send + Sync + 'static {
     /// Publishes one record. The relay calls it concurrently, but never for two records of the same key.
@@ -92,6 +92,12 @@ pub trait Publisher: Send + Sync + 'static {
     fn revision(&self) -> u64 {
         0
     }
+
+    /// Identifies the publisher while it exists. The relays of a group share what they learn through the same one.
+    #[doc(hidden)]
+    fn instance(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
 }
 
 impl<P: Publisher + ?Sized> Publisher for Arc<P> {
@@ -145,5 +151,9 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
 
     fn revision(&self) -> u64 {
         P::revision(self)
+    }
+
+    fn instance(&self) -> usize {
+        P::instance(self)
     }
 }

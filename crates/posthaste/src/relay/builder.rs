@@ -199,7 +199,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Shares the buffer, the rate limits and the concurrency limits with the relays of other outboxes.
+    /// Shares the limits, crash recovery and what is known about targets with the relays of other outboxes.
     pub fn group(mut self, group: &RelayGroup) -> Self {
         self.group = Some(group.clone());
         self
@@ -414,7 +414,7 @@ impl RelayBuilder {
         for one in &destinations {
             one.batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
-        let config = Config { settings, destinations, routing, outbox, member: group.map(Member::new) };
+        let config = Config { settings, destinations, routing, outbox, member: Member::new(group) };
         let shared = Shared::new(config, store, publishers, hooks);
         Ok(Relay { shared: Arc::new(shared) })
     }

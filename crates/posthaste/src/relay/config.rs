@@ -15,7 +15,7 @@ pub(crate) struct Config {
     pub(super) routing: Routing,
     /// The name of the outbox.
     pub(super) outbox: Option<OutboxName>,
-    pub(super) member: Option<Member>,
+    pub(super) member: Member,
 }
 
 impl Config {
@@ -34,7 +34,7 @@ impl Config {
             destinations: vec![destination],
             routing: Routing::default(),
             outbox: None,
-            member: None,
+            member: Member::default(),
         }
     }
 }

@@ -155,6 +155,7 @@ impl Destination {
             grace_period: self.grace_period.unwrap_or(settings.grace_period),
             latency_limit: latency_limit.map(|limit| limit.min(publish_timeout)),
             batching: publisher.batching(),
+            instance: publisher.instance(),
             targets: Targets(publisher.clone()),
         };
         Some((config, publisher))
@@ -179,6 +180,8 @@ pub(super) struct DestinationConfig {
     /// Set if concurrency adapts.
     pub(super) latency_limit: Option<Duration>,
     pub(super) batching: Option<Batching>,
+    /// Identifies the publisher within the process.
+    pub(super) instance: usize,
     pub(super) targets: Targets,
 }
 

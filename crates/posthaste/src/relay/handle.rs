@@ -22,6 +22,26 @@ impl RelayHandle {
         self.shared.request_stop(Stop::Now);
     }
 
+    /// Abandons the relay of an outbox that is gone, without logging the errors that follow. Returns `false` if the relay has
+    /// logged that already.
+    #[doc(hidden)]
+    pub fn discard(&self) -> bool {
+        self.abandon();
+        self.shared.set_missing()
+    }
+
+    /// The relay's polling interval while it is idle.
+    #[doc(hidden)]
+    pub fn idle_poll(&self) -> std::time::Duration {
+        self.shared.config.settings.idle_poll
+    }
+
+    /// Whether producers can wake the relay, if its store supports that.
+    #[doc(hidden)]
+    pub fn receives_notifications(&self) -> Option<bool> {
+        self.shared.store.receives_notifications()
+    }
+
     /// What the relay has done so far.
     pub fn summary(&self) -> Summary {
         self.shared.summary()

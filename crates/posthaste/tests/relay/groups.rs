@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use posthaste::{
-    Admin, BatchKeys, Batching, BoxError, Destination, Message, Publisher, RelayBuilder, RelayGroup, State,
-    publish_batch_fn, publish_fn,
+    Admin, BatchKeys, Batching, BoxError, Destination, Message, PublishError, Publisher, RelayBuilder,
+    RelayGroup, State, publish_batch_fn, publish_fn,
 };
 use tokio::time::Instant;
 
@@ -65,6 +65,17 @@ async fn the_rate_limit_is_shared_equally() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_receiver_gets_an_equal_share_of_the_rate_limit() {
+    let (group, publishers) = (RelayGroup::new(), [1, 1, 2_000].map(|it| CountingPublisher::new(millis(it))));
+    let join =
+        |publisher| start(member(&group, &flooded("a", 900), shared(publisher).rate_limit(60, secs(1))));
+    let _relays = publishers.each_ref().map(join);
+    pass(secs(20)).await;
+    let counts = publishers.map(|publisher| publisher.published("a"));
+    assert!(counts.iter().all(|count| (350..=410).contains(count)), "{counts:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn lingering_batches_share_the_rate_limit() {
     let (group, received) = (RelayGroup::new(), Arc::new(Mutex::new(Vec::new())));
     let (log, batching) = (received.clone(), Batching::new(50, BatchKeys::Runs).linger(millis(200)));
@@ -91,9 +102,10 @@ async fn concurrency_is_shared_among_any_number_of_outboxes() {
             start(member(&group, &flooded(name, 100), shared(&publisher)).max_in_flight(max_in_flight))
         };
         let _relays: Vec<_> = names.iter().map(|name| join(name)).collect();
-        within(secs(60), publisher.until_published(&names[0], 50)).await;
+        // The first relay has all slots until the others join.
+        within(secs(60), publisher.until_published(&names[1], 50)).await;
         let counts: Vec<_> = names.iter().map(|name| publisher.published(name)).collect();
-        assert!(counts.iter().all(|count| (20..=75).contains(count)), "{counts:?}");
+        assert!(counts.iter().all(|count| (30..=60 + max_in_flight).contains(count)), "{counts:?}");
         for name in &names {
             within(secs(60), publisher.until_published(name, 100)).await;
         }
@@ -125,6 +137,17 @@ async fn publishes_that_hang_leave_slots_for_other_outboxes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn publishes_that_hang_leave_more_than_one_slot_for_a_busy_outbox() {
+    let (group, hanging) = (RelayGroup::new(), CountingPublisher::new(secs(3_600)));
+    let (quiet, publisher) = (outbox(4), CountingPublisher::new(millis(100)));
+    let _quiet = start(member(&group, &quiet, shared(&publisher)));
+    let _stuck = start(member(&group, &flooded("hangs", 900), shared(&hanging)).publish_timeout(secs(600)));
+    pass(secs(1)).await;
+    enqueue(&quiet, &many(200, keyed));
+    within(secs(2), publisher.until_published("tested", 200)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_relay_that_ends_frees_its_slots() {
     let (group, stuck) = (RelayGroup::new(), CountingPublisher::new(secs(3_600)));
     let first = start(member(&group, &flooded("a", 10), shared(&stuck)).max_in_flight(1));
@@ -147,9 +170,12 @@ async fn stuck_outboxes_stay_within_one_buffer_and_leave_some_of_it() {
             |relay: RelayBuilder| relay.window_rows(1_024).window_bytes(1_000_000).publish_timeout(secs(600));
         for _ in 0..20 {
             let store = outbox(4);
-            enqueue(&store, &many(400, |_| unkeyed("stuck").text("x".repeat(payload))));
             relays.push(start(limited(member(&group, &store, shared(&stuck)))));
             stores.push(store);
+        }
+        for store in &stores {
+            pass(secs(1)).await;
+            enqueue(store, &many(400, |_| unkeyed("stuck").text("x".repeat(payload))));
             pass(secs(1)).await;
         }
         let buffered = |relay: &Running| {
@@ -157,12 +183,50 @@ async fn stuck_outboxes_stay_within_one_buffer_and_leave_some_of_it() {
             snapshot.queued + snapshot.destinations[0].in_flight
         };
         let total: usize = relays.iter().map(buffered).sum();
-        assert!((limit / 2..=limit).contains(&total), "{total}");
+        // Each outbox may exceed its share by one record.
+        assert!((limit / 2..=limit + relays.len()).contains(&total), "{total}");
         let publisher = CountingPublisher::new(millis(1));
         let own = builder(&flooded("b", 500)).group(&group).publisher(publisher.clone());
         let _relay = start(limited(own));
         within(secs(2), publisher.until_published("b", 500)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlogs_for_an_unreachable_destination_leave_the_buffer_to_a_healthy_outbox() {
+    let (group, mut relays) = (RelayGroup::new(), Vec::new());
+    let down = Arc::new(publish_fn(async |_| Err::<(), _>(PublishError::unavailable("down"))));
+    for _ in 0..8 {
+        relays.push(start(member(&group, &flooded("stuck", 1_100), shared(&down)).window_rows(1_024)));
+        pass(secs(1)).await;
+    }
+    let (store, publisher) = (database(4), CountingPublisher::new(millis(300)));
+    let _relay = start(relay(&store, &publisher).group(&group).window_rows(1_024));
+    for tick in 0..100 {
+        enqueue(&store, &many(10, |n| keyed(tick * 10 + n)));
+        pass(millis(100)).await;
+    }
+    within(secs(1), publisher.until_published("tested", 1_000)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unused_share_of_the_buffer_costs_nothing() {
+    let (group, publisher) = (RelayGroup::new(), CountingPublisher::new(millis(0)));
+    let join = |store: &TestStore| {
+        let add = |relay: RelayBuilder, number: usize| {
+            let name = format!("d{number}");
+            relay.destination(Destination::new(&name, publisher.clone())).route(&name, &name)
+        };
+        start((0..21).fold(builder(store).group(&group).window_rows(1_024), add))
+    };
+    let stores: Vec<_> = (0..50).map(|_| database(1)).collect();
+    let _relays: Vec<_> = stores.iter().map(join).collect();
+    pass(secs(2)).await;
+    let before = stores[0].calls(Op::Read);
+    enqueue(&stores[0], &many(3_000, |n| Message::new("d0").aggregate("key", n)));
+    within(secs(600), publisher.until_published("d0", 3_000)).await;
+    let reads = stores[0].calls(Op::Read) - before;
+    assert!(reads < 60, "{reads} reads");
 }
 
 #[tokio::test(start_paused = true)]

@@ -392,6 +392,8 @@ async fn stale_outcomes_do_not_revoke_a_reacquired_lane() {
         pass(millis(500)).await;
     }
     lose_and_reacquire_lanes(&store, &publisher).await;
+    // The recovery after an expired lease would interrupt a slow publish.
+    pass(secs(11)).await;
     let (slow, quick) = (enqueue_one(&store, keyed("slow")), enqueue_one(&store, keyed("quick")));
     publisher.on(slow, [Step::publish_after(&gate)]);
     within(secs(5), publisher.log().until(|calls| calls.iter().any(|call| call.id == quick))).await;
@@ -477,7 +479,8 @@ async fn publishes_in_lost_lanes_are_dropped() {
     within(secs(10), first.until(|store| store.held().is_empty() || store.held().len() == 1)).await;
     pass(secs(1)).await;
     let calls = publisher.log().calls();
-    let dropped = calls.iter().filter(|call| matches!(call.end, Some((End::Dropped, _))));
+    // The second relay interrupts its slow suspects.
+    let dropped = calls[..4].iter().filter(|call| matches!(call.end, Some((End::Dropped, _))));
     assert_eq!(dropped.count(), 4, "the first relay noticed that it lost its lanes");
     assert!(gate.waiting() <= 8, "no relay exceeds max_in_flight: {}", gate.waiting());
     gate.open();

@@ -12,6 +12,8 @@ mod destinations;
 mod errors;
 mod failures;
 mod fairness;
+mod group_crashes;
+mod group_health;
 mod groups;
 mod hooks;
 mod idle;

@@ -14,6 +14,7 @@ use crate::failpoint;
 use crate::publisher::{BatchOutcome, HANDLER_PANICKED, PublishError, Publisher, no_results};
 use crate::record::Record;
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
+use crate::relay::group::PATIENCE;
 use crate::store::{BeginAttempt, RelayId};
 
 pub(super) struct Attempted {
@@ -25,9 +26,13 @@ pub(super) struct Attempted {
 /// Publishes a record or a batch within the publish timeout. A panic of the publisher becomes a failure.
 pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -> Attempted {
     let began = Instant::now();
-    if attempt.suspect
-        && let Err(result) = persist(&shared, relay, &attempt).await
-    {
+    let prepared = match shared.freshness.known(&attempt, began) {
+        _ if attempt.suspect => persist(&shared, relay, &attempt).await,
+        Some(true) => Ok(()),
+        None if Box::pin(shared.freshness.check(&shared.store, &attempt)).await => Ok(()),
+        _ => Err(AttemptResult::Gone),
+    };
+    if let Err(result) = prepared {
         return Attempted { attempt, result, took: began.elapsed() };
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
@@ -45,8 +50,14 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     let publish = async {
         failpoint::hit(failpoint::IN_PUBLISH);
         let publisher = &shared.publishers[attempt.dest];
-        let result =
-            tokio::time::timeout(destination.publish_timeout, call(&**publisher, record, followers)).await;
+        let call = async {
+            tokio::select! {
+                biased;
+                result = call(&**publisher, record, followers) => result,
+                () = until_in_the_way(&shared), if may_interrupt(&attempt) => AttemptResult::Interrupted,
+            }
+        };
+        let result = tokio::time::timeout(destination.publish_timeout, call).await;
         result.unwrap_or_else(|_elapsed| AttemptResult::Failed(publisher.timeout_error()))
     };
     let result = AssertUnwindSafe(publish.instrument(span)).catch_unwind().await;
@@ -54,6 +65,20 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
         result.unwrap_or_else(|_panic| AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)));
     failpoint::hit(failpoint::AFTER_PUBLISH);
     Attempted { attempt, result, took: began.elapsed() }
+}
+
+/// A slow suspect cannot continue beside others: their crash would cost it an attempt. It is rescheduled instead. If it
+/// has been rescheduled before, it runs to its end, so that a message that kills slowly is found too.
+fn may_interrupt(attempt: &Attempt) -> bool {
+    attempt.suspect && !attempt.record.held_back
+}
+
+/// Completes once a suspect is slow and other records wait for it.
+async fn until_in_the_way(shared: &Shared) {
+    tokio::time::sleep(PATIENCE).await;
+    while !shared.config.member.isolation().is_contended() {
+        tokio::time::sleep(PATIENCE / 10).await;
+    }
 }
 
 async fn call(

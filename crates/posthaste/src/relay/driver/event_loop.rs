@@ -105,7 +105,7 @@ impl EventLoop {
                     notification = next_notification(&*shared.store).await;
                     self.input(Input::Notified);
                 }
-                () = shared.turn() => {}
+                () = shared.config.member.wake.notified() => {}
                 () = sleep_until(wake_at.into()) => {}
             }
         }
@@ -246,6 +246,9 @@ impl EventLoop {
         match &result {
             Ok((report, took)) => {
                 self.shared.health().settled_at = Some(Instant::now());
+                if report.applied > 0 {
+                    self.shared.freshness.confirm();
+                }
                 self.shared.hooks.emit(&Event::Settled { report, took: *took });
                 let SettleReport { applied, stale, gone, .. } = *report;
                 tracing::debug!(applied, stale, gone, "settled");

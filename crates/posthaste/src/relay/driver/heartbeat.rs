@@ -117,7 +117,7 @@ impl Heartbeat {
         failpoint::hit(failpoint::AFTER_LEASE);
         match result {
             Ok((mut leases, failed_before)) => {
-                shared.health().errors.remove("lease");
+                shared.lease_renewed();
                 self.grant.send_modify(|grant| {
                     carry_over_expired(&mut leases, &grant.leases, failed_before);
                     grant.leases = leases.clone();

@@ -2,6 +2,7 @@
 
 mod attempt;
 mod event_loop;
+mod freshness;
 mod heartbeat;
 mod maintenance;
 mod pause_polling;
@@ -63,7 +64,9 @@ async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
     background.shutdown().await;
     leave(&shared, &heartbeat).await;
     let summary = shared.summary();
-    tracing::info!(%relay, ?summary, "relay stopped");
+    if !shared.is_missing() {
+        tracing::info!(%relay, ?summary, "relay stopped");
+    }
     Ok(summary)
 }
 

@@ -44,7 +44,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 fn intervals_per_idle_poll(shared: &Shared) -> u64 {
     let intervals = shared.config.settings.idle_poll.as_millis() / INTERVAL.as_millis();
-    if shared.config.member.is_some() { u64::try_from(intervals).unwrap_or(u64::MAX).max(1) } else { 1 }
+    if shared.config.member.is_grouped { u64::try_from(intervals).unwrap_or(u64::MAX).max(1) } else { 1 }
 }
 
 /// Whether the relay has no records, and waits neither for the first result nor for a destination to be resumed.

@@ -50,7 +50,10 @@ pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
             Ok(()) => published(record),
             Err(error) => failed(record, error),
         }),
-        AttemptResult::NotStarted | AttemptResult::Refused => {}
+        AttemptResult::NotStarted
+        | AttemptResult::Refused
+        | AttemptResult::Gone
+        | AttemptResult::Interrupted => {}
     }
 }
 
@@ -169,7 +172,9 @@ impl Reporter {
             }
             Notice::LeaseExpired => {
                 counters.leases_expired.add(1);
-                tracing::warn!("the lease expired; publishing is suspended until it is renewed");
+                if !shared.is_missing() {
+                    tracing::warn!("the lease expired; publishing is suspended until it is renewed");
+                }
                 Event::LeaseLapsed
             }
             Notice::PauseChanged { dest, paused } => {

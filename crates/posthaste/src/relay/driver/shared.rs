@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::Span;
 
+use super::freshness::{Freshness, is_missing};
 use super::pauses::Pauses;
 use crate::error::Error;
 use crate::health::{DestinationReport, Outage, RelayReport};
@@ -71,16 +72,19 @@ pub(super) struct Health {
     pub(super) settled_at: Option<Instant>,
     /// The last error of each store operation.
     pub(super) errors: BTreeMap<&'static str, String>,
+    /// Whether the log says that the tables are missing. It then omits what follows from that.
+    is_missing: bool,
 }
 
 pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
-    pub(super) store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     /// By destination.
     pub(super) publishers: Vec<Arc<dyn Publisher>>,
     pub(super) hooks: Hooks,
     pub(super) counters: Counters,
     pub(super) pauses: Pauses,
+    pub(super) freshness: Arc<Freshness>,
     /// Locked during a settle, even if the loop that started it has panicked.
     pub(super) settling: Arc<tokio::sync::Mutex<()>>,
     health: Mutex<Health>,
@@ -97,8 +101,8 @@ impl Shared {
         let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
         let counters = Counters { by_dest, ..Counters::default() };
         let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
-        let (config, pauses) = (Arc::new(config), Pauses::default());
-        Self { config, store, publishers, hooks, counters, pauses, settling, health, stop }
+        let (config, pauses, freshness) = (Arc::new(config), Pauses::default(), Arc::default());
+        Self { config, store, publishers, hooks, counters, pauses, freshness, settling, health, stop }
     }
 
     #[cfg(test)]
@@ -117,17 +121,9 @@ impl Shared {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until another relay of the group may have made room for this one. Cancel safe.
-    pub(super) async fn turn(&self) {
-        match &self.config.member {
-            Some(member) => member.wake.notified().await,
-            None => std::future::pending().await,
-        }
-    }
-
     /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
     pub(super) fn span(&self) -> Span {
-        let name = self.config.outbox.as_deref().filter(|_| self.config.member.is_some());
+        let name = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
         name.map_or_else(Span::none, |name| tracing::error_span!(parent: None, "relay", outbox = name))
     }
 
@@ -139,10 +135,29 @@ impl Shared {
         self.stop.subscribe()
     }
 
+    pub(super) fn is_missing(&self) -> bool {
+        self.health().is_missing
+    }
+
+    /// Records that the tables are missing. Returns whether that is new.
+    pub(crate) fn set_missing(&self) -> bool {
+        !std::mem::replace(&mut self.health().is_missing, true)
+    }
+
+    pub(super) fn lease_renewed(&self) {
+        let mut health = self.health();
+        health.errors.remove("lease");
+        health.is_missing &= *self.stop.borrow() == Stop::Now;
+    }
+
     pub(super) fn store_failed(&self, operation: &'static str, error: &Error) {
         let cause = error as &dyn std::error::Error;
-        // These two can cause duplicates.
-        if ["begin attempt", "settle"].contains(&operation) {
+        if is_missing(error) && self.set_missing() {
+            tracing::warn!(operation, error = cause, "the outbox no longer exists, or is incomplete");
+        } else if self.is_missing() {
+            tracing::debug!(operation, error = cause, "a database call failed; trying again");
+        } else if ["begin attempt", "settle"].contains(&operation) {
+            // These two can cause duplicates.
             tracing::error!(operation, error = cause, "a database call failed; trying again");
         } else {
             tracing::warn!(operation, error = cause, "a database call failed; trying again");

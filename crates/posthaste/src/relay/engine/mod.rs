@@ -39,6 +39,7 @@ use self::ownership::Ownership;
 use self::protocol::{Action, Attempt, AttemptResult, Goal, Group, Input, Notice, Status, Ticket};
 use self::settle::{Settler, Unsettled};
 use super::config::Config;
+use super::group::PATIENCE;
 use super::routing::Routed;
 use super::settings::DeadPolicy;
 use crate::error::Error;
@@ -52,6 +53,9 @@ use crate::validate::MAX_DELAY;
 /// The error of a record that is dead-lettered without another attempt.
 const OUT_OF_ATTEMPTS: &str =
     "no attempts left: a relay crashed while publishing this message, or the attempt limit was lowered";
+
+/// The error of a suspect that is rescheduled without counting an attempt.
+const INTERRUPTED: &str = "interrupted, because it was slow while the relay was recovering from a crash";
 
 /// The average number of records and deferred keys that a debug build checks per step.
 const CHECKED_PER_STEP: usize = 4;
@@ -145,6 +149,7 @@ impl Engine {
         self.advance_lifecycle(now);
         if !self.is_stopped() {
             self.start_attempts(now);
+            self.resize_shares(now);
             self.start_settle(now);
             if self.ownership.deadline().is_some() {
                 self.actions.extend(self.idle.update(self.fetcher.is_idle(), now).map(Action::SetIdle));
@@ -326,11 +331,8 @@ impl Engine {
             });
             fenced.iter().for_each(|outcome| self.report_stale(outcome));
             if lease.from_expired {
-                self.dispatcher.recovery().begin(
-                    lease.lane,
-                    self.config.settings.max_in_flight.saturating_mul(4),
-                    now,
-                );
+                let suspects = self.config.settings.max_in_flight.saturating_mul(4);
+                self.dispatcher.recovery().begin(lease.lane, suspects, &mut self.random, now);
             }
         }
         if !acquired.is_empty() {
@@ -409,11 +411,12 @@ impl Engine {
 
     // Fetching
 
-    /// Renews the shares of a group's buffer. They stay as they are during a fetch, which may fill them.
+    /// Renews the shares of the group's buffer. They stay as they are during a fetch, which may fill them.
     fn resize_shares(&mut self, now: Instant) {
-        if !self.is_fetching {
-            for dest in self.destinations() {
-                self.buffer.quota_mut(dest).resize(!self.dispatcher.is_paused(dest), now);
+        for dest in self.destinations() {
+            self.buffer.renew_share(dest, self.dispatcher.is_paused(dest), now);
+            if !self.is_fetching {
+                self.buffer.quota_mut(dest).resize();
             }
         }
     }
@@ -490,7 +493,7 @@ impl Engine {
         };
         let recovery = self.dispatcher.recovery();
         if recovery.wanted().is_some() {
-            self.buffer.mark_suspects(|lane| recovery.collect(lane));
+            self.buffer.mark_suspects(recovery.order(), |lane| recovery.collect(lane));
         }
         let running = self.destinations().filter(|dest| !self.dispatcher.is_paused(*dest));
         match &mut self.lifecycle {
@@ -537,7 +540,7 @@ impl Engine {
                 self.actions.push(Action::Publish(attempt));
             }
         }
-        self.dispatcher.end_turns(&self.buffer);
+        self.dispatcher.end_turns(&self.buffer, now);
     }
 
     fn on_attempted(&mut self, attempt: Attempt, result: AttemptResult, now: Instant) {
@@ -553,8 +556,16 @@ impl Engine {
             AttemptResult::Each(results) => self.on_results(attempt, results, now),
             AttemptResult::Failed(error) => self.on_failure(attempt, error, now),
             AttemptResult::NotStarted => attempt.members().for_each(|member| self.requeue(member.ticket)),
+            AttemptResult::Gone => {
+                self.reset_all_lanes();
+                attempt.members().for_each(|member| self.requeue(member.ticket));
+            }
+            AttemptResult::Interrupted => {
+                let attempts = attempt.record.attempts;
+                self.retry(attempt, PublishError::failed(INTERRUPTED), attempts, (PATIENCE, true), now);
+            }
             AttemptResult::Refused => {
-                self.dispatcher.recovery().resolved(ticket);
+                self.dispatcher.recovery().resolved(ticket, now);
                 self.buffer.finish(ticket.id);
                 self.fetcher.retire(ticket, RowState::Unknown);
                 self.actions.push(Action::RenewLease);
@@ -714,7 +725,7 @@ impl Engine {
         let is_running = matches!(self.lifecycle, Lifecycle::Running);
         let flush = is_quiet && (!is_running || self.settler.is_urgent())
             || matches!(self.lifecycle, Lifecycle::Stopping(_))
-            || self.dispatcher.recovery().is_isolating(now);
+            || self.dispatcher.recovery().is_isolating();
         self.actions.extend(self.settler.next_batch(flush, now).map(Action::Settle));
     }
 
@@ -727,7 +738,7 @@ impl Engine {
         }
         for settled in self.settler.succeeded() {
             let (ticket, record) = (settled.ticket, settled.settlement.record);
-            self.dispatcher.recovery().resolved(ticket);
+            self.dispatcher.recovery().resolved(ticket, now);
             if report.stale_tokens.contains(&(record.lane, record.token)) {
                 self.report_stale(&settled);
             }
@@ -753,7 +764,7 @@ impl Engine {
     fn on_settle_failed(&mut self, error: &Error, now: Instant) {
         if let Some(ticket) = self.settler.failed(error, now, &mut self.random) {
             self.fetcher.stop_key(ticket, &mut self.buffer);
-            self.dispatcher.recovery().resolved(ticket);
+            self.dispatcher.recovery().resolved(ticket, now);
             self.report(Notice::Refused { id: ticket.id, reason: error.to_string() });
         }
         self.set_refused_aside();

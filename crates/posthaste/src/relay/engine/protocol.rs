@@ -78,6 +78,10 @@ impl TargetId {
         name.hash(&mut hasher);
         Self(hasher.finish().max(1))
     }
+
+    pub(crate) fn get(self) -> u64 {
+        self.0
+    }
 }
 
 /// Records of one destination that start under the same conditions.
@@ -91,7 +95,7 @@ pub(crate) struct Group {
 /// When an attempt began.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
-    /// Its sequence number among the starts and results of its destination.
+    /// Its sequence number among the starts and results of its publisher.
     pub(crate) number: u64,
     pub(crate) at: Instant,
 }
@@ -104,6 +108,7 @@ pub(crate) struct Attempt {
     /// The index of the destination.
     pub(crate) dest: usize,
     pub(crate) token: i64,
+    pub(crate) admitted_at: Instant,
     /// The record may have crashed a relay, so the attempt is persisted before it is made.
     pub(crate) suspect: bool,
     pub(crate) group: Group,
@@ -119,7 +124,17 @@ impl Attempt {
             (crate::record::test_record(1), Start { number, at: crate::clock::test_instant() });
         let (ticket, group) = (Ticket { id: record.id, serial: number }, Group::default());
         let (record, followers) = (Arc::new(record), Vec::new());
-        Self { ticket, record, dest: 0, token: 1, suspect: false, group, start, followers }
+        Self {
+            ticket,
+            record,
+            dest: 0,
+            token: 1,
+            admitted_at: start.at,
+            suspect: false,
+            group,
+            start,
+            followers,
+        }
     }
 
     /// This attempt and its followers.
@@ -148,6 +163,10 @@ pub(crate) enum AttemptResult {
     NotStarted,
     /// The store refused to persist the attempt: the record is gone, or the lane is lost.
     Refused,
+    /// The table no longer has the record, so it may have been replaced. The publisher was not called.
+    Gone,
+    /// A suspect was cancelled, because it was slow and other records were waiting.
+    Interrupted,
 }
 
 /// A decision of the engine, for logs, counters and the observer.

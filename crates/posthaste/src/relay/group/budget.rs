@@ -1,5 +1,9 @@
 //! The buffer that the relays of a group divide. It is measured in rows, each with an equal part of the bytes.
+//!
+//! Each destination of each relay has a claim. A quarter of the buffer is divided equally among all claims, or all of it if
+//! there is one relay. The rest goes first to those that are publishing, and then to those that have a backlog.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -7,18 +11,30 @@ use crate::relay::capacity::Capacity;
 
 /// A claim asks for this multiple of its recent use. Below four, its quota would always count as crowded.
 const HEADROOM: usize = 8;
-/// The recent use falls to a quarter in this time.
+/// A peak counts in full for at least this long, and then falls to a quarter in each period.
 const DECAY_PERIOD: Duration = Duration::from_secs(1);
-/// An idle claim has at most this fraction of the budget.
-const IDLE_FRACTION: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Budget(Mutex<Totals>);
 
 #[derive(Debug, Default)]
 struct Totals {
+    relays: usize,
     claims: usize,
-    granted: usize,
+    /// The number of claims with each need. Needs are powers of two, so there are few entries.
+    needs: BTreeMap<usize, usize>,
+    /// The claims that want more than they need.
+    backlogs: usize,
+    /// The bytes that claims have in flight beyond their shares. Those cannot be returned, so the others get less.
+    overdrawn: usize,
+}
+
+/// What a claim asks for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Demand {
+    /// The rows that keep its publishes going.
+    need: usize,
+    has_backlog: bool,
 }
 
 impl Budget {
@@ -27,42 +43,117 @@ impl Budget {
     }
 }
 
+impl Totals {
+    fn replace(&mut self, old: Demand, new: Demand) {
+        if old == new {
+            return;
+        }
+        self.needs.entry(old.need).and_modify(|count| *count = count.saturating_sub(1));
+        *self.needs.entry(new.need).or_default() += 1;
+        self.needs.retain(|need, count| *need > 0 && *count > 0);
+        self.backlogs = self.backlogs + usize::from(new.has_backlog) - usize::from(old.has_backlog);
+    }
+
+    /// Meets the smallest needs first. Returns the most that a need gets, and what is then left for each backlog.
+    fn divide(&self, mut rows: usize) -> (usize, usize) {
+        let mut claims: usize = self.needs.values().sum();
+        for (need, count) in &self.needs {
+            if *need > rows / claims {
+                return (rows / claims, 0);
+            }
+            (rows, claims) = (rows - need * count, claims - count);
+        }
+        (usize::MAX, rows / self.backlogs.max(1))
+    }
+}
+
+/// The recent maximum of a number.
+#[derive(Debug, Default)]
+struct Peak {
+    current: usize,
+    earlier: usize,
+}
+
+impl Peak {
+    fn observe(&mut self, value: usize, is_new_period: bool) -> usize {
+        if is_new_period {
+            *self = Self { current: 0, earlier: self.current.max(self.earlier / 4) };
+        }
+        self.current = self.current.max(value);
+        self.current.max(self.earlier)
+    }
+}
+
 /// The part of a budget that one destination of one relay may fill.
 #[derive(Debug)]
 pub(crate) struct Claim {
     budget: Arc<Budget>,
     window: Capacity,
-    granted: usize,
-    recent_use: usize,
+    /// One claim of each relay stands for the relay.
+    is_first: bool,
+    demand: Demand,
+    buffered: Peak,
+    in_progress: Peak,
     decays_at: Option<Instant>,
+    overdrawn: usize,
+    is_shared: bool,
 }
 
 impl Claim {
-    pub(crate) fn new(budget: Arc<Budget>, window: Capacity) -> Self {
-        budget.totals().claims += 1;
-        Self { budget, window, granted: 0, recent_use: 0, decays_at: None }
+    pub(crate) fn new(budget: Arc<Budget>, window: Capacity, is_first: bool) -> Self {
+        {
+            let mut totals = budget.totals();
+            totals.claims += 1;
+            totals.relays += usize::from(is_first);
+        }
+        let (demand, buffered, in_progress) = Default::default();
+        Self {
+            budget,
+            window,
+            is_first,
+            demand,
+            buffered,
+            in_progress,
+            decays_at: None,
+            overdrawn: 0,
+            is_shared: false,
+        }
     }
 
-    /// Returns the new share, which covers what is `used`.
-    ///
-    /// A claim takes at most half of what the others have left, so there is always some for the next. Busy claims converge to
-    /// equal shares, and leave a quarter of the budget to the idle ones.
-    pub(crate) fn renew(&mut self, used: Capacity, may_grow: bool, now: Instant) -> Capacity {
-        let Capacity { rows: all_rows, bytes: all_bytes } = self.window;
-        let used = used.rows.max(scale(used.bytes, all_rows, all_bytes));
-        if self.decays_at.is_none_or(|at| now >= at) {
-            (self.recent_use, self.decays_at) = (self.recent_use / 4, Some(now + DECAY_PERIOD));
+    /// Whether other relays use the budget too.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.is_shared
+    }
+
+    /// Reports what is `buffered`, and the part of it that is in flight or unsettled. Returns the share, which has at least
+    /// one row. It does not depend on what the others have waiting: they return their surplus.
+    pub(crate) fn renew(&mut self, buffered: Capacity, in_progress: Capacity, now: Instant) -> Capacity {
+        let window = self.window;
+        let is_new_period = self.decays_at.is_none_or(|at| now >= at);
+        if is_new_period {
+            self.decays_at = Some(now + DECAY_PERIOD);
         }
-        self.recent_use = if may_grow { self.recent_use.max(used) } else { 0 };
+        let ask = |peak: &mut Peak, used: Capacity| {
+            let rows = used.rows.max(scale(used.bytes, window.rows, window.bytes));
+            peak.observe(rows, is_new_period).saturating_mul(HEADROOM).min(window.rows)
+        };
+        let (want, need) = (ask(&mut self.buffered, buffered), ask(&mut self.in_progress, in_progress));
+        let need = if need == 0 { 0 } else { need.checked_next_power_of_two().unwrap_or(need) };
+        let demand = Demand { need, has_backlog: want > need };
 
         let mut totals = self.budget.totals();
-        let others = totals.granted - self.granted;
-        let free = all_rows.saturating_sub(others);
-        let idle = (all_rows / (4 * totals.claims).max(IDLE_FRACTION)).min(free / 2);
-        let busy = self.recent_use.saturating_mul(HEADROOM).min(free.saturating_sub(all_rows / 4) / 2);
-        self.granted = idle.max(busy).max(used).max(1);
-        totals.granted = others + self.granted;
-        Capacity { rows: self.granted, bytes: scale(self.granted, all_bytes, all_rows) }
+        totals.replace(std::mem::replace(&mut self.demand, demand), demand);
+        self.is_shared = totals.relays > 1;
+        let fraction = if self.is_shared { 4 } else { 1 };
+        let (level, spare) = totals.divide(window.rows - window.rows / fraction);
+        let (parts, more) =
+            (fraction * totals.claims, need.min(level) + want.saturating_sub(need).min(spare));
+        let (base, extra) = (window.bytes / parts, scale(more, window.bytes, window.rows));
+        let pool = (window.bytes - window.bytes / fraction).max(1);
+        let bytes = base.saturating_add(scale(extra, pool.saturating_sub(totals.overdrawn), pool)).max(1);
+        let overdrawn = in_progress.bytes.saturating_sub(bytes);
+        totals.overdrawn = totals.overdrawn - std::mem::replace(&mut self.overdrawn, overdrawn) + overdrawn;
+        Capacity { rows: (window.rows / parts + more).max(1), bytes }
     }
 }
 
@@ -70,12 +161,14 @@ impl Drop for Claim {
     fn drop(&mut self) {
         let mut totals = self.budget.totals();
         totals.claims -= 1;
-        totals.granted -= self.granted;
+        totals.overdrawn -= self.overdrawn;
+        totals.relays -= usize::from(self.is_first);
+        totals.replace(self.demand, Demand::default());
     }
 }
 
 fn scale(value: usize, numerator: usize, denominator: usize) -> usize {
-    (value as u128 * numerator as u128).div_ceil(denominator as u128).try_into().unwrap_or(usize::MAX)
+    (value as u128 * numerator as u128 / denominator as u128).try_into().unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -88,47 +181,41 @@ mod tests {
         Capacity { rows, bytes: rows }
     }
 
-    /// Renews a claim that fills whatever it gets, and then publishes it.
-    fn flood(claim: &mut Claim, now: Instant) -> usize {
-        claim.renew(rows(claim.granted), true, now);
-        claim.renew(rows(0), true, now).rows
-    }
-
-    #[test]
-    fn a_share_grows_with_use_and_shrinks_without() {
-        let (mut claim, now) = (Claim::new(Arc::default(), WINDOW), crate::clock::test_instant());
-        assert_eq!([(); 5].map(|()| flood(&mut claim, now)), [16, 128, 1_024, 1_536, 1_536]);
-        let idle =
-            [1, 2, 3, 4, 5].map(|seconds| claim.renew(rows(0), true, now + DECAY_PERIOD * seconds).rows);
-        assert_eq!(idle, [1_536, 768, 192, 48, 16]);
-        assert_eq!(claim.renew(rows(16), false, now).rows, 16, "a paused destination needs no more");
-    }
-
-    #[test]
-    fn a_share_covers_its_bytes() {
-        let (mut claim, now) = (Claim::new(Arc::default(), WINDOW), crate::clock::test_instant());
-        let share = claim.renew(Capacity { rows: 1, bytes: 9_000_001 }, true, now);
-        assert_eq!((share.rows, share.bytes), (9_001, 9_001_000));
-    }
-
-    #[test]
-    fn claims_that_arrive_one_by_one_stay_within_the_budget_and_become_equal() {
+    /// The shares of relays with one destination, given what each has buffered and has in progress.
+    fn shares(uses: &[(usize, usize)]) -> Vec<usize> {
         let (budget, now) = (Arc::new(Budget::default()), crate::clock::test_instant());
-        let mut claims = Vec::new();
-        for _ in 0..40 {
-            let mut claim = Claim::new(budget.clone(), WINDOW);
-            let share = (0..5).map(|_| flood(&mut claim, now)).last().unwrap();
-            assert!(share >= 16 && budget.totals().granted <= WINDOW.rows, "{share} of {budget:?}");
-            claims.push(claim);
-        }
-        for _ in 0..100 {
-            for claim in &mut claims {
-                flood(claim, now);
-            }
-            assert!(budget.totals().granted <= WINDOW.rows);
-        }
-        assert!(claims.iter().all(|claim| (50..=100).contains(&claim.granted)), "{claims:?}");
+        let mut claims: Vec<_> = uses.iter().map(|_| Claim::new(budget.clone(), WINDOW, true)).collect();
+        let mut renew = || -> Vec<_> {
+            let each = claims.iter_mut().zip(uses);
+            each.map(|(claim, (buffered, busy))| claim.renew(rows(*buffered), rows(*busy), now).rows)
+                .collect()
+        };
+        renew();
+        let shares = renew();
         drop(claims);
-        assert_eq!(budget.totals().granted, 0);
+        let totals = budget.totals();
+        assert_eq!((totals.relays, totals.claims, totals.backlogs, totals.needs.len()), (0, 0, 0, 0));
+        shares
+    }
+
+    #[test]
+    fn publishing_comes_before_waiting_and_idle_claims_cost_only_their_part_of_a_quarter() {
+        assert_eq!(shares(&[(0, 0)]), [4_096]);
+        assert_eq!(shares(&[(900, 900), (0, 0)]), [3_584, 512]);
+        assert_eq!(shares(&[(900, 900), (900, 900), (4, 4), (900, 0)]), [1_776, 1_776, 288, 256]);
+        assert_eq!(shares(&[(900, 0), (900, 1), (4, 4), (0, 0)]), [1_772, 1_780, 288, 256]);
+        let crowd = shares(&[vec![(900, 900)], vec![(0, 0); 3_000]].concat());
+        assert_eq!(crowd[..2], [3_072, 1]);
+    }
+
+    #[test]
+    fn a_share_grows_with_its_bytes_and_shrinks_without_use() {
+        let (budget, now) = (Arc::new(Budget::default()), crate::clock::test_instant());
+        let [mut claim, _other] = [(); 2].map(|()| Claim::new(budget.clone(), WINDOW, true));
+        let large = Capacity { rows: 1, bytes: 64_000 };
+        assert_eq!(claim.renew(large, large, now).bytes, 1_024_000);
+        let idle =
+            [1, 2, 3, 4, 5].map(|seconds| claim.renew(rows(0), rows(0), now + DECAY_PERIOD * seconds).rows);
+        assert_eq!(idle, [1_024, 640, 544, 520, 512]);
     }
 }

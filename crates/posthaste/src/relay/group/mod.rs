@@ -1,27 +1,35 @@
-//! Limits that the relays of several outboxes share.
+//! The limits and the knowledge that the relays of a process share. A relay without a group is a group of one.
 
 mod budget;
+mod isolation;
+mod ledger;
 mod turns;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::Notify;
 
 use self::budget::Budget;
 pub(super) use self::budget::Claim;
+use self::isolation::Isolation;
+pub(super) use self::isolation::{Order, PATIENCE, Participant, Want};
+pub(super) use self::ledger::{Ledger, Pause};
 pub(super) use self::turns::Place;
 use self::turns::Turns;
 
-/// Makes the relays of several outboxes apply their limits to their combined use, and divide them fairly.
+/// Makes the relays of several outboxes in one process apply their limits to their combined use, and divide them fairly.
 ///
 /// - [`window_rows`](super::RelayBuilder::window_rows) and [`window_bytes`](super::RelayBuilder::window_bytes) limit what
-///   they buffer together. A relay's part grows with its traffic, and it can always buffer one record per destination.
-/// - The rate limit and `max_in_flight` of a destination apply to all destinations of that name together. The relay with the
-///   fewest publishes in flight goes next, and a quarter of `max_in_flight` is kept for relays that have none.
+///   they buffer together. A relay's part grows with what it publishes, and it can always buffer one record per destination.
+/// - The rate limit and `max_in_flight` of a destination apply to all destinations of that name together. Relays get equal
+///   shares of the rate, and a quarter of `max_in_flight` is kept for those that have little in flight.
+/// - Relays that have the same publisher, in an [`Arc`], share what it learns about its targets. If one accepts a relay's
+///   records, another relay's failures there count as attempts. If it asks for a pause, all of them wait.
+/// - After a crash, they isolate their suspect records from each other, so that only a poison message loses attempts.
 ///
 /// Give all relays of a group the same limits. Each keeps its own leases, retries and circuit breakers, so a broken outbox
-/// does not stop the others. Clones refer to the same group.
+/// does not stop the others. Clones refer to the same group. The crate `posthaste-runtime` builds and supervises a group.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -53,7 +61,27 @@ use self::turns::Turns;
 #[non_exhaustive]
 pub struct RelayGroup {
     budget: Arc<Budget>,
-    destinations: Arc<Mutex<HashMap<String, Arc<Turns>>>>,
+    isolation: Arc<Isolation>,
+    /// By destination.
+    turns: Arc<Registry<String, Turns>>,
+    /// By destination and publisher.
+    ledgers: Arc<Registry<(String, usize), Ledger>>,
+}
+
+/// Values that exist while a relay uses them.
+#[derive(Debug, Default)]
+struct Registry<K, V>(Mutex<HashMap<K, Weak<V>>>);
+
+impl<K: Eq + std::hash::Hash, V: Default> Registry<K, V> {
+    fn get(&self, key: K) -> Arc<V> {
+        let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        values.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let value = Arc::default();
+            values.retain(|_, value| value.strong_count() > 0);
+            values.insert(key, Arc::downgrade(&value));
+            value
+        })
+    }
 }
 
 impl RelayGroup {
@@ -64,24 +92,34 @@ impl RelayGroup {
 }
 
 /// One relay's access to its group.
-#[derive(Debug)]
-pub(super) struct Member {
+#[derive(Debug, Default)]
+pub(crate) struct Member {
     group: RelayGroup,
+    /// Whether it was given a group, and so may have other relays beside it.
+    pub(super) is_grouped: bool,
     /// Notified when it may be this relay's turn to publish.
     pub(super) wake: Arc<Notify>,
 }
 
 impl Member {
-    pub(super) fn new(group: RelayGroup) -> Self {
-        Self { group, wake: Arc::default() }
+    pub(super) fn new(group: Option<RelayGroup>) -> Self {
+        Self { is_grouped: group.is_some(), group: group.unwrap_or_default(), wake: Arc::default() }
     }
 
     pub(super) fn budget(&self) -> Arc<Budget> {
         self.group.budget.clone()
     }
 
+    pub(super) fn isolation(&self) -> &Arc<Isolation> {
+        &self.group.isolation
+    }
+
     pub(super) fn turns(&self, destination: &str) -> Arc<Turns> {
-        let mut destinations = self.group.destinations.lock().unwrap_or_else(PoisonError::into_inner);
-        destinations.entry(destination.to_owned()).or_default().clone()
+        self.group.turns.get(destination.to_owned())
+    }
+
+    /// `publisher` is its [`instance`](crate::Publisher::instance).
+    pub(super) fn ledger(&self, destination: &str, publisher: usize) -> Arc<Ledger> {
+        self.group.ledgers.get((destination.to_owned(), publisher))
     }
 }

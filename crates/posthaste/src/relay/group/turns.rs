@@ -8,7 +8,8 @@ use tokio::sync::Notify;
 
 use crate::relay::rate_limit::RateLimiter;
 
-/// A relay's requests in flight, and when it began to wait. The lowest goes first.
+/// A relay's requests in flight, and when it began to wait. The lowest goes first. Under a rate limit only the second
+/// counts, because a slow receiver needs more requests in flight for the same rate.
 type Rank = (usize, u64);
 
 #[derive(Debug, Default)]
@@ -16,10 +17,12 @@ pub(crate) struct Turns(Mutex<Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
+    places: usize,
     in_flight: usize,
     /// The state of the rate limit, once a publish has started.
     limiter: Option<RateLimiter>,
-    waiting: BTreeMap<Rank, Arc<Notify>>,
+    /// Each with its requests in flight.
+    waiting: BTreeMap<Rank, (usize, Arc<Notify>)>,
     tickets: u64,
 }
 
@@ -32,7 +35,7 @@ pub(crate) struct Place {
     has_rate_limit: bool,
     in_flight: usize,
     /// Set while it waits.
-    ticket: Option<u64>,
+    rank: Option<Rank>,
     /// When the rate limit lets it start, if it is next.
     pub(crate) starts_at: Option<Instant>,
 }
@@ -44,11 +47,12 @@ impl Place {
         max_in_flight: usize,
         has_rate_limit: bool,
     ) -> Self {
-        Self { turns, wake, max_in_flight, has_rate_limit, in_flight: 0, ticket: None, starts_at: None }
+        turns.lock().places += 1;
+        Self { turns, wake, max_in_flight, has_rate_limit, in_flight: 0, rank: None, starts_at: None }
     }
 
-    /// Joins the queue. If it is this relay's turn, calls `start` with the group's rate limiter, which is `unused` at first.
-    /// `start` returns the limiter after the request that it starts, or `None` to keep the place.
+    /// If it is this relay's turn, calls `start` with the group's rate limiter, which is `unused` at first. `start` returns
+    /// the limiter after the request that it starts. If it returns `None`, or is not called, the relay joins the queue.
     pub(crate) fn take_turn(
         &mut self,
         in_flight: usize,
@@ -58,10 +62,10 @@ impl Place {
     ) {
         let turns = self.turns.clone();
         let mut queue = turns.lock();
-        let before = (self.in_flight, self.ticket);
-        let rank = self.set(&mut queue, in_flight, true);
+        let (before, is_alone) = ((self.in_flight, self.rank), queue.places == 1);
+        self.set(&mut queue, in_flight, !is_alone);
         let limiter = queue.limiter.unwrap_or(unused);
-        let is_admitted = self.admitted(&queue).any(|(other, _)| Some(*other) == rank);
+        let is_admitted = is_alone || self.admitted(&queue).any(|wake| Arc::ptr_eq(wake, &self.wake));
         self.starts_at = limiter.not_before(now).filter(|_| is_admitted);
         if is_admitted
             && self.starts_at.is_none()
@@ -70,14 +74,14 @@ impl Place {
             queue.limiter = Some(limiter);
             self.set(&mut queue, in_flight + 1, false);
         }
-        if before != (self.in_flight, self.ticket) {
+        if before != (self.in_flight, self.rank) {
             self.wake_others(&queue);
         }
     }
 
     /// Reports the requests in flight, and leaves the queue unless the relay still `waits`.
     pub(crate) fn update(&mut self, in_flight: usize, waits: bool) {
-        if (in_flight, waits) != (self.in_flight, self.ticket.is_some()) {
+        if (in_flight, waits) != (self.in_flight, self.rank.is_some()) {
             let turns = self.turns.clone();
             let mut queue = turns.lock();
             self.set(&mut queue, in_flight, waits);
@@ -85,34 +89,33 @@ impl Place {
         }
     }
 
-    fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) -> Option<Rank> {
-        if let Some(ticket) = self.ticket {
-            queue.waiting.remove(&(self.in_flight, ticket));
-        }
+    fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
         queue.in_flight = queue.in_flight - self.in_flight + in_flight;
         queue.tickets += 1;
-        (self.in_flight, self.ticket) = (in_flight, waits.then(|| self.ticket.unwrap_or(queue.tickets)));
-        let rank = (in_flight, self.ticket?);
-        queue.waiting.insert(rank, self.wake.clone());
-        Some(rank)
+        let ticket = self.rank.map_or(queue.tickets, |rank| {
+            queue.waiting.remove(&rank);
+            rank.1
+        });
+        let rank = waits.then_some((if self.has_rate_limit { 0 } else { in_flight }, ticket));
+        (self.in_flight, self.rank) = (in_flight, rank);
+        queue.waiting.extend(rank.map(|rank| (rank, (in_flight, self.wake.clone()))));
     }
 
     /// The waiting relays that have a free slot. Under a rate limit, only the first may start.
     ///
-    /// The last quarter of the slots is for relays with nothing in flight, so that publishes that hang cannot take them all.
-    fn admitted<'a>(&self, queue: &'a Queue) -> impl Iterator<Item = (&'a Rank, &'a Arc<Notify>)> + use<'a> {
-        let max = self.max_in_flight;
-        let slots = move |own: usize| if own == 0 { max } else { max - max / 4 };
-        let candidates = queue.waiting.iter().take(if self.has_rate_limit { 1 } else { usize::MAX });
-        let with_slots =
-            candidates.zip(queue.in_flight..).take_while(move |((rank, _), taken)| *taken < slots(rank.0));
-        with_slots.map(|(waiting, _)| waiting)
+    /// The last quarter of the slots is for relays that hold fewer than half as many as are free, so that publishes that
+    /// hang cannot take them all.
+    fn admitted<'a>(&self, queue: &'a Queue) -> impl Iterator<Item = &'a Arc<Notify>> + use<'a> {
+        let (max, mut waiting) = (self.max_in_flight, queue.waiting.values());
+        let free_slots = (1..=max.saturating_sub(queue.in_flight)).rev();
+        let admitted = free_slots.map_while(move |free| {
+            waiting.find(|(own, _)| free > max / 4 || own * 2 < free).map(|(_, wake)| wake)
+        });
+        admitted.take(if self.has_rate_limit { 1 } else { usize::MAX })
     }
 
     fn wake_others(&self, queue: &Queue) {
-        self.admitted(queue)
-            .filter(|(_, wake)| !Arc::ptr_eq(wake, &self.wake))
-            .for_each(|(_, wake)| wake.notify_one());
+        self.admitted(queue).filter(|wake| !Arc::ptr_eq(wake, &self.wake)).for_each(|wake| wake.notify_one());
     }
 }
 
@@ -125,5 +128,46 @@ impl Turns {
 impl Drop for Place {
     fn drop(&mut self) {
         self.update(0, false);
+        self.turns.lock().places -= 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn places<const N: usize>(max_in_flight: usize, has_rate_limit: bool) -> [Place; N] {
+        let turns = Arc::new(Turns::default());
+        [(); N].map(|()| Place::new(turns.clone(), Arc::default(), max_in_flight, has_rate_limit))
+    }
+
+    /// Whether the relay gets to start a request.
+    fn starts(place: &mut Place) -> bool {
+        let before = place.in_flight;
+        place.take_turn(before, RateLimiter::new(None), crate::clock::test_instant(), Some);
+        place.in_flight > before
+    }
+
+    #[test]
+    fn relays_that_never_finish_leave_slots_for_later_ones() {
+        let taken = places::<4>(256, false).each_mut().map(|place| {
+            while starts(place) {}
+            place.in_flight
+        });
+        assert_eq!(taken, [192, 22, 14, 10]);
+    }
+
+    #[test]
+    fn the_fewest_in_flight_go_first_and_under_a_rate_limit_the_longest_wait() {
+        for has_rate_limit in [false, true] {
+            let [mut slow, mut fast] = places(4, has_rate_limit);
+            slow.update(2, true);
+            fast.update(0, true);
+            if has_rate_limit {
+                assert!(!starts(&mut fast) && starts(&mut slow));
+            } else {
+                assert!(!starts(&mut slow) && starts(&mut fast));
+            }
+        }
     }
 }

@@ -15,6 +15,7 @@ use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::config::Config;
+use crate::relay::group::Order;
 
 /// Which of the waiting records to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -209,6 +210,31 @@ impl Buffer {
 
     pub(super) fn quota_mut(&mut self, dest: usize) -> &mut Quota {
         &mut self.shares[dest].quota
+    }
+
+    /// Reports a destination's use of the buffer to the group.
+    pub(super) fn renew_share(&mut self, dest: usize, is_paused: bool, now: Instant) {
+        let in_flight = self.records_in_flight(dest);
+        self.shares[dest].quota.renew(in_flight, is_paused, now);
+    }
+
+    /// The records that a destination must return to the table, because the group has reduced its share. The newest go first.
+    pub(super) fn surplus(&self, dest: usize) -> Vec<(MessageId, Metadata)> {
+        let Some(mut surplus) = self.quota(dest).surplus() else { return Vec::new() };
+        let is_waiting = |entry: &Entry| matches!(entry.stage, Stage::Queued | Stage::Ready | Stage::Held);
+        let mut waiting: Vec<_> = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.metadata.dest == dest && is_waiting(entry))
+            .collect();
+        waiting.sort_unstable_by_key(|(_, entry)| (entry.suspect, std::cmp::Reverse(entry.serial)));
+        let needed = waiting.into_iter().take_while(|(_, entry)| {
+            let is_needed = surplus.rows + surplus.bytes > 0;
+            surplus.rows = surplus.rows.saturating_sub(1);
+            surplus.bytes = surplus.bytes.saturating_sub(entry.record.as_deref().map_or(0, Record::size));
+            is_needed
+        });
+        needed.map(|(id, entry)| (*id, entry.metadata.clone())).collect()
     }
 
     /// The number of records in flight.
@@ -471,6 +497,7 @@ impl Buffer {
             group: entry.metadata.group,
             start,
             token: entry.token,
+            admitted_at: entry.admitted_at,
             suspect: entry.suspect,
             followers: Vec::new(),
         })
@@ -625,15 +652,18 @@ impl Buffer {
         self.shares.iter().filter_map(|share| share.quota.timeout())
     }
 
-    /// Marks the ready records for whose lane `choose` returns `true` as suspects.
-    pub(super) fn mark_suspects(&mut self, mut choose: impl FnMut(Lane) -> bool) {
+    /// Marks the ready records for whose lane `choose` returns `true` as suspects, and puts those first.
+    pub(super) fn mark_suspects(&mut self, order: Order, mut choose: impl FnMut(Lane) -> bool) {
         for share in &mut self.shares {
             for id in &share.ready {
                 if let Some(entry) = self.entries.get_mut(id) {
                     entry.suspect = entry.suspect || choose(entry.metadata.lane);
                 }
             }
-            share.ready.make_contiguous().sort_by_key(|id| !self.entries[id].suspect);
+            share.ready.make_contiguous().sort_by_cached_key(|id| {
+                let Entry { suspect, record, .. } = &self.entries[id];
+                (!suspect, record.as_deref().filter(|_| *suspect).map(|record| order.rank(record)))
+            });
         }
     }
 

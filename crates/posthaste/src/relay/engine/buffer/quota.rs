@@ -14,9 +14,10 @@ const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
 /// A record counts against its own destination: its row until it is settled, its bytes until it is published.
 #[derive(Debug)]
 pub(crate) struct Quota {
+    /// What it is entitled to, or what it holds if that is more.
     share: Capacity,
-    /// In a group, the share varies.
-    claim: Option<Claim>,
+    entitled: Capacity,
+    claim: Claim,
     max_in_flight: usize,
     page_rows: usize,
     rows: usize,
@@ -34,11 +35,12 @@ pub(crate) struct Quota {
 
 impl Quota {
     pub(super) fn new(config: &Config, dest: usize) -> Self {
-        let (settings, count) = (&config.settings, config.destinations.len());
+        let settings = &config.settings;
         let window = Capacity { rows: settings.window_rows, bytes: settings.window_bytes };
         Self {
-            share: Capacity { rows: (window.rows / count).max(1), bytes: (window.bytes / count).max(1) },
-            claim: config.member.as_ref().map(|member| Claim::new(member.budget(), window)),
+            share: window,
+            entitled: window,
+            claim: Claim::new(config.member.budget(), window, dest == 0),
             max_in_flight: config.destinations[dest].max_in_flight,
             page_rows: settings.limits.page_rows,
             rows: 0,
@@ -52,16 +54,36 @@ impl Quota {
         }
     }
 
-    /// Adapts the share to the use of the group's buffer.
-    pub(crate) fn resize(&mut self, may_grow: bool, now: Instant) {
-        if let Some(claim) = &mut self.claim {
-            self.share = claim.renew(Capacity { rows: self.rows, bytes: self.bytes }, may_grow, now);
-        }
+    /// Reports its use to the group. A paused destination needs no buffer.
+    pub(super) fn renew(&mut self, in_flight: usize, is_paused: bool, now: Instant) {
+        let buffered = if is_paused { (0, 0) } else { (self.rows, self.bytes) };
+        let in_progress = Capacity {
+            rows: in_flight + self.rows - self.loaded,
+            bytes: self.bytes / self.loaded.max(1) * in_flight,
+        };
+        self.entitled = self.claim.renew(Capacity { rows: buffered.0, bytes: buffered.1 }, in_progress, now);
+    }
+
+    /// Adapts the share to the last renewal.
+    pub(crate) fn resize(&mut self) {
+        let (rows, bytes) = (self.rows, self.bytes.saturating_sub(self.largest) + 1);
+        self.share = Capacity { rows: self.entitled.rows.max(rows), bytes: self.entitled.bytes.max(bytes) };
+    }
+
+    /// What it must return to the group. A small surplus is left to drain, unless the share is congested.
+    pub(super) fn surplus(&self) -> Option<Capacity> {
+        let Capacity { rows, bytes } = self.entitled;
+        let held = Capacity { rows: self.loaded, bytes: self.bytes.saturating_sub(self.largest) };
+        let factor = if self.is_congested() { 1 } else { 2 };
+        let is_due = held.rows > rows.saturating_mul(factor) || held.bytes > bytes.saturating_mul(factor);
+        let surplus =
+            Capacity { rows: held.rows.saturating_sub(rows), bytes: held.bytes.saturating_sub(bytes) };
+        (is_due && self.claim.is_shared()).then_some(surplus)
     }
 
     /// Whether outcomes occupy much of a share that its group keeps small.
     pub(crate) fn awaits_settle(&self) -> bool {
-        self.claim.is_some() && (self.rows - self.loaded) * 4 > self.share.rows
+        self.claim.is_shared() && (self.rows - self.loaded) * 4 > self.share.rows
     }
 
     /// Fewer free rows than this are not worth a fetch.

@@ -30,8 +30,6 @@ struct Gate {
     limiter: RateLimiter,
     /// Until when the next batch waits to fill.
     lingers_until: Option<Instant>,
-    /// Its place among the relays of a group.
-    place: Option<Place>,
     /// Whether a record is waiting for this relay's turn.
     awaits_turn: bool,
 }
@@ -40,24 +38,26 @@ struct Gate {
 pub(super) struct Dispatcher {
     config: Arc<Config>,
     gates: Vec<Gate>,
+    /// For each destination, its place among the relays of the group.
+    places: Vec<Place>,
     recovery: Recovery,
 }
 
 impl Dispatcher {
     pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
-        let gates = config.destinations.iter().enumerate().map(|(dest, destination)| Gate {
+        let (member, destinations) = (&config.member, config.destinations.iter());
+        let gates = destinations.clone().enumerate().map(|(dest, destination)| Gate {
             paused: None,
-            health: Health::new(dest, destination, config.settings.window_rows, now),
+            health: Health::new(dest, &config, now),
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
             lingers_until: None,
-            place: config.member.as_ref().map(|member| {
-                let (turns, wake) = (member.turns(&destination.name), member.wake.clone());
-                Place::new(turns, wake, destination.max_in_flight, destination.rate_limit.is_some())
-            }),
             awaits_turn: false,
         });
-        Self { gates: gates.collect(), recovery: Recovery::default(), config }
+        let places = destinations.map(|it| {
+            Place::new(member.turns(&it.name), member.wake.clone(), it.max_in_flight, it.rate_limit.is_some())
+        });
+        Self { gates: gates.collect(), places: places.collect(), recovery: Recovery::new(member), config }
     }
 
     pub(super) fn recovery(&mut self) -> &mut Recovery {
@@ -73,24 +73,21 @@ impl Dispatcher {
     }
 
     pub(super) fn tick(&mut self, buffer: &mut Buffer, now: Instant) {
-        if self.recovery.expire(now) {
-            buffer.clear_suspects();
-        }
+        self.recovery.expire(buffer, now);
     }
 
     /// Starts the next attempt, with its batch, if one may start. `may_linger`: more records may still be read.
     pub(super) fn start(&mut self, buffer: &mut Buffer, may_linger: bool, now: Instant) -> Option<Attempt> {
         self.gates.iter_mut().for_each(|gate| gate.awaits_turn = false);
-        if self.recovery.is_isolating(now) {
-            return None;
-        }
+        self.recovery.reset();
         let is_collecting = self.recovery.wanted().is_some();
         let mut choose = |suspects_only: bool| {
             (0..self.gates.len()).find_map(|dest| {
                 let is_eligible =
                     self.is_open(dest, buffer, now) && (!suspects_only || buffer.has_suspect(dest));
-                let first = is_eligible.then(|| self.choose(dest, buffer, now))??;
-                Some((dest, self.due_batch(dest, first, buffer, may_linger, now)?))
+                let first = is_eligible.then(|| self.choose_unpaused(dest, buffer, now))??;
+                let is_admitted = self.recovery.admits(buffer.waiting(first)?, buffer, now);
+                Some((dest, is_admitted.then(|| self.due_batch(dest, first, buffer, may_linger, now))??))
             })
         };
         let (dest, batch) = choose(true).or_else(|| (!is_collecting).then(|| choose(false))?)?;
@@ -98,8 +95,20 @@ impl Dispatcher {
         let attempt = buffer.start(batch.first, &batch.followers, gate.health.next_start(now))?;
         gate.health.started(&attempt, buffer);
         gate.limiter = batch.limiter;
-        self.recovery.started(&attempt, now);
+        self.recovery.started(&attempt);
         Some(attempt)
+    }
+
+    /// As [`choose`](Self::choose), among the targets that have not asked another relay of the group for a pause.
+    fn choose_unpaused(&mut self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
+        loop {
+            let id = self.choose(dest, buffer, now)?;
+            let Waiting { record, group, .. } = buffer.waiting(id)?;
+            let name = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
+            if !self.gates[dest].health.adopt_pause(group.target, name, now) {
+                return Some(id);
+            }
+        }
     }
 
     /// The batch that begins with a record, unless it waits to fill or for this relay's turn.
@@ -111,32 +120,27 @@ impl Dispatcher {
         may_linger: bool,
         now: Instant,
     ) -> Option<Batch> {
-        let (mut place, limiter) = (self.gates[dest].place.take(), self.gates[dest].limiter);
+        let mut places = std::mem::take(&mut self.places);
         let (mut due, mut lingers_until, mut awaits_turn) = (None, None, true);
-        let mut start = |limiter| {
+        places[dest].take_turn(buffer.in_flight_to(dest), self.gates[dest].limiter, now, |limiter| {
             let batch = self.batch(dest, first, limiter, buffer, now);
             lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
             // Without its place, other relays would use up the rate that the batch is waiting for.
             awaits_turn = lingers_until.is_some() && batch.is_rate_limited;
             due = lingers_until.is_none().then_some(batch);
             due.as_ref().map(|batch| batch.limiter)
-        };
-        match &mut place {
-            Some(place) => place.take_turn(buffer.in_flight_to(dest), limiter, now, start),
-            None => _ = start(limiter),
-        }
+        });
         let gate = &mut self.gates[dest];
-        (gate.place, gate.lingers_until, gate.awaits_turn) = (place, lingers_until, awaits_turn);
+        (self.places, gate.lingers_until, gate.awaits_turn) = (places, lingers_until, awaits_turn);
         due
     }
 
     /// Tells the group what this relay has in flight and waits for, once nothing more can start.
-    pub(super) fn end_turns(&mut self, buffer: &Buffer) {
-        for (dest, gate) in self.gates.iter_mut().enumerate() {
-            if let Some(place) = &mut gate.place {
-                place.update(buffer.in_flight_to(dest), gate.awaits_turn);
-            }
+    pub(super) fn end_turns(&mut self, buffer: &Buffer, now: Instant) {
+        for (dest, (gate, place)) in self.gates.iter().zip(&mut self.places).enumerate() {
+            place.update(buffer.in_flight_to(dest), gate.awaits_turn);
         }
+        self.recovery.report(buffer, now);
     }
 
     /// The batch that begins with a record. A retry, a probe and a suspect go alone.
@@ -263,13 +267,9 @@ impl Dispatcher {
     }
 
     pub(super) fn timeouts(&self, buffer: &Buffer, now: Instant) -> impl Iterator<Item = Instant> {
-        let gates = self.gates.iter();
-        let own = move |gate: &Gate| {
-            let turn_at = gate.place.as_ref().and_then(|place| place.starts_at);
-            [gate.limiter.not_before(now), gate.lingers_until, turn_at].into_iter().flatten()
-        };
-        gates
-            .flat_map(move |gate| gate.health.timeouts(buffer).chain(own(gate)))
+        let own = move |gate: &Gate| [gate.limiter.not_before(now), gate.lingers_until].into_iter().flatten();
+        (self.gates.iter().flat_map(move |gate| gate.health.timeouts(buffer).chain(own(gate))))
+            .chain(self.places.iter().filter_map(|place| place.starts_at))
             .chain(self.recovery.timeouts())
     }
 

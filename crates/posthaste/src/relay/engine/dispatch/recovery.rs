@@ -1,36 +1,43 @@
 //! Poison-message isolation after a crash.
 //!
 //! One of the records that a dead relay had in flight may have killed it. The first records of its lanes are therefore
-//! *suspects*: each is published alone, after its attempt is persisted. A record that kills the process then runs out of
-//! attempts, and no other record does. As many records again are published without batches, so that one in the middle of a
-//! run soon becomes the first of its key.
+//! *suspects*: each is published alone in the process, after its attempt is persisted. A record that kills the process then
+//! runs out of attempts, and no other record does. As many records again are published without batches, so that one in the
+//! middle of a run soon becomes the first of its key.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::record::Lane;
+use crate::relay::engine::buffer::{Buffer, Waiting};
 use crate::relay::engine::protocol::{Attempt, Ticket};
+use crate::relay::group::{Member, Order, PATIENCE, Participant, Want};
 
 const MAX_DURATION: Duration = Duration::from_secs(10);
-/// A suspect that takes longer than this no longer delays the others.
-const MAX_ISOLATION: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Recovery {
+    participant: Participant,
     deadline: Option<Instant>,
     lanes: BTreeSet<Lane>,
     /// How many more suspects to collect.
     wanted: usize,
     /// How many more records to publish without batches.
     unbatched: usize,
-    /// The suspect that runs alone, and the deadline of its isolation.
-    isolated: Option<(Ticket, Instant)>,
+    /// The suspect that runs alone. Once it has ended, also until when its outcome may take to be persisted.
+    isolated: Option<(Ticket, Option<Instant>)>,
 }
 
 impl Recovery {
-    pub(crate) fn begin(&mut self, lane: Lane, suspects: usize, now: Instant) {
+    pub(super) fn new(member: &Member) -> Self {
+        let participant = Participant::new(member.isolation().clone(), member.wake.clone());
+        Self { participant, deadline: None, lanes: BTreeSet::new(), wanted: 0, unbatched: 0, isolated: None }
+    }
+
+    pub(crate) fn begin(&mut self, lane: Lane, suspects: usize, random: &mut fastrand::Rng, now: Instant) {
         (self.deadline, self.wanted, self.unbatched) = (Some(now + MAX_DURATION), suspects, suspects);
         self.lanes.insert(lane);
+        self.participant.join(random.u64(..), (now, now + MAX_DURATION));
     }
 
     pub(crate) fn wanted(&self) -> Option<usize> {
@@ -48,37 +55,67 @@ impl Recovery {
         self.wanted = 0;
     }
 
-    pub(crate) fn is_isolating(&self, now: Instant) -> bool {
-        self.isolated.is_some_and(|(_, until)| now < until)
+    pub(crate) fn order(&self) -> Order {
+        self.participant.order
+    }
+
+    pub(crate) fn is_isolating(&self) -> bool {
+        self.isolated.is_some()
     }
 
     pub(super) fn allows_batches(&self) -> bool {
         self.unbatched == 0
     }
 
-    pub(super) fn started(&mut self, attempt: &Attempt, now: Instant) {
+    /// Begins the search for the next record to start.
+    pub(super) fn reset(&mut self) {
+        self.participant.reset();
+    }
+
+    /// Whether a record may start now.
+    pub(super) fn admits(&mut self, record: Waiting<'_>, buffer: &Buffer, now: Instant) -> bool {
+        let want = if record.is_suspect { self.order().want(record.record) } else { Want::Ordinary };
+        self.participant.admits(want, buffer.in_flight(), now)
+    }
+
+    pub(super) fn started(&mut self, attempt: &Attempt) {
         if attempt.suspect {
-            self.isolated = Some((attempt.ticket, now + MAX_ISOLATION));
+            self.isolated = Some((attempt.ticket, None));
         } else {
             self.unbatched = self.unbatched.saturating_sub(1);
         }
     }
 
-    /// Ends the isolation of an attempt whose outcome is persisted.
-    pub(crate) fn resolved(&mut self, ticket: Ticket) {
-        self.isolated.take_if(|(isolated, _)| *isolated == ticket);
+    /// Tells the group what this relay has in flight and waits for, once nothing more can start.
+    pub(super) fn report(&mut self, buffer: &Buffer, now: Instant) {
+        if let Some((_, until)) = self.isolated.as_mut().filter(|(ticket, _)| !buffer.is_in_flight(*ticket)) {
+            until.get_or_insert(now + PATIENCE);
+        }
+        self.participant.update(buffer.in_flight(), self.is_isolating(), now);
     }
 
-    /// Ends the recovery at its deadline. Returns whether it ended now.
-    pub(super) fn expire(&mut self, now: Instant) -> bool {
-        let is_over = self.deadline.is_some_and(|deadline| now >= deadline);
-        if is_over {
-            *self = Self::default();
+    /// Ends the isolation of an attempt whose outcome is persisted.
+    pub(crate) fn resolved(&mut self, ticket: Ticket, now: Instant) {
+        if self.isolated.take_if(|(isolated, _)| *isolated == ticket).is_some() {
+            self.participant.release(now);
         }
-        is_over
+    }
+
+    /// Ends an isolation and the recovery at their deadlines.
+    pub(super) fn expire(&mut self, buffer: &mut Buffer, now: Instant) {
+        if let Some((ticket, _)) = self.isolated.filter(|(_, until)| until.is_some_and(|until| now >= until))
+        {
+            self.resolved(ticket, now);
+        }
+        if self.deadline.take_if(|deadline| now >= *deadline).is_some() {
+            (self.lanes, self.wanted, self.unbatched) = Default::default();
+            buffer.clear_suspects();
+        }
     }
 
     pub(super) fn timeouts(&self) -> impl Iterator<Item = Instant> {
-        self.deadline.into_iter().chain(self.isolated.map(|(_, until)| until))
+        [self.deadline, self.isolated.and_then(|(_, until)| until), self.participant.starts_at]
+            .into_iter()
+            .flatten()
     }
 }

@@ -573,8 +573,8 @@ impl LaneReader {
         }
     }
 
-    /// Evicts a held record, with the rest of its key.
-    pub(super) fn evict_held(
+    /// Evicts a record that has not started, with the rest of its key.
+    pub(super) fn evict_waiting(
         &mut self,
         buffer: &mut Buffer,
         id: MessageId,
@@ -582,7 +582,7 @@ impl LaneReader {
         cursor: Cursor,
     ) {
         if let Some(key) = &record.key {
-            self.evict(buffer, key, Position::START, cursor);
+            self.evict(buffer, key, record.position, cursor);
         } else {
             buffer.remove(id);
             self.deferred.defer_unkeyed(cursor, record.position);

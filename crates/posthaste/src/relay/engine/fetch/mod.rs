@@ -230,7 +230,7 @@ impl Fetcher {
         std::mem::take(&mut self.is_revised)
     }
 
-    /// Unless a fetch is in flight, removes retired records and trims the queues that crowd out others.
+    /// Unless a fetch is in flight, removes retired records and trims the queues and shares that crowd out others.
     pub(super) fn reclaim(&mut self, buffer: &mut Buffer, dispatcher: &mut Dispatcher, now: Instant) {
         if self.is_fetching() {
             return;
@@ -267,10 +267,21 @@ impl Fetcher {
                 lane.evict(buffer, &key, record.position, Cursor::Key(Some(record.dest)));
             }
         }
+        for dest in 0..self.config.destinations.len() {
+            for (id, record) in buffer.surplus(dest) {
+                if let Some(lane) = self.lanes.get_mut(&record.lane).filter(|_| buffer.contains(id)) {
+                    let has_own_cursor =
+                        record.key.as_ref().is_some_and(|key| record.scheduled || buffer.has_queue(key));
+                    let cursor =
+                        if has_own_cursor { Cursor::Key(Some(dest)) } else { Cursor::Destination(dest) };
+                    lane.evict_waiting(buffer, id, &record, cursor);
+                }
+            }
+        }
         for (id, record) in buffer.overflow(|dest, group| dispatcher.allowance(dest, group, buffer, now)) {
             let cursor = dispatcher.defer(record.dest, record.group, record.scheduled, now);
             if let Some(lane) = self.lanes.get_mut(&record.lane) {
-                lane.evict_held(buffer, id, &record, cursor.map_or(Cursor::NextSweep, Cursor::Target));
+                lane.evict_waiting(buffer, id, &record, cursor.map_or(Cursor::NextSweep, Cursor::Target));
             }
         }
     }

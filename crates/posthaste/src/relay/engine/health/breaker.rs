@@ -6,6 +6,7 @@ use crate::health::Outage;
 use crate::internal::backoff::exponential;
 use crate::publisher::{FailureClass, PublishError};
 use crate::relay::engine::protocol::{Attempt, Ticket};
+use crate::relay::group::Pause;
 use crate::retry::full_jitter;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
@@ -97,6 +98,39 @@ impl Breaker {
             is_requested: false,
             probes: [(now, None); 2],
         }
+    }
+
+    /// The breaker for a pause that the target has asked another relay for.
+    pub(super) fn adopt(pause: &Pause) -> Self {
+        Self {
+            reason: pause.reason.clone(),
+            class: pause.class,
+            basis: Basis::Target,
+            blocks: Blocks::All,
+            pauses: 1,
+            paused_at: pause.number,
+            closes_after: pause.number,
+            is_requested: true,
+            probes: [(pause.until, None); 2],
+            ..Self::new(pause.since)
+        }
+    }
+
+    /// The current pause, if the target asked for it and it applies to all records.
+    pub(super) fn requested_pause(&self, relay: u64) -> Option<Pause> {
+        (self.is_requested && self.blocks == Blocks::All).then(|| Pause {
+            relay,
+            number: self.paused_at,
+            since: self.since,
+            until: self.probe_at(false),
+            reason: self.reason.clone(),
+            class: self.class,
+        })
+    }
+
+    /// Whether it has been tripped since a pause was requested.
+    pub(super) fn knows(&self, pause: &Pause) -> bool {
+        self.paused_at >= pause.number
     }
 
     pub(super) fn since(&self) -> Instant {

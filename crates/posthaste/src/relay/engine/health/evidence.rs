@@ -1,6 +1,6 @@
 //! Decides whether a failure points at the message or at its target.
 //!
-//! Starts and results are numbered in one sequence per destination, which orders them.
+//! Starts and results are numbered in one sequence per publisher, which orders them.
 
 /// What a destination or target has accepted and refused.
 #[derive(Debug, Default)]
@@ -28,6 +28,13 @@ impl Evidence {
 
     pub(super) fn accepted(&mut self, began: u64, ended: u64) {
         *self = Self { newest_accepted: self.newest_accepted.max(began), accepted_at: ended, unexplained: 0 };
+    }
+
+    /// Adds the latest acceptance of any relay, unless it is known.
+    pub(super) fn catch_up(&mut self, began: u64, ended: u64) {
+        if ended > self.accepted_at {
+            self.accepted(began, ended);
+        }
     }
 
     /// Whether an attempt that began after this one was accepted.

@@ -2,6 +2,9 @@
 //!
 //! A failure is charged to the smallest scope that explains it: the message, its target, or the destination. The
 //! destination and each target have a [`Circuit`] with a concurrency limit and, during an outage, a breaker.
+//!
+//! What a target accepts, and the pauses that it asks for, are facts about the target. They are in the group's [`Ledger`].
+//! The circuits belong to one relay, because the failures behind them may be those of one outbox's messages.
 
 mod breaker;
 mod ceiling;
@@ -14,6 +17,7 @@ mod splits;
 mod standby;
 mod targets;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(super) use self::breaker::requested_delay;
@@ -32,7 +36,8 @@ use super::protocol::{Attempt, Group, Notice, Start, TargetId};
 use crate::health::{DestinationReport, Outage, Reach};
 use crate::id::MessageId;
 use crate::publisher::{FailureClass, FailureScope, PublishError};
-use crate::relay::destination::DestinationConfig;
+use crate::relay::config::Config;
+use crate::relay::group::Ledger;
 use crate::retry::RetryPolicy;
 
 /// The first concurrency of an adaptive target. A destination with targets starts with twice as much, so that one target
@@ -85,7 +90,12 @@ pub(super) struct Health {
     publish_timeout: Duration,
     shedding: Shedding,
     standby: Standby,
-    /// Numbers the starts and results.
+    ledger: Arc<Ledger>,
+    /// Identifies this relay in the ledger.
+    relay: u64,
+    /// The ledger's count of lifted pauses, when it was last applied.
+    lifted: u64,
+    /// The number of the latest start or result.
     events: u64,
     last_accepted: Option<(TargetId, Instant)>,
     /// The targets that began to fail since then.
@@ -97,7 +107,9 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn new(dest: usize, config: &DestinationConfig, window_rows: usize, now: Instant) -> Self {
+    pub(super) fn new(dest: usize, relay: &Config, now: Instant) -> Self {
+        let config = &relay.destinations[dest];
+        let ledger = relay.member.ledger(&config.name, config.instance);
         let max = config.max_in_flight;
         let initial = if config.latency_limit.is_some() { INITIAL_CONCURRENCY.min(max) } else { max };
         let bounds = Bounds { initial, max, timeout: config.latency_limit };
@@ -108,11 +120,14 @@ impl Health {
             whole: Circuit::new(bounds, now),
             targets: Targets::new(bounds),
             messages: Histories::default(),
-            splits: Splits::new(window_rows),
+            splits: Splits::new(relay.settings.window_rows),
             ceiling: Ceiling::default(),
             publish_timeout: config.publish_timeout,
             shedding: Shedding::default(),
             standby: Standby::default(),
+            relay: ledger.next_event(),
+            lifted: ledger.lifted(),
+            ledger,
             events: 0,
             last_accepted: None,
             newly_failing: 0,
@@ -208,8 +223,32 @@ impl Health {
         self.circuit(target).is_some_and(|circuit| circuit.blocker(false).is_some())
     }
 
+    /// Takes on a pause that the target or the whole destination has asked another relay for. Returns whether there was a
+    /// new one. `name` names the target.
+    pub(super) fn adopt_pause(
+        &mut self,
+        target: TargetId,
+        name: impl FnOnce() -> String,
+        now: Instant,
+    ) -> bool {
+        let new_pause = |target: TargetId| {
+            let pause = self.ledger.pause(target.get(), now).filter(|pause| pause.relay != self.relay)?;
+            let own = self.circuit(target).and_then(|circuit| circuit.breaker.as_ref());
+            own.is_none_or(|own| !own.knows(&pause)).then_some((target, pause))
+        };
+        let of_target = || (target != TargetId::NONE).then(|| new_pause(target))?;
+        let Some((target, pause)) = new_pause(TargetId::NONE).or_else(of_target) else { return false };
+        if target != TargetId::NONE && !self.targets.open(target, name) {
+            return false;
+        }
+        self.is_asked_to_wait = true;
+        self.circuit_mut(target, now).breaker = Some(Breaker::adopt(&pause));
+        self.report_opened(target, pause.until - now, pause.reason);
+        true
+    }
+
     pub(super) fn next_start(&mut self, now: Instant) -> Start {
-        self.events += 1;
+        self.events = self.ledger.next_event();
         Start { number: self.events, at: now }
     }
 
@@ -258,8 +297,12 @@ impl Health {
 
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
-        self.events += 1;
+        self.events = self.ledger.next_event();
         let (target, number, was_down) = (attempt.group.target, self.events, self.are_targets_down());
+        self.ledger.add_acceptance(target.get(), (attempt.start.number, number), now);
+        if target != TargetId::NONE && self.whole.breaker.is_some() {
+            self.ledger.lift(TargetId::NONE.get(), attempt.start.number, now);
+        }
         self.ceiling.accepted(attempt.members().count());
         self.shedding.accepted(attempt);
         self.standby.accepted();
@@ -358,7 +401,7 @@ impl Health {
         name: impl FnOnce() -> String,
         (now, random): (Instant, &mut fastrand::Rng),
     ) -> Verdict {
-        self.events += 1;
+        self.events = self.ledger.next_event();
         let (class, target) = (error.class(), attempt.group.target);
         let is_outage = matches!(class, FailureClass::Unavailable | FailureClass::Throttled { .. });
         let scope = error.scope().filter(|_| class != FailureClass::Rejected);
@@ -450,6 +493,9 @@ impl Health {
         now: Instant,
     ) -> (History, bool) {
         let (target, began, ended) = (attempt.group.target, attempt.start.number, self.events);
+        if let Some((began, ended)) = self.ledger.acceptance(target.get()) {
+            self.circuit_mut(target, now).evidence.catch_up(began, ended);
+        }
         let earlier = self.messages.get(attempt.record.id);
         let previous = |index: usize| {
             let own = earlier.map(|history| history.latest[index]);
@@ -559,13 +605,22 @@ impl Health {
     fn trip(&mut self, target: TargetId, trip: &Trip<'_>, now: Instant, random: &mut fastrand::Rng) {
         self.is_asked_to_wait = trip.error.retry_after().is_some()
             || trip.basis == Basis::Target && trip.error.class() != FailureClass::Unavailable;
+        let (relay, ledger) = (self.relay, self.ledger.clone());
         let breaker = self.circuit_mut(target, now).breaker.get_or_insert_with(|| Breaker::new(now));
         let was_confirmed = breaker.is_confirmed();
         let pause = breaker.trip(trip, now, random);
+        if let Some(requested) = pause.and_then(|_| breaker.requested_pause(relay)) {
+            ledger.add_pause(target.get(), requested);
+        }
         if !breaker.is_confirmed() || was_confirmed && pause.is_none() {
             return;
         }
-        let (pause, reason, dest) = (breaker.probe_at(true) - now, trip.error.reason().to_owned(), self.dest);
+        let pause = breaker.probe_at(true) - now;
+        self.report_opened(target, pause, trip.error.reason().to_owned());
+    }
+
+    fn report_opened(&mut self, target: TargetId, pause: Duration, reason: String) {
+        let dest = self.dest;
         self.notices.push(if target == TargetId::NONE {
             Notice::CircuitOpened { dest, pause, reason }
         } else {
@@ -580,7 +635,16 @@ impl Health {
 
     /// Allows every breaker to probe now, at an operator's request.
     pub(super) fn end_pauses(&mut self, now: Instant) {
-        self.targets.breakers().chain(&mut self.whole.breaker).for_each(|breaker| breaker.end_pause(now));
+        self.end_pauses_if(|_, _| true, now);
+    }
+
+    fn end_pauses_if(&mut self, has_ended: impl Fn(TargetId, &Breaker) -> bool, now: Instant) {
+        let whole = self.whole.breaker.as_mut().map(|breaker| (TargetId::NONE, breaker));
+        for (target, breaker) in self.targets.breakers().chain(whole) {
+            if has_ended(target, breaker) {
+                breaker.end_pause(now);
+            }
+        }
     }
 
     // The destination as a whole
@@ -594,6 +658,14 @@ impl Health {
 
     /// Expires old outages and updates the reach. Returns whether to probe the destination.
     pub(super) fn tick(&mut self, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
+        let lifted = self.ledger.lifted();
+        if std::mem::replace(&mut self.lifted, lifted) != lifted {
+            let (relay, ledger) = (self.relay, self.ledger.clone());
+            let is_lifted = |target: TargetId, breaker: &Breaker| {
+                breaker.requested_pause(relay).is_some() && ledger.pause(target.get(), now).is_none()
+            };
+            self.end_pauses_if(is_lifted, now);
+        }
         if now >= self.expire_at && !self.standby.is_active() {
             self.expire_at = now + EXPIRY_INTERVAL;
             let is_old =

@@ -87,8 +87,8 @@ impl Targets {
         self.failing.remove(&target)
     }
 
-    pub(super) fn breakers(&mut self) -> impl Iterator<Item = &mut Breaker> {
-        self.circuits.values_mut().filter_map(|circuit| circuit.breaker.as_mut())
+    pub(super) fn breakers(&mut self) -> impl Iterator<Item = (TargetId, &mut Breaker)> {
+        self.circuits.iter_mut().filter_map(|(target, circuit)| Some((*target, circuit.breaker.as_mut()?)))
     }
 
     /// Ends the pauses of the next `count` failing targets, unless they asked for them. Returns whether any ended.
