@@ -22,7 +22,7 @@ const OPERATION: &str = "settling";
 /// MariaDB turns a list of 1,000 values into a join, and MySQL stops using an index for lists of many thousands.
 const MAX_ROWS_PER_STATEMENT: usize = 500;
 
-statements! { struct Sql { fence, current_tokens, begin_attempt, mark_processed, delete_settled, apply_outcomes } }
+statements! { struct Sql { fence, current_tokens, begin_attempt, is_pending, mark_processed, delete_settled, apply_outcomes } }
 
 /// Writes attempts and outcomes for the relay that holds their lanes.
 pub(crate) struct Settler {
@@ -142,6 +142,12 @@ impl Settler {
             Ok(None)
         };
         Ok(self.table.finish(session, operation, matched).await? == Some(1))
+    }
+
+    pub(crate) async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        let id = *record.id.as_uuid();
+        let sql = self.sql.is_pending.bind(&[("id", uuid(id)), ("created_ts", int(created_ts(id)))]);
+        Ok(!self.table.query(Purpose::Settle, "checking a message", &sql).await?.is_empty())
     }
 }
 

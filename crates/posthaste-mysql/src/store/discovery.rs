@@ -10,7 +10,7 @@ use crate::table::value::text;
 
 const OPERATION: &str = "finding outboxes";
 
-statements! { struct Sql { discovery } }
+statements! { struct Sql { discovery, locate } }
 
 impl MySqlStore {
     /// Lists the databases, each with `None`, and their tables, whose names match two regular expressions. The store's
@@ -29,5 +29,14 @@ impl MySqlStore {
         let names: Result<_, Failure> =
             rows.iter().map(|row| Ok((get(row, "db")?, get(row, "name")?))).collect();
         Ok((table.database.clone(), names.map_err(|failure| table.error(OPERATION, failure))?))
+    }
+
+    /// Identifies the running server, whichever address leads to it, and returns the store's database.
+    #[doc(hidden)]
+    pub async fn locate(&self) -> Result<(String, String), Error> {
+        let (table, operation) = (&self.0.table, "identifying the server");
+        let rows = table.query(Purpose::Other, operation, &Sql::new(&table.name).locate.bind(&[])).await?;
+        let server: Result<String, Failure> = rows.iter().map(|row| get::<String>(row, "server")).collect();
+        Ok((server.map_err(|failure| table.error(operation, failure))?, table.database.clone()))
     }
 }

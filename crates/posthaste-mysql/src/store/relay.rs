@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use posthaste::dialect::Selection;
 use posthaste::internal::refused_outcome;
 use posthaste::{
-    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
+    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
     RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 
@@ -34,6 +34,10 @@ impl Store for MySqlStore {
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
         self.0.settler.begin_attempt(attempt).await.map_err(refused_outcome)
+    }
+
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        self.0.settler.is_pending(record).await
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {

@@ -68,6 +68,7 @@ pub(super) async fn check_all(fixture: &Fixture, state: &str, relay: Uuid, after
         ("stats", &[&10_001_i64, &no_ids], 500_000),
         ("dead_page", &[&i64::MIN, &100_i64, &no_ids, &None::<i64>], 500),
         ("show", &[&nil], 10),
+        ("is_pending", &[&nil], 10),
     ];
     for (name, params, max_buffers) in cases {
         fixture.check(state, name, params, *max_buffers).await;

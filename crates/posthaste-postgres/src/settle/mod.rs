@@ -18,7 +18,7 @@ use crate::table::value::{count, lane, sequence, stored_attempts, stored_lane};
 use crate::table::{Table, statements};
 
 statements! {
-    begin_attempt, mark_by_ctid, delete_by_ctid, settle, settle_processed, settle_delete, still_pending;
+    begin_attempt, is_pending, mark_by_ctid, delete_by_ctid, settle, settle_processed, settle_delete, still_pending;
     fragments: fence, matches_ctids
 }
 
@@ -128,6 +128,11 @@ impl Settler {
         ];
         let sql = &self.sql.begin_attempt;
         Ok(!self.table.query(Purpose::Settle, "recording an attempt", sql, params).await?.is_empty())
+    }
+
+    pub(crate) async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        let (sql, params): (_, Params<'_>) = (&self.sql.is_pending, &[(record.id.as_uuid(), Type::UUID)]);
+        Ok(!self.table.query(Purpose::Settle, "checking a message", sql, params).await?.is_empty())
     }
 }
 

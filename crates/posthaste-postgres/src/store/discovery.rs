@@ -24,4 +24,14 @@ impl PostgresStore {
         let names = rows.iter().map(|row| (text(row.get(0)), row.get::<_, Option<_>>(1).map(text)));
         Ok((own.to_owned(), names.collect()))
     }
+
+    /// Identifies the running server with the database, whichever address leads to it, and returns the store's schema.
+    #[doc(hidden)]
+    pub async fn locate(&self) -> Result<(String, String), Error> {
+        let table = self.table().await?;
+        let row = table
+            .query_one(Purpose::Other, "identifying the server", include_str!("locate.sql"), &[])
+            .await?;
+        Ok((text(row.get(0)), table.name().schema().to_owned()))
+    }
 }

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use posthaste::dialect::Selection;
 use posthaste::internal::refused_outcome;
 use posthaste::{
-    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
+    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
     RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 
@@ -38,6 +38,10 @@ impl Store for PostgresStore {
         self.jobs().await?.settler.begin_attempt(attempt).await.map_err(refused_outcome)
     }
 
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        self.jobs().await?.settler.is_pending(record).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.jobs().await?.settler.settle(request).await.map_err(refused_outcome)
     }
@@ -56,5 +60,9 @@ impl Store for PostgresStore {
 
     async fn rung(&self) {
         self.waker().woken().await;
+    }
+
+    fn receives_notifications(&self) -> Option<bool> {
+        Some(self.is_listening())
     }
 }

@@ -89,6 +89,13 @@ impl Settler {
         })
     }
 
+    pub(crate) fn is_pending(&self, session: &mut Session, record: &RecordRef) -> Result<bool, Error> {
+        self.table.read(session, "checking a message", |tx| {
+            let is_same = tx.with_pending_id(record.position.major, |id| Ok(message_id(id) == record.id))?;
+            Ok(is_same.unwrap_or(false))
+        })
+    }
+
     /// Whether the relay still owns a lane under this token.
     fn owns_lane(&self, tx: &Transaction<'_>, relay: &str, token: (Lane, i64)) -> rusqlite::Result<bool> {
         let (Lane(lane), token) = token;

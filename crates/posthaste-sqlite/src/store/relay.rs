@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use posthaste::dialect::Selection;
 use posthaste::internal::refused_outcome;
 use posthaste::{
-    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
+    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
     RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 
@@ -48,6 +48,13 @@ impl Store for SqliteStore {
         self.run(move |jobs, session| jobs.settler.begin_attempt(session, &attempt))
             .await
             .map_err(refused_outcome)
+    }
+
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        let record = *record;
+        self.connections()
+            .run(Purpose::Read, &self.jobs, move |jobs, session| jobs.settler.is_pending(session, &record))
+            .await
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {

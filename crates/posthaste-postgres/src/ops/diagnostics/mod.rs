@@ -128,6 +128,13 @@ impl Diagnostics<'_> {
             let missing: Option<&str> = row.get("missing");
             privileges.extend(missing.map(|missing| format!("{missing} ON {}", table.qualified(suffix))));
         }
+        // A relay runs without this one, but one command should grant everything.
+        if let Ok(sequence) = self.sequence_settings().await
+            && !privileges.is_empty()
+            && !sequence.get::<_, bool>("is_readable")
+        {
+            privileges.push(format!("SELECT ON SEQUENCE {}", sequence.get::<_, &str>("name")));
+        }
         for suffix in INDEXES {
             if self.relation(suffix, &[]).await?.is_none() {
                 indexes.push(table.derived(suffix));
@@ -152,9 +159,15 @@ impl Diagnostics<'_> {
         self.table.finish(session, OPERATION, findings)
     }
 
+    async fn sequence_settings(&self) -> Result<Row, Error> {
+        let (schema, name) = (self.table.name().schema(), self.table.name().derived(""));
+        let params = [(&schema as _, Type::TEXT), (&name as _, Type::TEXT)];
+        self.table.query_one(Purpose::Other, OPERATION, include_str!("sequence.sql"), &params).await
+    }
+
     async fn sequence(&self, role: &str) -> Result<Finding, Error> {
         let check = "sequence";
-        let sequence = self.row(include_str!("sequence.sql")).await?;
+        let sequence = self.sequence_settings().await?;
         let name: &str = sequence.get("name");
         if sequence.get("is_unordered") {
             let message = format!("{name} caches values or counts down, which breaks the order within a key");

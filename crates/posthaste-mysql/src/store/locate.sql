@@ -1,0 +1,2 @@
+-- The upper bits of UUID_SHORT are the server's start time in seconds. MariaDB has no server_uuid, and skips the comment.
+SELECT CONCAT_WS(' ', @@hostname, @@port, HEX(@@datadir), @@server_id, UUID_SHORT() >> 24 /*!50700 , @@server_uuid */) AS server
