@@ -6,7 +6,9 @@
 
 use std::ops::Range;
 
-use posthaste_testkit::simulation::{Scenario, Weather, check_replay, simulate, simulate_scenario};
+use posthaste_testkit::simulation::{
+    Scenario, Weather, check_replay, simulate, simulate_scenario, simulate_spread,
+};
 
 const RANDOM_SEEDS: u64 = 25;
 const MAX_FAILURES: usize = 20;
@@ -50,6 +52,11 @@ fn destination_faults_repeat_no_acknowledged_message() {
 #[test]
 fn crashes_and_store_faults_lose_nothing_and_keep_order() {
     random(Weather::Storm, 2);
+}
+
+#[test]
+fn spreading_traffic_over_many_outboxes_changes_no_outcome_and_little_waiting() {
+    check(seeds(3_000_000, RANDOM_SEEDS, |count| count), simulate_spread);
 }
 
 #[test]

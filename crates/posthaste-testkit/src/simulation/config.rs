@@ -113,6 +113,11 @@ impl Config {
         }
     }
 
+    /// Whether each relay is in a group with the relay of another outbox.
+    pub(super) fn has_neighbour(&self) -> bool {
+        !self.real_time && self.seed % 4 == 3
+    }
+
     /// The divisor of the engine's internal limits, so that small workloads exceed them.
     pub(super) fn limit_divisor(&self) -> usize {
         // Scenarios compare rates, so their limits shrink with the window.

@@ -266,6 +266,12 @@ impl Store for Database {
         self.store.begin_attempt(&attempt).await
     }
 
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        let mut record = *record;
+        self.state.lock().sequence.internalize(&mut record.position);
+        self.store.is_pending(&record).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         // Processed rows are needed only for replays, and slow down `MemoryStore`'s scans.
         let mut request = SettleRequest { delete_processed: !self.keeps_processed, ..request.clone() };

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use fastrand::Rng;
 use posthaste::{
     BeginAttempt, DueRecords, Error, ErrorKind, FetchRequest, Fetched, Key, Keys, LeaseRequest, Leases,
-    MessageId, Page, Position, ReadRequest, Record, RelayId, RelayReport, SettleReport, SettleRequest, Store,
-    UpkeepReport, UpkeepRequest,
+    MessageId, Page, Position, ReadRequest, Record, RecordRef, RelayId, RelayReport, SettleReport,
+    SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 use tokio::time::{Instant, sleep};
 
@@ -108,6 +108,10 @@ impl Store for FaultyStore {
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
         self.call("begin_attempt", self.store.begin_attempt(attempt)).await
+    }
+
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        self.call("is_pending", self.store.is_pending(record)).await
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {

@@ -4,18 +4,22 @@
 //! only the public API checks order, progress and resource bounds while the faults last.
 //!
 //! A failure reports the seed, the configuration and the relevant history. Set `POSTHASTE_HISTORY` to get all of it.
+//!
+//! [`simulate_spread`] simulates a process with many outboxes.
 
 mod config;
 mod database;
 mod faulty_store;
 mod history;
 mod memory_meter;
+mod neighbour;
 mod oracle;
 mod publisher;
 mod random_run;
 mod repairs;
 mod scenarios;
 mod sequence;
+mod spread;
 mod workload;
 mod world;
 
@@ -25,6 +29,7 @@ use std::time::Duration;
 pub use self::config::Weather;
 use self::config::{Config, Profile};
 pub use self::scenarios::Scenario;
+pub use self::spread::simulate_spread;
 use self::world::World;
 use crate::StoreFixture;
 
@@ -142,12 +147,16 @@ fn in_real_time<F: StoreFixture>(config: Config, script: impl AsyncFnOnce(&World
     });
 }
 
+fn virtual_runtime() -> tokio::runtime::Runtime {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("the runtime can be created")
+}
+
 fn on_virtual_time(
     config: Config,
     script: impl AsyncFnOnce(&World) -> Result<(), String>,
 ) -> Result<World, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    runtime.expect("the runtime can be created").block_on(async {
+    virtual_runtime().block_on(async {
         let world = World::simulated(Arc::new(config));
         world.run(script).await?;
         Ok(world)

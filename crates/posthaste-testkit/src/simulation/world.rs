@@ -16,6 +16,7 @@ use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS, Weather};
 use super::database::Database;
 use super::faulty_store::FaultyStore;
 use super::memory_meter::MemoryMeter;
+use super::neighbour;
 use super::oracle::{Health, Oracle};
 use super::publisher::{FaultyPublisher, PUBLISH_TIMEOUT};
 use super::workload::Spec;
@@ -223,9 +224,16 @@ impl World {
     }
 
     pub(super) fn start_with(&self, roles: Vec<Role>) -> RunningRelay {
-        let (number, relay) = self.relay(&roles);
-        let handle = relay.handle();
-        RunningRelay { roles, number, handle, task: tokio::spawn(relay.run_until(std::future::pending())) }
+        let group = RelayGroup::new();
+        let (number, relay) = self.relay(&roles, &group);
+        let (handle, config, rng) = (relay.handle(), self.config.clone(), self.rng());
+        let never = async move {
+            if config.has_neighbour() {
+                neighbour::run(group, config, rng).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        RunningRelay { roles, number, handle, task: tokio::spawn(relay.run_until(never)) }
     }
 
     pub(super) async fn stop(&self, relay: RunningRelay) -> Result<(), String> {
@@ -264,7 +272,8 @@ impl World {
     }
 
     async fn drain_expecting(&self, is_expected: impl Fn(&usize) -> bool) -> Result<(), String> {
-        let (start, (_, relay)) = (Instant::now(), self.relay(&vec![Role::Served; self.config.destinations]));
+        let roles = vec![Role::Served; self.config.destinations];
+        let (start, (_, relay)) = (Instant::now(), self.relay(&roles, &RelayGroup::new()));
         // On a task, so that a panic is reported with the seed and the history.
         let result =
             tokio::spawn(relay.drain()).await.map_err(|error| format!("the drain failed: {error}"))?;
@@ -277,7 +286,7 @@ impl World {
         oracle.verdict()
     }
 
-    fn relay(&self, roles: &[Role]) -> (usize, Relay) {
+    fn relay(&self, roles: &[Role], group: &RelayGroup) -> (usize, Relay) {
         *self.relays_started.lock() += 1;
         let (config, number) = (&self.config, *self.relays_started.lock());
         self.oracle().log(format!("relay {number} starts with {roles:?}"));
@@ -293,6 +302,7 @@ impl World {
         };
         let retry = RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400));
         let builder = Relay::builder(Arc::new(store))
+            .group(group)
             .lease(config.lease)
             .max_in_flight(config.in_flight)
             .window_rows(config.window_rows)
@@ -306,9 +316,6 @@ impl World {
             .observer(Events { oracle: self.oracle.clone(), relay: number })
             .seed(self.rng().u64(..))
             .simulated(config.limit_divisor());
-        // In a group, a share of the buffer varies with its use. It stays below the oracle's limit for two destinations.
-        let is_grouped = config.seed % 4 == 3 && config.destinations <= 2;
-        let builder = if is_grouped { builder.group(&RelayGroup::new()) } else { builder };
         (number, self.add_routes(builder, number, roles).build().expect("the settings are valid"))
     }
 
