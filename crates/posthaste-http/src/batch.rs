@@ -83,7 +83,7 @@ impl Batcher {
         };
         let (url, event) = encode(first)?;
         let mut batch = Batch { url, body: format!("[{event}"), messages: vec![first.id], invalid: None };
-        let limit = self.limit.get(Instant::now());
+        let limit = self.limit.get(&batch.url, Instant::now());
         for record in rest {
             match encode(record) {
                 // A target's name has only a short hash of a header, so two URLs can share it.

@@ -116,9 +116,9 @@ impl HttpPublisher {
         let (sent, bytes) = (messages.len(), body.len());
         let post = async {
             let headers = headers.for_batch(&batch::id(&messages), body.as_bytes(), SystemClock.now())?;
-            let response = self.post(url, headers, body.into()).await?;
+            let response = self.post(url.clone(), headers, body.into()).await?;
             if response.status() == StatusCode::PAYLOAD_TOO_LARGE {
-                batcher.limit.refused(messages, bytes, Instant::now());
+                batcher.limit.refused(url, messages, bytes, Instant::now());
             }
             self.check(response).await
         };
