@@ -6,10 +6,10 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use crate::addition::Addition;
-use crate::admin::{Admin, Count, Migration, Stats};
+use crate::admin::{Admin, Migration, Stats};
 use crate::diagnostics::Finding;
 use crate::error::{Error, ErrorKind};
-use crate::ops::Health;
+use crate::ops::{Health, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
 const MIGRATE: &str = "run `posthaste migrate` with the same --database-url and --table";
@@ -267,40 +267,15 @@ pub fn partitions(ahead: Option<Duration>) -> Finding {
 
 /// Checks that relays are running, and reports their outages, and the messages and destinations that wait for an operator.
 pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
-    match admin.stats(Some(MAX_COUNTED)).await {
-        Ok(stats) => [delivery_findings(&stats), Health::load(admin, &stats).await.diagnose()].concat(),
-        Err(error) => vec![incomplete("relays", &error)],
-    }
-}
-
-fn delivery_findings(stats: &Stats) -> Vec<Finding> {
-    let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
-    let mut findings = vec![match live.len() {
-        0 => {
-            Finding::warning("relays", "no relay is running", "start one: `posthaste relay --to DESTINATION`")
-        }
-        count => {
-            let Stats { lanes_leased, lanes_total, .. } = stats;
-            Finding::ok("relays", format!("{count} running, {lanes_leased} of {lanes_total} lanes leased"))
-        }
-    }];
-    for destination in stats.destinations.iter().filter(|destination| destination.paused_for.is_some()) {
-        let name = &destination.name;
-        let fix = format!("run `posthaste resume {name}`");
-        findings.push(Finding::warning("paused", format!("destination {name} is paused"), fix));
-    }
-    if live.iter().any(|relay| relay.unrouted > 0) {
-        let fix = "add a route for them; `posthaste list --state ready` shows their event types";
-        findings.push(Finding::warning("routes", "some messages match no route", fix));
-    }
-    let total = |Count { count, capped }| format!("{count}{}", if capped { "+" } else { "" });
-    if stats.dead.count > 0 {
-        let fix = "inspect them with `posthaste list --group-by error`, then redrive or discard them";
-        findings.push(Finding::warning("dead_letters", format!("dead letters: {}", total(stats.dead)), fix));
-    }
-    if stats.blocked.count > 0 {
-        let message = format!("messages blocked by an earlier one of their key: {}", total(stats.blocked));
-        findings.push(Finding::info("blocked", message, "run `posthaste explain`"));
-    }
-    findings
+    let stats = match admin.stats(Some(MAX_COUNTED)).await {
+        Ok(stats) => stats,
+        Err(error) => return vec![incomplete("relays", &error)],
+    };
+    let (health, Stats { lanes_leased, lanes_total, .. }) = (Health::load(admin, &stats).await, &stats);
+    let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count();
+    let running = (live > 0).then(|| {
+        Finding::ok("relays", format!("{live} running, {lanes_leased} of {lanes_total} lanes leased"))
+    });
+    let problems = problems(&stats, &health).into_iter().map(|problem| problem.finding);
+    running.into_iter().chain(problems).chain(health.diagnose_reports()).collect()
 }

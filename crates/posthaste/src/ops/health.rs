@@ -155,30 +155,9 @@ impl Health {
         failures.chain(self.unsettled.iter().map(unsettled)).chain(self.unreported()).collect()
     }
 
-    /// The [`findings`](Self::findings) in the format of `doctor`.
-    pub fn diagnose(&self) -> Vec<crate::Finding> {
-        use crate::Finding as Check;
-        let diagnose = |Finding { cause, summary, commands }| {
-            let fix = |advice: &str| match commands.first() {
-                Some(command) => format!("{advice}; run `{command}`"),
-                None => advice.to_owned(),
-            };
-            match cause {
-                Cause::Unavailable => {
-                    Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
-                }
-                Cause::Throttled => Check::warning("outage", summary, fix("check its load and its own logs")),
-                Cause::FailingTarget => {
-                    Check::warning("targets", summary, fix("repair the target, or cancel its messages"))
-                }
-                Cause::FailingRelay => {
-                    Check::warning("relays", summary, fix("check that relay's URL, credentials and network"))
-                }
-                Cause::Unsettled => Check::error("unsettled", summary, fix("remove what refuses the update")),
-                _ => Check::info("reports", summary, fix("upgrade all relays")),
-            }
-        };
-        self.findings().into_iter().map(diagnose).collect()
+    /// The note that a relay does not report, in the format of `doctor`.
+    pub(crate) fn diagnose_reports(&self) -> Option<crate::Finding> {
+        self.unreported().map(diagnosis)
     }
 
     fn unreported(&self) -> Option<Finding> {
@@ -191,6 +170,29 @@ impl Health {
         };
         let summary = format!("the state of the destinations is unknown: {cause}");
         Some(Finding::new(Cause::Unreported, summary, command))
+    }
+}
+
+/// A finding in the format of `doctor`.
+pub(super) fn diagnosis(Finding { cause, summary, commands }: Finding) -> crate::Finding {
+    use crate::Finding as Check;
+    let fix = |advice: &str| match commands.first() {
+        Some(command) => format!("{advice}; run `{command}`"),
+        None => advice.to_owned(),
+    };
+    match cause {
+        Cause::Unavailable => {
+            Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
+        }
+        Cause::Throttled => Check::warning("outage", summary, fix("check its load and its own logs")),
+        Cause::FailingTarget => {
+            Check::warning("targets", summary, fix("repair the target, or cancel its messages"))
+        }
+        Cause::FailingRelay => {
+            Check::warning("relays", summary, fix("check that relay's URL, credentials and network"))
+        }
+        Cause::Unsettled => Check::error("unsettled", summary, fix("remove what refuses the update")),
+        _ => Check::info("reports", summary, fix("upgrade all relays")),
     }
 }
 

@@ -35,6 +35,7 @@ mod finding;
 mod health;
 mod operations;
 mod plan;
+mod problems;
 mod ranking;
 mod repair;
 mod scanner;
@@ -53,6 +54,8 @@ pub use self::finding::{Cause, Finding};
 pub use self::health::{DeliveryState, DestinationHealth, Health, Incident};
 pub use self::operations::Operations;
 pub use self::plan::{Plan, Skipped};
+#[doc(hidden)]
+pub use self::problems::{Problem, ProblemKind, Urgency, problems};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 pub use self::repair::Repair;
 pub use self::search::{Cursor, Search, SearchPage};

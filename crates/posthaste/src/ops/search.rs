@@ -47,6 +47,9 @@ pub struct SearchPage {
     pub timed_out: bool,
     /// After a timeout, the [`Addition`](crate::Addition) that would make this search fast.
     pub suggested_index: Option<&'static str>,
+    /// For each match, where to continue after it.
+    #[doc(hidden)]
+    pub cursors: Vec<Cursor>,
 }
 
 /// An opaque, URL-safe position in a search. It stays valid when messages change or are deleted.
@@ -113,8 +116,10 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
         Some((cursor, _)) if has_more => Some(cursor.clone()),
         _ => timed_out.then_some(Cursor { after: scanner.request.after, segment: None }),
     };
+    let (cursors, messages) = found.into_iter().unzip();
     Ok(SearchPage {
-        messages: found.into_iter().map(|(_, entry)| entry).collect(),
+        messages,
+        cursors,
         next,
         timed_out,
         suggested_index: scanner.missing_index.filter(|_| timed_out),

@@ -1,0 +1,121 @@
+//! What is wrong with an outbox. `status`, `doctor` and the dashboard all present this list.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use super::finding::Cause;
+use super::health::{DeliveryState, Health, diagnosis, resume, unsettled};
+use crate::{Count, Finding, Stats};
+
+/// The threshold of the alert `PosthasteLag`.
+const MAX_LAG: Duration = Duration::from_mins(1);
+
+/// Something that keeps messages from being delivered, or that an operator should resolve.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Problem {
+    /// What kind it is.
+    pub kind: ProblemKind,
+    /// How urgent it is.
+    pub urgency: Urgency,
+    /// A few words, such as `rabbit unavailable`.
+    pub label: String,
+    /// Its description and its fix.
+    pub finding: Finding,
+}
+
+/// The kinds of [`Problem`], the most serious first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "`problems` describes each")]
+pub enum ProblemKind {
+    NoRelay,
+    Unavailable,
+    Unsettled,
+    Degraded,
+    Unserved,
+    Dead,
+    Lag,
+    Blocked,
+    Unrouted,
+    Paused,
+}
+
+/// How urgently a [`Problem`] needs attention, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// No message is affected yet.
+    Latent,
+    /// Some messages wait.
+    Degraded,
+    /// Messages cannot be delivered.
+    Failing,
+}
+
+/// The problems of an outbox, the most urgent first. It is healthy if there are none.
+pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
+    use ProblemKind as Kind;
+    let mut problems = Vec::new();
+    let mut add = |kind, label: &str, finding| {
+        let urgency = match kind {
+            Kind::NoRelay if stats.ready.count + stats.waiting.count == 0 => Urgency::Latent,
+            Kind::NoRelay | Kind::Unavailable | Kind::Unsettled => Urgency::Failing,
+            _ => Urgency::Degraded,
+        };
+        problems.push(Problem { kind, urgency, label: label.to_owned(), finding });
+    };
+    let live = || stats.relays.iter().filter(|relay| relay.lease_left.is_some());
+    let has_relay = live().next().is_some();
+    if !has_relay {
+        let fix = "start one: `posthaste relay --to DESTINATION`";
+        add(Kind::NoRelay, "no relay", Finding::warning("relays", "no relay is running", fix));
+    }
+    for destination in &health.destinations {
+        let name = &destination.name;
+        if destination.state == DeliveryState::Paused {
+            let (message, fix) =
+                (format!("destination {name} is paused"), format!("run `posthaste {}`", resume(name)));
+            add(Kind::Paused, &format!("{name} paused"), Finding::warning("paused", message, fix));
+        }
+        // The outbox also remembers destinations that are no longer used.
+        if destination.state == DeliveryState::NoRelay && has_relay && stats.ready.count > 0 {
+            let (message, fix) =
+                (format!("no relay serves destination {name}"), "start one if messages are routed to it");
+            add(Kind::Unserved, &format!("no relay for {name}"), Finding::warning("relays", message, fix));
+        }
+        for finding in destination.findings() {
+            let (kind, condition) = match finding.cause {
+                Cause::Unavailable => (Kind::Unavailable, "unavailable"),
+                Cause::Throttled => (Kind::Degraded, "throttled"),
+                _ => (Kind::Degraded, "degraded"),
+            };
+            add(kind, &format!("{name} {condition}"), diagnosis(finding));
+        }
+    }
+    for message in &health.unsettled {
+        add(Kind::Unsettled, "unsettled messages", diagnosis(unsettled(message)));
+    }
+    let total = |Count { count, capped }| format!("{count}{}", if capped { "+" } else { "" });
+    if stats.dead.count > 0 {
+        let fix = "inspect them with `posthaste list --group-by error`, then redrive or discard them";
+        let message = format!("dead letters: {}", total(stats.dead));
+        add(Kind::Dead, "dead letters", Finding::warning("dead_letters", message, fix));
+    }
+    if stats.oldest_ready_age.is_some_and(|age| age > MAX_LAG) {
+        let message = "the oldest ready message has waited for more than a minute";
+        add(Kind::Lag, "old backlog", Finding::warning("lag", message, "run `posthaste explain`"));
+    }
+    if stats.blocked.count > 0 {
+        let message = format!("messages blocked by an earlier one of their key: {}", total(stats.blocked));
+        add(Kind::Blocked, "blocked keys", Finding::info("blocked", message, "run `posthaste explain`"));
+    }
+    if live().any(|relay| relay.unrouted > 0) {
+        let fix = "add a route for them; `posthaste list --state ready` shows their event types";
+        add(
+            Kind::Unrouted,
+            "unrouted messages",
+            Finding::warning("routes", "some messages match no route", fix),
+        );
+    }
+    problems.sort_by_key(|problem| Reverse(problem.urgency));
+    problems
+}
