@@ -1,11 +1,16 @@
 //! Runs and logs changes. Each has its own task, so closing the tab neither interrupts it nor loses its log line.
 
+use std::net::SocketAddr;
+
+use axum::extract::ConnectInfo;
+use axum::http::Extensions;
 use posthaste::Error;
 use posthaste::ops::{Action, Repair, shell_quote};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::context::Context;
+use crate::access::User;
+use crate::context::{Context, Settings};
 use crate::history::Progress;
 use crate::view::format::counted;
 
@@ -70,7 +75,7 @@ impl Change {
                 let mut plan = cx.app.operations.plan(repair, |_| {}).await?;
                 if plan.total() > BATCH_ROWS as u64 {
                     // Leaves a record in case the process ends between two batches.
-                    log(cx, self, 0, None, "dashboard bulk change started");
+                    cx.actor.log(&cx.app.settings, self, 0, None, "dashboard bulk change started");
                 }
                 while !plan.is_finished() {
                     plan.apply_batch(BATCH_ROWS).await?;
@@ -97,7 +102,7 @@ impl Change {
     pub(crate) fn start(self, cx: Context, subject: String) -> JoinHandle<()> {
         let progress = cx.app.changes.add(Progress {
             command: self.command(),
-            user: cx.user.clone(),
+            user: cx.actor.user.clone(),
             started_at: cx.now,
             subject,
             changed: 0,
@@ -106,26 +111,42 @@ impl Change {
         });
         tokio::spawn(async move {
             let outcome = self.apply(&cx, &progress).await.map_err(|error| error.to_string());
-            let message = if outcome.is_ok() { "dashboard change" } else { "dashboard change failed" };
-            log(&cx, &self, progress.borrow().changed, outcome.as_ref().err(), message);
+            cx.actor.log_result(&cx.app.settings, &self, progress.borrow().changed, outcome.as_ref().err());
             cx.app.sampler.refresh().await;
             progress.send_modify(|progress| progress.outcome = Some(outcome));
         })
     }
 }
 
-fn log(cx: &Context, change: &Change, changed: u64, error: Option<&String>, message: &str) {
-    let peer = cx.peer.map(|peer| peer.ip().to_string());
-    let command = cx.command(&change.command());
-    let outbox = cx.app.settings.outbox.as_deref();
-    tracing::info!(
-        action = change.verb(),
-        outbox,
-        changed,
-        user = cx.user,
-        peer,
-        command,
-        error,
-        "{message}"
-    );
+/// Who sent a request.
+#[derive(Clone)]
+pub(crate) struct Actor {
+    pub(crate) user: String,
+    peer: Option<SocketAddr>,
+}
+
+impl Actor {
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        Self {
+            user: extensions.get::<User>().map_or("anonymous", |user| &user.0).to_owned(),
+            peer: extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0),
+        }
+    }
+
+    pub(crate) fn log_result(
+        &self,
+        settings: &Settings,
+        change: &Change,
+        changed: u64,
+        error: Option<&String>,
+    ) {
+        let message = if error.is_none() { "dashboard change" } else { "dashboard change failed" };
+        self.log(settings, change, changed, error, message);
+    }
+
+    fn log(&self, settings: &Settings, change: &Change, changed: u64, error: Option<&String>, message: &str) {
+        let (user, peer) = (&self.user, self.peer.map(|peer| peer.ip().to_string()));
+        let (outbox, command) = (settings.outbox.as_deref(), settings.command(&change.command()));
+        tracing::info!(action = change.verb(), outbox, changed, user, peer, command, error, "{message}");
+    }
 }

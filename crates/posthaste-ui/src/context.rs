@@ -1,18 +1,17 @@
 //! The state shared by all requests, and the context of one request.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use axum::Extension;
 use axum::extract::rejection::ExtensionRejection;
-use axum::extract::{ConnectInfo, FromRequestParts, OriginalUri};
+use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::request::Parts;
 use axum::http::{Extensions, Uri};
 use posthaste::ops::{Operations, format_aggregate, shell_quote};
 use posthaste::{Admin, Clock, Key, MessageId, Route, SystemClock};
 
-use crate::access::User;
+use crate::changes::Actor;
 use crate::history::Changes;
 use crate::query::Query;
 use crate::sampler::Sampler;
@@ -43,6 +42,14 @@ impl Settings {
         settings
     }
 
+    /// Adds the global options to a `posthaste` command.
+    pub(crate) fn command(&self, command: &str) -> String {
+        match command.strip_prefix("posthaste ") {
+            Some(arguments) => format!("{} {arguments}", self.cli),
+            None => command.to_owned(),
+        }
+    }
+
     /// Adds the global options to the commands that a sentence quotes.
     pub(crate) fn with_options(&self, text: &str) -> String {
         text.replace("`posthaste ", &format!("`{} ", self.cli))
@@ -71,8 +78,7 @@ pub(crate) struct Context {
     pub(crate) app: Arc<App>,
     pub(crate) query: Query,
     pub(crate) now: SystemTime,
-    pub(crate) user: String,
-    pub(crate) peer: Option<SocketAddr>,
+    pub(crate) actor: Actor,
     /// The last path segment. axum's `Path` would also see the parameters of the mount prefix.
     pub(crate) segment: String,
     /// See [`root_url`].
@@ -95,10 +101,7 @@ impl Context {
 
     /// Adds the configured global options to a `posthaste` command.
     pub(crate) fn command(&self, command: &str) -> String {
-        match command.strip_prefix("posthaste ") {
-            Some(arguments) => format!("{} {arguments}", self.app.settings.cli),
-            None => command.to_owned(),
-        }
+        self.app.settings.command(command)
     }
 }
 
@@ -111,8 +114,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Context {
             app,
             query: Query::of(&parts.uri),
             now: SystemClock.now(),
-            user: parts.extensions.get::<User>().map_or("anonymous", |user| &user.0).to_owned(),
-            peer: parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0),
+            actor: Actor::of(&parts.extensions),
             segment: parts.uri.path().rsplit('/').next().unwrap_or_default().to_owned(),
             root: root_url(&parts.uri, &parts.extensions),
         })

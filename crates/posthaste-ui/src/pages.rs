@@ -3,9 +3,11 @@
 mod action;
 mod activity;
 mod dead;
+mod find_all;
 mod message;
 mod outboxes;
 mod overview;
+mod pause_all;
 mod relays;
 mod search;
 mod timeline;
@@ -43,6 +45,8 @@ pub(crate) fn many(outboxes: Outboxes, settings: Settings) -> Router {
         .route("/", get(outboxes::list))
         .route("/outboxes", get(outboxes::list))
         .route("/outboxes/", get(outboxes::list))
+        .route("/find", get(find_all::show))
+        .route("/actions/{verb}", get(pause_all::confirm).post(pause_all::submit))
         .merge(assets())
         .fallback(outboxes::not_found)
         .with_state(site)

@@ -28,7 +28,7 @@ pub(crate) struct Member {
     /// Whether the schema has been verified since the last failure.
     is_migrated: AtomicBool,
     visit: Mutex<Option<Visit>>,
-    changes: Arc<Changes>,
+    pub(crate) changes: Arc<Changes>,
     pub(super) check: watch::Sender<CheckState>,
 }
 
@@ -98,9 +98,14 @@ impl Member {
             None => self.start_visit(&settings, expires).await?,
         };
         // The visitor may repair something, and then expects the list to show it.
-        self.check.send_modify(|check| check.since = None);
+        self.expire_check();
         let operations = settings.operations(&admin);
         Ok(App { admin, operations, settings, sampler, changes: self.changes.clone() })
+    }
+
+    /// Makes the list read this outbox again.
+    pub(crate) fn expire_check(&self) {
+        self.check.send_modify(|check| check.since = None);
     }
 
     async fn start_visit(self: &Arc<Self>, settings: &Settings, expires: Instant) -> Result<Visit, Error> {
@@ -123,7 +128,7 @@ impl Member {
     }
 
     /// Opens the store, if its tables are up to date.
-    async fn open(&self) -> Result<Arc<dyn Admin>, Error> {
+    pub(super) async fn open(&self) -> Result<Arc<dyn Admin>, Error> {
         let admin = (self.outbox.open)()?;
         if !self.is_migrated.load(Ordering::Relaxed) && !admin.pending_migrations().await?.is_empty() {
             let text = "the tables are missing or out of date; run `posthaste migrate`";
@@ -140,7 +145,7 @@ async fn end_visit_when_idle(member: Weak<Member>) {
     }
 }
 
-async fn bounded<T>(query: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+pub(super) async fn bounded<T>(query: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let timed_out = |_| Error::new(ErrorKind::Unavailable, format!("no response within {TIMEOUT:?}"));
     timeout(TIMEOUT, query).await.map_err(timed_out)?
 }

@@ -1,12 +1,10 @@
-//! The health of one outbox. The rules are those of its own pages and of the alerts in `ops/prometheus`.
+//! The health of one outbox in the list.
 
-use std::time::{Duration, SystemTime};
+use std::cmp::Reverse;
+use std::time::SystemTime;
 
-use posthaste::ops::{Cause, Health};
+use posthaste::ops::{Health, ProblemKind, problems};
 use posthaste::{Clock, Error, ErrorKind, Stats, SystemClock};
-
-/// The threshold of the alert `PosthasteLag`.
-const MAX_LAG: Duration = Duration::from_mins(1);
 
 /// The kinds of problem, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,14 +13,8 @@ pub(crate) enum Problem {
     Unreadable,
     Slow,
     NotMigrated,
-    NoRelay,
-    Unavailable,
-    Unsettled,
-    Degraded,
-    Dead,
-    Lag,
-    Unrouted,
-    Paused,
+    /// A problem of an outbox that could be read.
+    Found(ProblemKind),
 }
 
 /// The result of one check.
@@ -36,24 +28,12 @@ pub(crate) struct Summary {
 
 impl Summary {
     pub(super) fn new(stats: Stats, health: &Health) -> Self {
-        let live = || stats.relays.iter().filter(|relay| relay.lease_left.is_some());
-        let rules = [
-            (Problem::NoRelay, live().next().is_none()),
-            (Problem::Dead, stats.dead.count > 0),
-            (Problem::Lag, stats.oldest_ready_age.is_some_and(|age| age > MAX_LAG)),
-            (Problem::Unrouted, live().any(|relay| relay.unrouted > 0)),
-        ];
-        let broken =
-            rules.into_iter().filter(|(_, applies)| *applies).map(|(problem, _)| (problem, String::new()));
-        let reported = health.findings().into_iter().filter_map(|finding| match finding.cause {
-            Cause::Unreported => None,
-            Cause::Unavailable => Some((Problem::Unavailable, finding.summary)),
-            Cause::Unsettled => Some((Problem::Unsettled, finding.summary)),
-            _ => Some((Problem::Degraded, finding.summary)),
-        });
-        let paused = stats.destinations.iter().filter(|destination| destination.paused_for.is_some());
-        let paused = paused.map(|destination| (Problem::Paused, format!("{} is paused", destination.name)));
-        let mut problems: Vec<_> = broken.chain(reported).chain(paused).collect();
+        let describe = |problem: posthaste::ops::Problem| {
+            use ProblemKind::{Blocked, Dead, Lag, NoRelay, Unrouted};
+            let is_explained = matches!(problem.kind, NoRelay | Dead | Lag | Blocked | Unrouted);
+            (Problem::Found(problem.kind), if is_explained { String::new() } else { problem.finding.message })
+        };
+        let mut problems: Vec<_> = problems(&stats, health).into_iter().map(describe).collect();
         problems.sort_by_key(|(problem, _)| *problem);
         problems.dedup_by_key(|(problem, _)| *problem);
         Self { at: SystemClock.now(), stats: Some(stats), problems }
@@ -76,8 +56,8 @@ impl Summary {
         Self { at: SystemClock.now(), stats: None, problems: vec![(problem, detail)] }
     }
 
-    /// Zero if healthy. A problem outweighs all less urgent ones together.
-    pub(crate) fn urgency(&self) -> u32 {
-        self.problems.iter().map(|(problem, _)| 1 << (Problem::Paused as u32 - *problem as u32)).sum()
+    /// Empty if healthy, and greater if more urgent. A problem outweighs all less urgent ones together.
+    pub(crate) fn urgency(&self) -> Vec<Reverse<Problem>> {
+        self.problems.iter().map(|(problem, _)| Reverse(*problem)).collect()
     }
 }

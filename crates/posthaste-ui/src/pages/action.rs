@@ -79,15 +79,15 @@ pub(super) async fn submit(cx: Context) -> Response {
     Redirect::to(&cx.url("activity")).into_response()
 }
 
+pub(super) fn read_only() -> Page {
+    Page::problem(StatusCode::FORBIDDEN, "Read-only", "This dashboard is read-only and cannot make changes.")
+}
+
 impl Proposal {
     fn parse(cx: &Context) -> Result<Self, Page> {
         let verb = cx.segment.as_str();
         if cx.app.settings.read_only {
-            return Err(Page::problem(
-                StatusCode::FORBIDDEN,
-                "Read-only",
-                "This dashboard is read-only and cannot make changes.",
-            ));
+            return Err(read_only());
         }
         let (label, action, effect) =
             ACTIONS.into_iter().find(|(label, ..)| label.to_lowercase() == verb).ok_or_else(|| {

@@ -8,8 +8,10 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use maud::{Markup, html};
+use posthaste::ops::ProblemKind;
 use posthaste::{Clock, Count, Stats, SystemClock};
 
+use super::pause_all;
 use crate::context::{Settings, root_url};
 use crate::outboxes::check::Checker;
 use crate::outboxes::set::{Outboxes, segment};
@@ -66,7 +68,11 @@ pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Res
 
     let mut rows: Vec<Row<'_>> = members.iter().map(|member| (member.name(), member.summary())).collect();
     rows.sort_by_key(|(name, summary)| {
-        (Reverse(summary.as_ref().map_or(0, |summary| summary.urgency())), summary.is_some(), *name)
+        (
+            Reverse(summary.as_ref().map(|summary| summary.urgency()).unwrap_or_default()),
+            summary.is_some(),
+            *name,
+        )
     });
     let body = html! {
         div.stack { @if let Some(warning) = site.outboxes.warning() { (notice(Tone::Warn, warning)) } }
@@ -80,6 +86,7 @@ pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Res
                 (empty("No outboxes", "An outbox appears here once it has been found."))
             }
         }
+        @if filter.is_none() { (pause_all::destinations(&site.settings, &root, rows.iter().filter_map(|(_, it)| it.as_deref()))) }
     };
     let toolbar = html! { @if filter.is_some() { a.button href={ (root) "outboxes" } { "Show all" } } };
     let page = Page { live: true, toolbar, ..Page::new("outboxes", "Outboxes", body) };
@@ -87,12 +94,13 @@ pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Res
     page.respond_in(&Frame { sections, ..frame(&site.settings, &root, filter) })
 }
 
-fn frame<'a>(settings: &'a Settings, root: &'a str, filter: Option<&str>) -> Frame<'a> {
+/// `text` is that of the search box.
+pub(super) fn frame<'a>(settings: &'a Settings, root: &'a str, text: Option<&str>) -> Frame<'a> {
     let home = format!("{root}outboxes");
     let search = html! {
-        form role="search" action=(home) {
-            input id="find" type="search" name="name" value=[filter] aria-label="Find an outbox" aria-keyshortcuts="/"
-                placeholder="Outbox name" autocapitalize="off";
+        form role="search" action={ (root) "find" } {
+            input id="find" type="search" name="q" value=[text] aria-label="Find an outbox or a message" aria-keyshortcuts="/"
+                placeholder="Outbox, message ID, idempotency key or order/7" autocapitalize="off";
         }
     };
     let sections = html! { a href=(home) { "Outboxes" } };
@@ -117,7 +125,7 @@ fn tiles(rows: &[Row<'_>]) -> Markup {
             }
         }
     };
-    let unhealthy = summaries().filter(|summary| summary.urgency() > 0).count();
+    let unhealthy = summaries().filter(|summary| !summary.problems.is_empty()).count();
     let progress = format!("{} checked", format::number(summaries().count() as u64));
     html! {
         div.tiles {
@@ -171,14 +179,16 @@ fn problem_badge(problem: Problem) -> Markup {
         Problem::Unreadable => (Tone::Bad, "database error"),
         Problem::Slow => (Tone::Warn, "no response yet"),
         Problem::NotMigrated => (Tone::Bad, "not migrated"),
-        Problem::NoRelay => (Tone::Bad, "no relay"),
-        Problem::Unavailable => (Tone::Bad, "destination unavailable"),
-        Problem::Unsettled => (Tone::Bad, "updates refused"),
-        Problem::Degraded => (Tone::Warn, "destination degraded"),
-        Problem::Dead => (Tone::Warn, "dead letters"),
-        Problem::Lag => (Tone::Warn, "old backlog"),
-        Problem::Unrouted => (Tone::Warn, "unrouted messages"),
-        Problem::Paused => (Tone::Warn, "paused"),
+        Problem::Found(ProblemKind::NoRelay) => (Tone::Bad, "no relay"),
+        Problem::Found(ProblemKind::Unavailable) => (Tone::Bad, "destination unavailable"),
+        Problem::Found(ProblemKind::Unsettled) => (Tone::Bad, "updates refused"),
+        Problem::Found(ProblemKind::Degraded) => (Tone::Warn, "destination degraded"),
+        Problem::Found(ProblemKind::Unserved) => (Tone::Warn, "destination without relay"),
+        Problem::Found(ProblemKind::Dead) => (Tone::Warn, "dead letters"),
+        Problem::Found(ProblemKind::Lag) => (Tone::Warn, "old backlog"),
+        Problem::Found(ProblemKind::Blocked) => (Tone::Warn, "blocked keys"),
+        Problem::Found(ProblemKind::Unrouted) => (Tone::Warn, "unrouted messages"),
+        Problem::Found(ProblemKind::Paused) => (Tone::Warn, "paused"),
     };
     badge(tone, label)
 }

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use posthaste::Stats;
-use posthaste::ops::{Cause, DeliveryState, Health};
+use posthaste::ops::{Cause, DeliveryState, Health, ProblemKind, problems};
 
 use crate::context::Context;
 use crate::query::Query;
@@ -43,15 +43,17 @@ pub(super) fn sampled_page(
 }
 
 fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
-    let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
     html! {
-        @if live.is_empty() {
-            (notice(Tone::Warn, html! {
-                strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command("posthaste relay --to DESTINATION")) } "."
-            }))
-        }
-        @if live.iter().any(|relay| relay.unrouted > 0) {
-            (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." }))
+        @for problem in problems(stats, health) {
+            @match problem.kind {
+                ProblemKind::NoRelay => (notice(Tone::Warn, html! {
+                    strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command("posthaste relay --to DESTINATION")) } "."
+                })),
+                ProblemKind::Unrouted => (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." })),
+                ProblemKind::Lag | ProblemKind::Unserved => (notice(Tone::Warn, format!("Warning: {}.", problem.finding.message))),
+                // The banner, the counts and the table of destinations show the other kinds.
+                _ => {}
+            }
         }
         @for finding in health.findings().iter().filter(|finding| finding.cause == Cause::Unreported) {
             (notice(Tone::Info, html! {

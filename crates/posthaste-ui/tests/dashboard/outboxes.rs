@@ -279,3 +279,51 @@ async fn each_outbox_explains_with_its_own_routes() {
     get(&router, &format!("/outboxes/own/messages/{id}")).await.assert(200, &["There is no route"]);
     get(&router, &format!("/outboxes/shared/messages/{id}")).await.assert(200, &["archive"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_search_finds_outboxes_and_the_messages_of_all() {
+    let (north, south) = (MemoryStore::new(1), MemoryStore::new(1));
+    enqueue(&north, [Message::new("<paid>").aggregate("order", 7)]);
+    enqueue(&south, [Message::new("shipped").aggregate("order", 7).idempotency_key("order/8")]);
+    let broken = Outbox::new("west", Probe::new(Behavior::Unmigrated, &Arc::default()));
+    let router = serve(&set([outbox("north", &north), outbox("south", &south), broken]));
+    let id = south.messages()[0].info.id;
+    for (text, expected) in [
+        (id.to_string(), &["south: ready"][..]),
+        ("order/7".to_owned(), &["north: ready", "south: ready"]),
+        ("order/8".to_owned(), &["south: ready"]),
+        ("other".to_owned(), &[]),
+    ] {
+        let page = get(&router, &format!("/find?q={text}")).await;
+        let mut found = rows(page.assert(200, &["west could not be searched"]));
+        found.sort();
+        assert!(found == expected && !page.body.contains("<paid>"), "{text}: {found:?}");
+    }
+    get(&router, &format!("/find?q={id}")).await.assert(200, &[&format!("outboxes/south/messages/{id}")]);
+    get(&router, "/find?q=NOR").await.assert(200, &["outboxes/north/"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_destination_is_paused_and_resumed_in_all_outboxes() {
+    let stores = [with_relay(MemoryStore::new(1)).await, with_relay(MemoryStore::new(1)).await];
+    let broken = Outbox::new("a", Probe::new(Behavior::Unmigrated, &Arc::default()));
+    let outboxes = set([broken, outbox("b", &stores[0]), outbox("c", &stores[1])]);
+    let (router, pause) = (serve(&outboxes), "/actions/pause?destination=default");
+    let paused = async || stores[0].paused().await.unwrap().len() + stores[1].paused().await.unwrap().len();
+    get(&router, "/").await.assert(200, &[&pause[1..]]);
+    get(&router, pause).await.assert(200, &["appears later", "posthaste pause default --all-outboxes"]);
+    let read_only = Dashboard::many(outboxes.clone()).read_only(true).router().unwrap();
+    assert!(!get(&read_only, "/").await.body.contains("actions/"));
+    assert_eq!(
+        [post(&read_only, pause).await.status, send(&router, "POST", pause, &[]).await.status],
+        [403; 2]
+    );
+    assert_eq!(paused().await, 0);
+
+    assert_eq!(rows(&post(&router, pause).await), ["a: failed", "b: paused", "c: paused"]);
+    assert_eq!(paused().await, 2);
+    get(&router, "/").await.assert(200, &["Resume in all"]);
+    get(&router, "/outboxes/b/activity").await.assert(200, &["Destination default paused"]);
+    post(&router, "/actions/resume?destination=default").await.assert(200, &["resumed"]);
+    assert_eq!(paused().await, 0);
+}

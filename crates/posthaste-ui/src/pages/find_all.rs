@@ -1,0 +1,125 @@
+//! The search box of the list of outboxes: finds outboxes by name, and messages in all of them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
+use posthaste::ops::{Entry, Filter, Operations, Search, format_aggregate, parse_aggregate};
+use posthaste::{Clock, Error, Key, SystemClock};
+
+use super::outboxes::{Site, frame};
+use crate::context::root_url;
+use crate::outboxes::each;
+use crate::outboxes::set::segment;
+use crate::query::{Query, parse_id};
+use crate::view::layout::Page;
+use crate::view::{Tone, card, empty, format, messages, notice};
+
+/// How many messages of each outbox are shown, and how many in all.
+const MAX_PER_OUTBOX: usize = 20;
+const MAX_SHOWN: usize = 200;
+
+/// The matches in one outbox, the newest first.
+struct Found {
+    entries: Vec<Entry>,
+    has_more: bool,
+    timed_out: bool,
+}
+
+pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
+    let (root, query) = (root_url(request.uri(), request.extensions()), Query::of(request.uri()));
+    let Some(text) = query.get("q").map(str::trim) else {
+        return Redirect::to(&format!("{root}outboxes")).into_response();
+    };
+    let (members, wanted) = (site.outboxes.members(), text.to_lowercase());
+    let names = members.iter().map(|member| member.name().to_owned());
+    let names: Vec<_> = names.filter(|name| name.to_lowercase().contains(&wanted)).collect();
+    let mut results = Vec::new();
+    // An idempotency key can look like an id or a key. It may need a scan, so it comes last.
+    for filter in filters(text) {
+        let settings = site.settings.clone();
+        results =
+            each::run(members.clone(), move |admin| find(settings.operations(&admin), filter.clone())).await;
+        if results.iter().any(|(_, found)| found.as_ref().is_ok_and(|found| !found.entries.is_empty())) {
+            break;
+        }
+    }
+    let found = || results.iter().filter_map(|(member, found)| Some((member.name(), found.as_ref().ok()?)));
+    let mut rows: Vec<_> =
+        found().flat_map(|(name, it)| it.entries.iter().map(move |entry| (name, entry))).collect();
+    rows.sort_by_key(|(_, entry)| Reverse(entry.info.enqueued_at));
+    let has_more = rows.len() > MAX_SHOWN || found().any(|(_, it)| it.has_more);
+    rows.truncate(MAX_SHOWN);
+    let timed_out: Vec<_> = found().filter(|(_, it)| it.timed_out).map(|(name, _)| name).collect();
+    let body = html! {
+        div.stack {
+            @for (member, result) in &results {
+                @if let Err(error) = result { (notice(Tone::Bad, format!("{} could not be searched: {error}", member.name()))) }
+            }
+            @if !timed_out.is_empty() {
+                (notice(Tone::Warn, format!("The search reached its time limit in {}, so more messages may match.", timed_out.join(", "))))
+            }
+            @if has_more { (notice(Tone::Info, "These are the newest matches. The link of a key shows all its messages.")) }
+        }
+        @if !names.is_empty() {
+            (card("Outboxes", html! {
+                div.padded.row { @for name in &names { a.button href={ (root) "outboxes/" (segment(name)) "/" } { (name) } } }
+            }))
+        }
+        @if rows.is_empty() {
+            div.card { (empty("No messages match", "Search by message ID, idempotency key, or a key such as order/7.")) }
+        } @else {
+            (card("Messages", table(&root, &rows)))
+        }
+    };
+    Page::new("", "Search", body).respond_in(&frame(&site.settings, &root, Some(text)))
+}
+
+fn filters(text: &str) -> impl Iterator<Item = Filter> + use<> {
+    let (mut exact, mut by_idempotency_key) = (Filter::default(), Filter::default());
+    exact.ids.extend(parse_id(text));
+    exact.aggregate = parse_aggregate(text).ok().filter(|_| text.contains('/'));
+    by_idempotency_key.idempotency_key = Some(text.to_owned());
+    [exact, by_idempotency_key].into_iter().filter(|filter| !filter.is_empty())
+}
+
+async fn find(operations: Operations, filter: Filter) -> Result<Found, Error> {
+    let mut search = Search::new(filter);
+    (search.limit, search.newest_first) = (MAX_PER_OUTBOX, true);
+    let page = operations.search(&search).await?;
+    Ok(Found {
+        has_more: page.next.is_some() && !page.timed_out,
+        timed_out: page.timed_out,
+        entries: page.messages,
+    })
+}
+
+fn table(root: &str, rows: &[(&str, &Entry)]) -> Markup {
+    let now = SystemClock.now();
+    html! {
+        table {
+            thead { tr { th { "Outbox" } th { "Message" } th { "State" } th { "Key" } th { "Enqueued" } } }
+            tbody {
+                @for (name, entry) in rows {
+                    @let (info, base) = (&entry.info, format!("{root}outboxes/{}/", segment(name)));
+                    @let key = format_aggregate(&Key::new(&info.aggregate_type, &info.aggregate_id));
+                    tr {
+                        td { a href=(base) { (name) } }
+                        td.message { a href={ (base) "messages/" (info.id) } { (info.event_type) } small { code { (info.id) } } }
+                        td { (messages::state_badge(entry)) }
+                        td.key {
+                            @if info.aggregate_id.is_empty() {
+                                span.muted { "no key" }
+                            } @else {
+                                a href={ (base) (Query::default().with("aggregate", &key).on("timeline")) } { (key) }
+                            }
+                        }
+                        td { (format::relative(info.enqueued_at, now)) }
+                    }
+                }
+            }
+        }
+    }
+}
