@@ -12,6 +12,7 @@ use crate::config::{Configuration, Sources};
 use crate::database::{Credentials, ListenArgs, Pools, Settings, Target};
 use crate::failure::Failure;
 use crate::numbers::connections;
+use crate::outboxes::select::Reach;
 
 /// A transactional outbox: publishes committed events at least once, in order per key.
 #[derive(Debug, Parser)]
@@ -108,6 +109,26 @@ impl Global {
 }
 
 impl Command {
+    /// Which of several outboxes the command works on.
+    pub(crate) fn reach(&self) -> Reach {
+        match self {
+            Self::Demo(_) | Self::Bench(_) | Self::Completions(_) => Reach::OwnTables,
+            Self::Migrate(args) if args.prints() => Reach::One,
+            Self::Adopt(_) | Self::Enqueue(_) => Reach::One,
+            Self::Config(_) => Reach::Configuration,
+            Self::Migrate(_) | Self::Relay(_) | Self::Status(_) | Self::Ui(_) | Self::Doctor(_) => Reach::Set,
+            Self::List(_) | Self::Show(_) | Self::Explain(_) => Reach::Reads,
+            Self::Pause(args) | Self::Resume(args) => args.outboxes.reach(),
+            Self::Cancel(args) | Self::Retry(args) | Self::Replay(args) | Self::Redrive(args) => {
+                args.options.outboxes.reach()
+            }
+            Self::Discard(args) => args.repair.options.outboxes.reach(),
+            Self::Purge(args) => args.options.outboxes.reach(),
+            Self::Cleanup(args) => args.schedule.outboxes.reach(),
+            Self::Partitions(args) => args.schedule.outboxes.reach(),
+        }
+    }
+
     /// The settings for `LISTEN`, if the command connects with them.
     pub(crate) fn listen_settings(&mut self) -> Option<&mut ListenArgs> {
         match self {

@@ -15,6 +15,7 @@ mod message;
 pub(crate) mod migrate;
 pub(crate) mod partitions;
 pub(crate) mod pause;
+mod periodic;
 pub(crate) mod purge;
 pub(crate) mod relay;
 pub(crate) mod repair;

@@ -12,6 +12,7 @@ mod file;
 mod keys;
 mod nearest;
 mod outboxes;
+mod recipe;
 mod routes;
 mod routing;
 mod sources;
@@ -32,6 +33,7 @@ pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
 pub(crate) use self::effective::Configuration;
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::outboxes::outbox_key;
+pub(crate) use self::recipe::Recipe;
 pub(crate) use self::routes::Routes;
 pub(crate) use self::sources::Sources;
 

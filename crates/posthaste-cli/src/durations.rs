@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use posthaste::MAX_DELAY;
+pub(crate) use posthaste_runtime::internal::human;
 
 /// Parses a positive duration. The error is a message for the user.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
@@ -61,28 +62,6 @@ pub(crate) fn delay_from_seconds(seconds: f64) -> Result<Duration, String> {
 
 fn at_most_ten_years(delay: Duration) -> Result<Duration, String> {
     if delay > MAX_DELAY { Err("is longer than ten years".into()) } else { Ok(delay) }
-}
-
-/// Formats a duration with at most its two largest units.
-pub(crate) fn human(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    if seconds == 0 {
-        return format!("{}ms", duration.as_millis());
-    }
-    if seconds < 10 {
-        return format!("{:.1}s", duration.as_secs_f64());
-    }
-    let (large, small) = match seconds {
-        0..60 => return format!("{seconds}s"),
-        60..3_600 => ((seconds / 60, "m"), (seconds % 60, "s")),
-        3_600..86_400 => ((seconds / 3_600, "h"), (seconds % 3_600 / 60, "m")),
-        _ => ((seconds / 86_400, "d"), (seconds % 86_400 / 3_600, "h")),
-    };
-    if small.0 == 0 {
-        format!("{}{}", large.0, large.1)
-    } else {
-        format!("{}{} {}{}", large.0, large.1, small.0, small.1)
-    }
 }
 
 #[cfg(test)]

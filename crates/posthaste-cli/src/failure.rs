@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use posthaste::ErrorKind;
 use posthaste_connect::redact;
+use posthaste_runtime::internal::{printable, printable_lines};
 
-use crate::escape::{printable, printable_lines};
 use crate::scope;
 
 /// The error of a command.
@@ -221,5 +221,19 @@ impl From<io::Error> for Failure {
         } else {
             Self::failed(format!("the output cannot be written: {error}"))
         }
+    }
+}
+
+impl posthaste_runtime::internal::Failure for Failure {
+    fn with_hint(text: String, hint: &str) -> Self {
+        Self::failed(text).hint(hint)
+    }
+
+    fn text(&self) -> String {
+        self.text()
+    }
+
+    fn is_transient(&self) -> bool {
+        self.is_transient
     }
 }

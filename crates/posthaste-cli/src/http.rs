@@ -1,8 +1,6 @@
 //! The HTTP server for the health endpoints and the dashboard. It has its own accept loop because `axum::serve` limits
 //! neither the number of connections nor how long they stay silent.
 
-mod endpoints;
-
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,7 +13,6 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 
-pub(crate) use self::endpoints::{Endpoints, serve};
 use crate::failure::Failure;
 
 /// Delay after an error of the listener itself, such as running out of file descriptors.
@@ -31,18 +28,26 @@ pub(crate) struct Limits {
     pub(crate) connection_lifetime: Duration,
 }
 
+/// A socket whose connections wait until it is served.
+pub(crate) struct Listener {
+    pub(crate) address: SocketAddr,
+    socket: TcpListener,
+}
+
 /// A running server. It stops accepting connections when dropped.
 pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
     _task: JoinSet<()>,
 }
 
-impl Server {
-    pub(crate) async fn start(address: SocketAddr, router: Router, limits: Limits) -> Result<Self, Failure> {
+impl Listener {
+    pub(crate) async fn bind(address: SocketAddr) -> Result<Self, Failure> {
         let failed = |error| Failure::failed(format!("cannot listen on {address}: {error}"));
-        let listener = TcpListener::bind(address).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
-        Ok(Self { address, _task: JoinSet::from_iter([accept(listener, router, limits)]) })
+        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        Ok(Self { address: socket.local_addr().map_err(failed)?, socket })
+    }
+
+    pub(crate) fn serve(self, router: Router, limits: Limits) -> Server {
+        Server { _task: JoinSet::from_iter([accept(self.socket, router, limits)]) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use posthaste_connect::redact;
+use posthaste_runtime::internal::{printable, printable_json};
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
@@ -14,7 +15,6 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::escape::{printable, printable_json};
 use crate::failure::{Failure, note};
 use crate::output::use_colours;
 use crate::warnings;

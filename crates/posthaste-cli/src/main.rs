@@ -1,6 +1,6 @@
 //! The command-line tool and standalone relay of Posthaste, a transactional outbox.
 //!
-//! [`cli`] parses the command line, a module of [`commands`] runs the command on a [`database`] or on many [`outboxes`],
+//! [`cli`] parses the command line, a module of [`commands`] runs the command on a set of [`outboxes`],
 //! and [`output`] prints the result. [`failure`] defines error messages and exit codes.
 
 mod adopt;
@@ -12,13 +12,9 @@ mod database;
 mod demo;
 mod destinations;
 mod durations;
-mod escape;
 mod failure;
-mod health;
 mod http;
-mod incidents;
 mod logging;
-mod metrics;
 mod ndjson;
 mod numbers;
 mod outboxes;
@@ -42,9 +38,10 @@ use posthaste_connect::redact;
 use crate::cli::{Cli, Command};
 use crate::commands::config::ConfigCommand;
 use crate::config::Configuration;
-use crate::database::{Target, has_password};
+use crate::database::has_password;
 use crate::failure::{ExitError, Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
-use crate::outboxes::{Outboxes, select};
+use crate::outboxes::select::{self, Reach};
+use crate::outboxes::{Outbox, Outboxes};
 use crate::scope::Scope;
 
 fn main() -> ExitCode {
@@ -84,7 +81,7 @@ fn run() -> Result<(), ExitError> {
 /// Decides which outboxes the command works on, and runs it.
 async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> Result<(), Failure> {
     let target = global.target(&config)?;
-    let has_own_tables = matches!(command, Command::Demo(_) | Command::Bench(_) | Command::Completions(_));
+    let reach = command.reach();
     if matches!(command, Command::Bench(_)) && config.sources.is_on_command_line("outbox") {
         return Err(Failure::bad_input("bench does not use an existing outbox")
             .hint("omit --outbox, and select the database with --database-url"));
@@ -93,44 +90,26 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
         return Err(Failure::bad_input("--outboxes is empty")
             .hint("give a pattern such as 'tenant_*.outbox', or select one outbox with --table"));
     }
-    if has_own_tables || !config.has_outboxes() && config.outbox.is_none() {
-        return dispatch(&target, command, &config).await;
+    select::check_flags(reach, &config)?;
+    if reach == Reach::OwnTables || !config.has_outboxes() && config.outbox.is_none() {
+        let outbox = Outbox { name: target.table.clone(), target };
+        return dispatch(&Outboxes::single(outbox), command, &config).await;
     }
     let outboxes = Outboxes::new(target, &config)?;
-    let selected =
-        if let Command::Config(_) = command { None } else { select::requested(&outboxes, &config).await? };
-    let mut outbox = match (selected, command) {
-        (Some(outbox), single) => {
-            command = single;
-            outbox
-        }
-        (None, Command::Config(args)) => {
-            let ConfigCommand::Check(check) = args.command;
-            return commands::config::run_many(&outboxes, &check, &config, &Cli::command());
-        }
-        (None, Command::Migrate(args)) if !args.prints() => {
-            return commands::migrate::run_many(&outboxes, &args, &config).await;
-        }
-        (None, Command::Relay(args)) => return commands::relay::run_many(outboxes, *args, &config).await,
-        (None, Command::Status(args)) => return commands::status::run_many(&outboxes, &args, &config).await,
-        (None, Command::Doctor(args)) => return commands::doctor::run_many(&outboxes, &args, &config).await,
-        (None, Command::Ui(args)) => return commands::ui::run_many(outboxes, args, &config).await,
-        (None, single) => {
-            command = single;
-            select::implied(&outboxes, &config).await?
-        }
+    let Some(mut outbox) = select::one(&outboxes, reach, &config).await? else {
+        return dispatch(&outboxes, command, &config).await;
     };
     if let Some(listen) = command.listen_settings() {
         *listen = outboxes.listen_settings(&outbox.target, listen);
     }
     // A table that only `--table` selects has no name that `--outbox` would accept.
     let has_name = !config.sources.is_on_command_line("table") || config.outbox_names.contains(&outbox.name);
-    config.outbox = has_name.then_some(outbox.name);
+    config.outbox = has_name.then(|| outbox.name.clone());
     outbox.target.pools.take_if(|_| config.max_connections().is_none());
     drop(outboxes);
     let run = async {
         // Reported here, so that the commands in its hint select the outbox.
-        dispatch(&outbox.target, command, &config).await.map_err(|failure| {
+        dispatch(&Outboxes::single(outbox), command, &config).await.map_err(|failure| {
             failure.report();
             failure.into_silent()
         })
@@ -138,33 +117,35 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
     scope::enter(Scope::selected(config.flags_for(config.outbox.as_deref())), run).await.0
 }
 
-async fn dispatch(target: &Target, command: Command, config: &Configuration) -> Result<(), Failure> {
+async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration) -> Result<(), Failure> {
+    let target = outboxes.target();
+    let repair = |action, args| commands::repair::run(outboxes, action, args, config);
     match command {
         Command::Demo(args) => commands::demo::run(args).await,
-        Command::Migrate(args) => commands::migrate::run(target, args).await,
+        Command::Migrate(args) => commands::migrate::run(outboxes, &args, config).await,
         Command::Adopt(args) => commands::adopt::run(target, &args).await,
         Command::Enqueue(args) => commands::enqueue::run(target, args).await,
-        Command::Relay(args) => commands::relay::run(target, *args, config).await,
+        Command::Relay(args) => commands::relay::run(outboxes, *args, config).await,
         Command::Config(args) => {
             let ConfigCommand::Check(check) = args.command;
-            commands::config::run(target, &check, config, &Cli::command())
+            commands::config::run(outboxes, &check, config, &Cli::command())
         }
-        Command::Status(args) => commands::status::run(target, &args).await,
-        Command::Ui(args) => commands::ui::run(target, args, config).await,
-        Command::Doctor(args) => commands::doctor::run(target, &args, config).await,
-        Command::Pause(args) => commands::pause::run(target, args, true).await,
-        Command::Resume(args) => commands::pause::run(target, args, false).await,
-        Command::List(args) => commands::list::run(target, args).await,
-        Command::Show(args) => commands::show::run(target, args).await,
-        Command::Explain(args) => commands::explain::run(target, args, config).await,
-        Command::Cancel(args) => commands::repair::run(target, Action::Cancel, args).await,
-        Command::Retry(args) => commands::repair::run(target, Action::Retry, args).await,
-        Command::Replay(args) => commands::repair::run(target, Action::Replay, args).await,
-        Command::Redrive(args) => commands::repair::run(target, Action::Redrive, args).await,
-        Command::Discard(args) => commands::repair::run(target, Action::Discard, args.into()).await,
-        Command::Purge(args) => commands::purge::run(target, args).await,
-        Command::Cleanup(args) => commands::cleanup::run(target, args).await,
-        Command::Partitions(args) => commands::partitions::run(target, args).await,
+        Command::Status(args) => commands::status::run(outboxes, &args, config).await,
+        Command::Ui(args) => commands::ui::run(outboxes, args, config).await,
+        Command::Doctor(args) => commands::doctor::run(outboxes, &args, config).await,
+        Command::Pause(args) => commands::pause::run(outboxes, args, true, config).await,
+        Command::Resume(args) => commands::pause::run(outboxes, args, false, config).await,
+        Command::List(args) => commands::list::run(outboxes, args, config).await,
+        Command::Show(args) => commands::show::run(outboxes, args, config).await,
+        Command::Explain(args) => commands::explain::run(outboxes, args, config).await,
+        Command::Cancel(args) => repair(Action::Cancel, args).await,
+        Command::Retry(args) => repair(Action::Retry, args).await,
+        Command::Replay(args) => repair(Action::Replay, args).await,
+        Command::Redrive(args) => repair(Action::Redrive, args).await,
+        Command::Discard(args) => repair(Action::Discard, args.into()).await,
+        Command::Purge(args) => commands::purge::run(outboxes, args, config).await,
+        Command::Cleanup(args) => commands::cleanup::run(outboxes, args, config).await,
+        Command::Partitions(args) => commands::partitions::run(outboxes, args, config).await,
         Command::Bench(args) => commands::bench::run(target, args, config).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),
     }

@@ -2,13 +2,12 @@
 
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
-use std::time::SystemTime;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+pub(crate) use posthaste_runtime::internal::{counted, messages, timestamp};
+use posthaste_runtime::internal::{printable, printable_json, printable_lines};
 use serde::Serialize;
-
-use crate::escape::{printable, printable_json, printable_lines};
 
 /// Buffered stdout. A write error ends the command, silently if the reader has closed the pipe.
 pub(crate) struct Output {
@@ -56,6 +55,18 @@ impl Output {
     pub(crate) fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
         self.stdout.write_all(&printable_json(&serde_json::to_vec(value)?))?;
         self.stdout.write_all(b"\n")
+    }
+
+    /// As [`json`](Self::json), with the field `outbox` if the value belongs to one of many.
+    pub(crate) fn json_of(&mut self, outbox: Option<&str>, value: &impl Serialize) -> io::Result<()> {
+        #[derive(Serialize)]
+        struct Labelled<'a, T> {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            outbox: Option<&'a str>,
+            #[serde(flatten)]
+            value: T,
+        }
+        self.json(&Labelled { outbox, value })
     }
 
     /// Writes a table without truncating any cell.
@@ -118,6 +129,19 @@ impl Table {
         self.rows.push(cells.into_iter().map(|(text, style)| (printable(&text), style)).collect());
     }
 
+    /// Puts the column `outbox` before the others, unless the rows have no outbox. The table must have headings.
+    pub(crate) fn with_outboxes<'a>(mut self, outboxes: impl Iterator<Item = Option<&'a str>>) -> Self {
+        if let Some(names) = outboxes.collect::<Option<Vec<_>>>() {
+            let cells = names.into_iter().map(|name| (printable(name), Style::Plain));
+            for (row, cell) in
+                self.rows.iter_mut().zip([("outbox".to_owned(), Style::Heading)].into_iter().chain(cells))
+            {
+                row.insert(0, cell);
+            }
+        }
+        self
+    }
+
     /// Adds a row of a name and its value.
     pub(crate) fn field(&mut self, name: &str, value: impl Into<String>) {
         self.row(vec![(name.to_owned(), Style::Faint), (value.into(), Style::Plain)]);
@@ -145,13 +169,6 @@ impl Table {
     }
 }
 
-/// A time as `2026-01-31T12:00:00.000Z`.
-pub(crate) fn timestamp(time: SystemTime) -> String {
-    // The formatter supports only 1970 to 9999. No database generates other times by itself.
-    let latest = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
-    humantime::format_rfc3339_millis(time.clamp(SystemTime::UNIX_EPOCH, latest)).to_string()
-}
-
 /// A payload in JSON: `payload` if it is UTF-8, and `payload_base64` otherwise. A tombstone has neither.
 #[derive(Serialize)]
 pub(crate) struct PayloadFields<'a> {
@@ -176,19 +193,15 @@ pub(crate) fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }
 
-/// A count with its noun: `1 run`, `2 runs`.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// A count of outboxes.
+pub(crate) fn outbox_count(count: usize) -> String {
+    if count == 1 { "1 outbox".to_owned() } else { format!("{count} outboxes") }
 }
 
 /// Lists names, abbreviating the list after `limit` of them.
 pub(crate) fn name_list(names: &[impl AsRef<str>], limit: usize) -> String {
     let listed = names.iter().take(limit).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
     if names.len() > limit { format!("{listed} and {} more", names.len() - limit) } else { listed }
-}
-
-pub(crate) fn messages(count: u64) -> String {
-    counted(count, "message")
 }
 
 #[cfg(test)]

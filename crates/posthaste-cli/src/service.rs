@@ -1,20 +1,18 @@
 //! Notifications to the service manager (systemd's `Type=notify`). They have no effect without one.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste_runtime::internal::Monitor;
 use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 
-use crate::health::Health;
-
 /// Reports that startup is complete, even if the database is still unavailable, and starts pinging any watchdog
 /// while the relay is alive. Dropping the result stops the pings.
-pub(crate) fn ready(health: Arc<Health>) -> JoinSet<()> {
+pub(crate) fn ready(monitor: Monitor) -> JoinSet<()> {
     notify(&[NotifyState::Ready]);
     let ping = |interval: Duration| async move {
         loop {
-            if health.is_alive() {
+            if monitor.is_alive() {
                 notify(&[NotifyState::Watchdog]);
             }
             tokio::time::sleep(interval / 2).await;

@@ -29,13 +29,4 @@ impl StopRequests {
             _ = self.terminate.recv() => {}
         }
     }
-
-    /// Runs `work`, or cancels it and returns `None` if a request arrives first.
-    pub(crate) async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            () = self.next() => None,
-            result = work => Some(result),
-        }
-    }
 }

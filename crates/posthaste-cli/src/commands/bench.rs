@@ -117,7 +117,7 @@ async fn connect(to: &str, config: &Configuration) -> Result<(&'static str, Benc
     let destination = config.routing.unnamed.as_ref().unwrap_or(&without_settings);
     let name = destination.kind(to)?.schemes[0];
     let queue = format!("posthaste-bench-{}", uuid::Uuid::new_v4().simple());
-    let clients = destination.configure(to, PUBLISH_TIMEOUT)?.start_benchmark(&queue).await?;
+    let clients = destination.recipe(to, PUBLISH_TIMEOUT)?.configure()?.start_benchmark(&queue).await?;
     let ready = clients.client.probe().await;
     ready.map_err(|error| Failure::failed(format!("the destination cannot be reached: {error}")))?;
     Ok((name, clients))

@@ -3,16 +3,18 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use posthaste::{Cleaner, CleanerReport, Error};
+use posthaste::{Cleaner, CleanerReport};
 
 use super::CommandFuture;
+use super::periodic::{Schedule, Stopped, report};
 use super::repair::report::skipped_as_locked;
+use crate::config::Configuration;
 use crate::database::{Extras, Target};
 use crate::durations;
-use crate::failure::{Failure, warn};
+use crate::failure::Failure;
 use crate::logging::LogArgs;
-use crate::output::{messages, print_line};
-use crate::shutdown::StopRequests;
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::messages;
 
 const DEFAULT_LIMIT: usize = 10_000;
 
@@ -23,7 +25,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
     retention: Duration,
 
-    /// Maximum number of messages to delete per run; 0 uses the default
+    /// Maximum number of messages to delete per run and outbox; 0 uses the default
     #[arg(long, value_name = "N", default_value_t = DEFAULT_LIMIT)]
     limit: usize,
 
@@ -31,17 +33,11 @@ pub(crate) struct Args {
     #[arg(long)]
     include_dead: bool,
 
-    /// Run once and exit
-    #[arg(long, conflicts_with = "check_every")]
-    once: bool,
-
-    /// Interval between runs
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = durations::parse)]
-    #[arg(allow_hyphen_values = true)]
-    check_every: Duration,
+    #[command(flatten)]
+    pub(crate) schedule: Schedule,
 
     /// MySQL: name of the lock that serializes instances [default: outbox:cleanup:TABLE]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "all_outboxes")]
     lock_name: Option<String>,
 
     #[command(flatten)]
@@ -59,19 +55,11 @@ Examples:
   posthaste cleanup --retention 30d --include-dead --limit 100000 --once
   posthaste cleanup --retention 7d --check-every 10m --lock-name shop:cleanup";
 
-pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         args.logs.start();
-        let mut requests = StopRequests::listen()?;
-        let cleaner = cleaner(target, &args).await?;
-        let (mut outcome, mut is_first) = (Ok(()), true);
-        let on_pass = |report: &CleanerReport, error| {
-            outcome = report_pass(report, error, args.once, is_first);
-            is_first = false;
-            if args.once || outcome.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
-        cleaner.run_observed(requests.next(), on_pass).await?;
-        outcome
+        let work = async |outbox: &Outbox, stopped: &Stopped| clean(&outbox.target, &args, stopped).await;
+        args.schedule.run(outboxes, config, work).await
     })
 }
 
@@ -88,7 +76,6 @@ async fn cleaner(target: &Target, args: &Args) -> Result<Cleaner, Failure> {
         database = target.open().await?;
     }
     let cleaner = Cleaner::from_parts(database.store, database.admin, args.retention)
-        .interval(args.check_every)
         .include_dead(args.include_dead)
         .limit(if args.limit == 0 { DEFAULT_LIMIT } else { args.limit });
     Ok(match &args.lock_name {
@@ -97,27 +84,26 @@ async fn cleaner(target: &Target, args: &Args) -> Result<Cleaner, Failure> {
     })
 }
 
-/// Prints the result of a pass. An error in the first pass ends the command, and later ones are retried.
-fn report_pass(
-    report: &CleanerReport,
-    error: Option<Error>,
-    is_once: bool,
-    is_first: bool,
-) -> Result<(), Failure> {
-    let total = report.processed + report.dead;
-    if total > 0 || (is_once && error.is_none() && !report.yielded) {
-        print_line(format_args!("deleted {} ({} dead)", messages(total), report.dead))?;
+/// Runs one pass and prints its result. Returns whether no other instance was in the way.
+async fn clean(target: &Target, args: &Args, stopped: &Stopped) -> Result<bool, Failure> {
+    let (mut pass, is_once) = ((CleanerReport::default(), None), args.schedule.once);
+    let on_pass = |report: &CleanerReport, error| {
+        pass = (*report, error);
+        ControlFlow::Break(())
+    };
+    cleaner(target, args).await?.run_observed(async { *stopped.wait().await }, on_pass).await?;
+    let (CleanerReport { processed, dead, locked, yielded, .. }, error) = pass;
+    if processed + dead > 0 || (is_once && error.is_none() && !yielded) {
+        report(format_args!("deleted {} ({dead} dead)", messages(processed + dead)))?;
     }
-    if report.locked > 0 {
-        print_line(skipped_as_locked(report.locked))?;
+    if locked > 0 {
+        report(skipped_as_locked(locked))?;
     }
     match error {
-        Some(error) if is_first => return Err(error.into()),
-        Some(error) => warn(&format!("{error}; trying again within a minute")),
-        None if is_once && report.yielded => {
-            return Err(Failure::failed("another instance is running a cleanup").hint("run it again"));
+        Some(error) => Err(error.into()),
+        None if is_once && yielded => {
+            Err(Failure::failed("another instance is running a cleanup").hint("run it again"))
         }
-        None => {}
+        None => Ok(!yielded),
     }
-    Ok(())
 }

@@ -4,7 +4,6 @@ use clap::{Command, Subcommand};
 
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
-use crate::database::{Settings, Target};
 use crate::failure::{Failure, warn};
 use crate::outboxes::{Outboxes, select};
 use crate::output::Output;
@@ -40,36 +39,17 @@ Examples:
   POSTHASTE_LEASE=5s posthaste config check --config posthaste.toml --max-in-flight 64";
 
 pub(crate) fn run(
-    target: &Target,
-    args: &Check,
-    config: &Configuration,
-    cli: &Command,
-) -> Result<(), Failure> {
-    check(args, config, cli, |_, settings| target.with(settings).check())
-}
-
-pub(crate) fn run_many(
     outboxes: &Outboxes,
     args: &Check,
     config: &Configuration,
     cli: &Command,
 ) -> Result<(), Failure> {
     config.outbox.iter().try_for_each(|name| select::check_name(outboxes, name))?;
-    check(args, config, cli, |plan, settings| {
-        outboxes.with(settings).check()?;
-        plan.check_routes(outboxes)
-    })
-}
-
-fn check(
-    args: &Check,
-    config: &Configuration,
-    cli: &Command,
-    check_outboxes: impl FnOnce(&Plan, Settings) -> Result<(), Failure>,
-) -> Result<(), Failure> {
     let settings = &args.settings;
     let plan = Plan::new(settings, config)?;
-    check_outboxes(&plan, settings.database_settings())?;
+    outboxes.with(settings.database_settings()).check()?;
+    plan.check_routes(outboxes)?;
+    outboxes.names().iter().try_for_each(|name| plan.check_files(name))?;
     plan.validate(settings)?;
     crate::traces::check();
     for warning in plan.warnings() {

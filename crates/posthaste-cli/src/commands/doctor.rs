@@ -8,13 +8,15 @@ use posthaste::{DiagnoseOptions, Finding, Severity};
 use posthaste_connect::redact;
 use serde_json::{Value, json};
 
-pub(crate) use self::overview::run_many;
+use self::overview::Report;
 use super::CommandFuture;
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
+use crate::outboxes::batch::{self, Missing};
+use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, counted};
 use crate::scope;
 
@@ -40,7 +42,7 @@ database user. It changes no data and publishes nothing.
 
 The exit code is 1 if there is an error, and 0 if there are only warnings.
 
-With many outboxes it checks each of them, and the destinations once. Identical findings are merged. With \
+With many outboxes it checks each of them, and the destinations once. Findings that differ only in the outbox are merged. With \
 --json, each finding also has `outbox` (null if it is about no single one), and outboxes[] has name, ok, errors and \
 warnings.
 
@@ -49,19 +51,34 @@ Examples:
   posthaste doctor --config posthaste.toml
   posthaste doctor --json | jq '.findings[] | select(.fix)'";
 
-pub(crate) fn run<'a>(target: &'a Target, args: &'a Args, config: &'a Configuration) -> CommandFuture<'a> {
+pub(crate) fn run<'a>(
+    outboxes: &'a Outboxes,
+    args: &'a Args,
+    config: &'a Configuration,
+) -> CommandFuture<'a> {
     Box::pin(async move {
-        let target = target.with(args.settings.database_settings());
-        target.check()?;
-        let plan = Plan::new(&args.settings, config);
-        let (mut findings, destinations) = tokio::join!(database(&target, args), destinations(&plan, config));
-        findings.extend(reconcile(destinations, &findings));
-        for finding in &mut findings {
-            redact_finding(finding);
-            finding.fix = finding.fix.as_deref().map(scope::text);
+        let outboxes = outboxes.with(args.settings.database_settings());
+        if !outboxes.is_many() {
+            outboxes.check()?;
         }
-        let printed = print(&findings, args.json);
-        if count(&findings, Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
+        let plan = Plan::new(&args.settings, config);
+        let work = async |Outbox { name, target }: &Outbox| {
+            let mut findings = database(target, args).await;
+            if let Ok(plan) = &plan {
+                let unrouted = plan.check_route(name).err();
+                findings.extend(
+                    unrouted.map(|it| Finding::error("routes", it.text(), it.hint_or("add a route"))),
+                );
+                findings.extend(reconcile(plan.diagnose_own(name).await, &findings));
+            }
+            Ok((target.table.clone(), findings))
+        };
+        let (batch, destinations) =
+            tokio::join!(batch::run(&outboxes, config, Missing::Report, work), destinations(&plan, config));
+        let report = Report::new(batch, destinations, config);
+        let printed =
+            if outboxes.is_many() { report.print(args.json, config) } else { print(&report, args.json) };
+        if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })
 }
 
@@ -143,14 +160,19 @@ fn finding_json(Finding { check, severity, message, fix, .. }: &Finding) -> Valu
     json!({ "check": check, "severity": severity.as_str(), "message": message, "fix": fix })
 }
 
-fn print(findings: &[Finding], json: bool) -> std::io::Result<()> {
+/// Prints the findings of a single outbox.
+fn print(report: &Report, json: bool) -> std::io::Result<()> {
+    let mut findings: Vec<_> = report.findings().cloned().collect();
+    for finding in &mut findings {
+        finding.fix = finding.fix.as_deref().map(scope::text);
+    }
     let mut output = Output::new();
     if json {
         let mut report = totals(findings.iter());
         report["findings"] = findings.iter().map(finding_json).collect();
         output.json(&report)?;
     } else {
-        output.table(&table(findings))?;
+        output.table(&table(&findings))?;
         output.line(format_args!("\n{}", summary(findings.iter())))?;
     }
     output.finish()

@@ -3,20 +3,21 @@
 use std::io;
 use std::num::NonZeroUsize;
 
-use posthaste::MessageInfo;
 use posthaste::ops::{
     BlockingKey, Cause, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
 };
+use posthaste::{Key, MessageInfo};
+use posthaste_runtime::internal::printable;
 use serde_json::{Value, json};
 
 use super::CommandFuture;
 use super::filter::{FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::config::Configuration;
-use crate::database::Target;
-use crate::escape::printable;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
+use crate::outboxes::batch::{self, Missing};
+use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, messages};
 use crate::scope::append_flags;
 
@@ -52,131 +53,190 @@ With --json: cause, findings[] (cause, summary, commands), message, blocker, tim
 key has: aggregate, blocked, cause, findings[], blocker. A pause, outage or missing route follows the keys, \
 with the same fields and a null aggregate and blocker.
 
+With many outboxes it covers those that have something to explain, and --limit applies to each. With --json, \
+every object then has `outbox`.
+
 Examples:
   posthaste explain
   posthaste explain --aggregate order/7
   posthaste explain 01890a5d-ac96-774b-bcce-b302099a8057 --config posthaste.toml";
 
-pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
-        let operations = args
-            .timeout
-            .operations(&target.open().await?)
-            .with_routes(config.routing.relay_routes(config.outbox.as_ref().unwrap_or(&target.table)));
-        let filter = Filter::from(args.filter);
+        let (filter, limit) = (Filter::from(args.filter), args.limit.get());
         let mut other_conditions = filter.clone();
-        match other_conditions.aggregate.take() {
-            _ if !other_conditions.is_empty() => {
-                explain_matches(&operations, filter, args.limit.get(), config, args.json).await
+        let key = other_conditions.aggregate.take();
+        let open = async |Outbox { name, target }: &Outbox| {
+            let operations = args.timeout.operations(&target.open().await?);
+            Ok::<_, Failure>(operations.with_routes(config.routing.relay_routes(name)))
+        };
+        let mut printer = Printer { output: Output::new(), json: args.json, config, has_printed: false };
+        if filter.is_empty() {
+            let work = async |outbox: &Outbox| {
+                let operations = open(outbox).await?;
+                let keys = operations.blocking_keys(limit).await?;
+                keys.timed_out.then(|| warn_incomplete(None));
+                note_omitted(keys.items.len(), keys.total, "keys");
+                Ok((keys, operations.explain_outbox().await?))
+            };
+            let (results, checked) =
+                batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+            for (outbox, (keys, findings)) in results {
+                printer.overview(outbox.as_deref(), keys, findings)?;
             }
-            Some(key) => Ok(print(operations.explain_key(&key).await?, config, args.json)?),
-            None => {
-                let (keys, outbox) =
-                    (operations.blocking_keys(args.limit.get()).await?, operations.explain_outbox().await?);
-                Ok(print_outbox(keys, outbox, config, args.json)?)
+            printer.finish((outboxes.is_many() && checked.is_ok()).then_some(NOTHING_BLOCKED))?;
+            return checked;
+        }
+        let key = key.filter(|_| other_conditions.is_empty());
+        let work = async |outbox: &Outbox| explain(&open(outbox).await?, key.as_ref(), &filter, limit).await;
+        let (results, checked) = batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+        let mut explained = Vec::new();
+        for (outbox, explanations) in results {
+            // Most outboxes do not have the key.
+            for explanation in explanations.into_iter().filter(|it| outbox.is_none() || it.message.is_some())
+            {
+                explained.extend(explanation.message.as_ref().map(|entry| entry.info.id));
+                printer.explanation(outbox.as_deref(), explanation)?;
             }
+        }
+        let idle =
+            key.as_ref().map(|key| format!("{} has no pending or dead messages", format_aggregate(key)));
+        printer.finish(idle.as_deref().filter(|_| checked.is_ok()))?;
+        checked?;
+        match filter.ids.iter().find(|id| !explained.contains(id)) {
+            Some(missing) => Err(not_found(&Filter::by_ids([*missing]))),
+            None if explained.is_empty() && key.is_none() => Err(not_found(&filter)),
+            None => Ok(()),
         }
     })
 }
 
-async fn explain_matches(
+/// Explains a key, or else the messages that match.
+async fn explain(
     operations: &Operations,
-    filter: Filter,
+    key: Option<&Key>,
+    filter: &Filter,
     limit: usize,
-    config: &Configuration,
-    json: bool,
-) -> Result<(), Failure> {
-    let mut search = Search::new(filter);
-    search.limit = limit.max(search.filter.ids.len());
-    // As in `show`: a scan for one message should reach the recent ones before it times out.
-    search.newest_first = search.filter.idempotency_key.is_some();
-    let page = operations.search(&search).await?;
-    let mut explained = Vec::new();
-    for entry in &page.messages {
-        if let Some(explanation) = operations.explain(entry.info.id).await? {
-            print(explanation, config, json)?;
-            explained.push(entry.info.id);
+) -> Result<Vec<Explanation>, Failure> {
+    let mut explanations = Vec::new();
+    if let Some(key) = key {
+        explanations.push(operations.explain_key(key).await?);
+    } else {
+        let mut search = Search::new(filter.clone());
+        search.limit = limit.max(filter.ids.len());
+        // As in `show`: a scan for one message should reach the recent ones before it times out.
+        search.newest_first = filter.idempotency_key.is_some();
+        let page = operations.search(&search).await?;
+        for entry in &page.messages {
+            explanations.extend(operations.explain(entry.info.id).await?);
+        }
+        if page.timed_out {
+            warn_incomplete(page.suggested_index);
+        } else if page.next.is_some() {
+            diagnostic("note", "more messages match; raise --limit to explain them");
         }
     }
-    if page.timed_out {
-        warn_incomplete(page.suggested_index);
-    } else if page.next.is_some() {
-        diagnostic("note", "more messages match; raise --limit to explain them");
+    if explanations.iter().any(|explanation| explanation.timed_out) {
+        warn_incomplete(None);
     }
-    match search.filter.ids.iter().find(|id| !explained.contains(id)) {
-        Some(missing) => Err(not_found(&Filter::by_ids([*missing]))),
-        None if explained.is_empty() => Err(not_found(&search.filter)),
-        None => Ok(()),
-    }
+    Ok(explanations)
 }
 
-/// Makes the suggested commands act on the outbox that was explained.
-fn select_outbox(finding: &mut Finding, config: &Configuration) {
-    for command in &mut finding.commands {
-        *command = append_flags(command, &config.flags_for(config.outbox.as_deref()));
-    }
+const NOTHING_BLOCKED: &str = "no key is blocked by a delay, a retry or a dead letter";
+
+struct Printer<'a> {
+    output: Output,
+    json: bool,
+    config: &'a Configuration,
+    has_printed: bool,
 }
 
-fn print(mut explanation: Explanation, config: &Configuration, json: bool) -> io::Result<()> {
-    explanation.findings.iter_mut().for_each(|finding| select_outbox(finding, config));
-    let Explanation { message, blocker, findings, timed_out, .. } = &explanation;
-    let mut output = Output::new();
-    if json {
-        output.json(&json!({
-            "cause": findings.first().map(|finding| finding.cause.as_str()),
-            "findings": findings.iter().map(finding_json).collect::<Vec<_>>(),
-            "message": message.as_ref().map(|entry| InfoJson::new(&entry.info)),
-            "blocker": blocker.as_ref().map(|entry| InfoJson::new(&entry.info)),
-            "timed_out": timed_out,
-        }))?;
-    } else {
+impl Printer<'_> {
+    /// Makes the suggested commands act on the outbox that was explained.
+    fn select(&self, outbox: Option<&str>, finding: &mut Finding) {
+        let flags = self.config.flags_for(outbox.or(self.config.outbox.as_deref()));
+        finding.commands.iter_mut().for_each(|command| *command = append_flags(command, &flags));
+    }
+
+    fn title(&mut self, outbox: Option<&str>, text: &str) -> io::Result<()> {
+        self.has_printed = true;
+        self.output.line(printable(&outbox.map_or_else(|| text.to_owned(), |name| format!("{name}: {text}"))))
+    }
+
+    fn findings(&mut self, findings: &[Finding]) -> io::Result<()> {
+        self.has_printed = true;
+        self.output.table(&findings_table(findings))
+    }
+
+    fn explanation(&mut self, outbox: Option<&str>, mut explanation: Explanation) -> io::Result<()> {
+        explanation.findings.iter_mut().for_each(|finding| self.select(outbox, finding));
+        let Explanation { message, blocker, findings, timed_out, .. } = &explanation;
+        if self.json {
+            let fields = json!({
+                "cause": findings.first().map(|finding| finding.cause.as_str()),
+                "findings": findings.iter().map(finding_json).collect::<Vec<_>>(),
+                "message": message.as_ref().map(|entry| InfoJson::new(&entry.info)),
+                "blocker": blocker.as_ref().map(|entry| InfoJson::new(&entry.info)),
+                "timed_out": timed_out,
+            });
+            return self.output.json_of(outbox, &fields);
+        }
         if let Some(info) = message.as_ref().map(|entry| &entry.info) {
             let title =
                 format!("{}  {}  {}  {}", info.id, info.state.as_str(), info.event_type, key_text(info));
-            output.line(printable(&title))?;
+            self.title(outbox, &title)?;
         }
-        output.table(&findings_table(findings))?;
+        self.findings(findings)
     }
-    output.finish()?;
-    if *timed_out {
-        warn_incomplete(None);
-    }
-    Ok(())
-}
 
-fn print_outbox(
-    mut keys: Ranking<BlockingKey>,
-    mut outbox: Vec<Finding>,
-    config: &Configuration,
-    json: bool,
-) -> io::Result<()> {
-    keys.items.iter_mut().for_each(|key| select_outbox(&mut key.finding, config));
-    outbox.iter_mut().for_each(|finding| select_outbox(finding, config));
-    let mut output = Output::new();
-    for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
-        let aggregate = format_aggregate(key);
-        if json {
-            output.json(&blocking_json(Some(&aggregate), *blocked, finding, Some(&blocker.info)))?;
-        } else {
-            output.line(format_args!("{}: {} blocked", printable(&aggregate), messages(*blocked)))?;
-            output.table(&findings_table(std::slice::from_ref(finding)))?;
+    fn overview(
+        &mut self,
+        outbox: Option<&str>,
+        mut keys: Ranking<BlockingKey>,
+        mut others: Vec<Finding>,
+    ) -> io::Result<()> {
+        keys.items
+            .iter_mut()
+            .map(|key| &mut key.finding)
+            .chain(&mut others)
+            .for_each(|it| self.select(outbox, it));
+        for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
+            let aggregate = format_aggregate(key);
+            if self.json {
+                self.output.json_of(
+                    outbox,
+                    &blocking_json(Some(&aggregate), *blocked, finding, Some(&blocker.info)),
+                )?;
+            } else {
+                self.title(outbox, &format!("{aggregate}: {} blocked", messages(*blocked)))?;
+                self.findings(std::slice::from_ref(finding))?;
+            }
         }
-    }
-    if keys.items.is_empty() && !keys.timed_out && !json {
-        output.line("no key is blocked by a delay, a retry or a dead letter")?;
-    }
-    if json {
-        // Programs treat every line as a stuck message, which these two causes do not imply.
-        for finding in outbox.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause)) {
-            output.json(&blocking_json(None, 0, finding, None))?;
+        if self.json {
+            // Programs treat every line as a stuck message, which these two causes do not imply.
+            let mut stuck =
+                others.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause));
+            return stuck
+                .try_for_each(|finding| self.output.json_of(outbox, &blocking_json(None, 0, finding, None)));
         }
-    } else if !outbox.is_empty() {
-        output.line("relays and destinations:")?;
-        output.table(&findings_table(&outbox))?;
+        self.has_printed |= keys.timed_out;
+        if keys.items.is_empty() && !keys.timed_out && outbox.is_none() {
+            self.output.line(NOTHING_BLOCKED)?;
+        }
+        if !others.is_empty() {
+            self.title(outbox, "relays and destinations:")?;
+            self.findings(&others)?;
+        }
+        Ok(())
     }
-    output.finish()?;
-    note_omitted(&keys, "keys");
-    Ok(())
+
+    /// Ends the output, with a line in place of an empty text.
+    fn finish(mut self, nothing: Option<&str>) -> io::Result<()> {
+        if let Some(text) = nothing.filter(|_| !self.json && !self.has_printed) {
+            self.title(None, text)?;
+        }
+        self.output.finish()
+    }
 }
 
 fn blocking_json(key: Option<&str>, blocked: u64, finding: &Finding, head: Option<&MessageInfo>) -> Value {

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
-use posthaste::ops::{Filter, Operations, Ranking, StateFilter, parse_aggregate, parse_time};
+use posthaste::ops::{Filter, Operations, StateFilter, parse_aggregate, parse_time};
 use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 
 use crate::database::Database;
@@ -114,12 +114,8 @@ pub(super) fn warn_incomplete(index: Option<&str>) {
 }
 
 /// Reports a ranking that does not cover every group.
-pub(super) fn note_omitted<T>(ranking: &Ranking<T>, groups: &str) {
-    if ranking.timed_out {
-        warn_incomplete(None);
-    }
-    if ranking.total > ranking.items.len() {
-        let (shown, total) = (ranking.items.len(), ranking.total);
+pub(super) fn note_omitted(shown: usize, total: usize, groups: &str) {
+    if total > shown {
         diagnostic("note", &format!("showing {shown} of {total} {groups}; raise --limit for more"));
     }
 }

@@ -1,16 +1,22 @@
 //! `posthaste list`: search for messages, or group dead letters by error.
 
+mod paging;
+
+use std::cmp::Reverse;
 use std::num::NonZeroUsize;
 
-use posthaste::ops::{Cursor, ErrorGroup, Ranking, Search, SearchPage};
+use posthaste::ops::{ErrorGroup, Filter, Ranking, Search};
 use serde_json::json;
 
+use self::paging::{After, Merged};
 use super::CommandFuture;
 use super::filter::{FilterArgs, Timeout, note_omitted, warn_incomplete};
 use super::message::{self, InfoJson};
-use crate::database::Target;
+use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
+use crate::outboxes::batch::{self, Labelled, Missing};
+use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, timestamp};
 
 #[derive(Debug, clap::Args)]
@@ -27,7 +33,7 @@ pub(crate) struct Args {
 
     /// Continue at the cursor that the previous page printed, with the same filter and order
     #[arg(long, alias = "cursor", value_name = "CURSOR")]
-    after: Option<Cursor>,
+    after: Option<After>,
 
     /// Count the dead letters by this field, largest group first
     #[arg(long, value_name = "FIELD", value_parser = ["error"], conflicts_with_all = ["after", "newest_first"])]
@@ -52,38 +58,56 @@ With --json, each line has: id, state, event_type, aggregate_type, aggregate_id,
 enqueued_at, next_attempt_at, settled_at, last_error. Absent values are null. A group has: error, \
 count, first_at, last_at, example_id.
 
+With many outboxes it merges their messages by time, and each line also has its outbox. It exits with 1 if one \
+cannot be read.
+
 Examples:
   posthaste list --aggregate order/7
   posthaste list --idempotency-key payment-42
   posthaste list --state published --since 2h --newest-first
   posthaste list --state dead --group-by error";
 
-pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
-        let operations = args.timeout.operations(&target.open().await?);
-        let filter = args.filter.into();
-        if args.group_by.is_some() {
-            return print_groups(&operations.dead_letters(&filter, args.limit.get()).await?, args.json);
+        let Args { limit, newest_first, after, group_by, json, timeout, filter } = args;
+        let (filter, limit) = (Filter::from(filter), limit.get());
+        let open = async |outbox: &Outbox| Ok::<_, Failure>(timeout.operations(&outbox.target.open().await?));
+        if group_by.is_some() {
+            let work = async |outbox: &Outbox| {
+                let groups = open(outbox).await?.dead_letters(&filter, limit).await?;
+                groups.timed_out.then(|| warn_incomplete(None));
+                Ok(groups)
+            };
+            let (groups, checked) = batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+            return checked.and(print_groups(&groups, limit, json));
         }
-        let mut search = Search::new(filter);
-        (search.limit, search.newest_first, search.after) = (args.limit.get(), args.newest_first, args.after);
-        print_page(&operations.search(&search).await?, args.json)
+        let after = After::for_set(after, outboxes.is_many())?;
+        let work = async |outbox: &Outbox| {
+            let Some(cursor) = after.cursor(&outbox.name) else { return Ok(None) };
+            let mut search = Search::new(filter.clone());
+            (search.limit, search.newest_first, search.after) = (limit, newest_first, cursor.cloned());
+            let page = open(outbox).await?.search(&search).await?;
+            page.timed_out.then(|| warn_incomplete(page.suggested_index));
+            Ok(Some(page))
+        };
+        let (pages, checked) = batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+        let pages: Vec<_> = pages.into_iter().filter_map(|(name, page)| Some((name, page?))).collect();
+        checked.and(print_page(&after.merge(&pages, limit, newest_first), json))
     })
 }
 
-fn print_page(page: &SearchPage, json: bool) -> Result<(), Failure> {
+fn print_page(page: &Merged<'_>, json: bool) -> Result<(), Failure> {
     let mut output = Output::new();
     if json {
-        page.messages.iter().try_for_each(|entry| output.json(&InfoJson::new(&entry.info)))?;
+        page.messages
+            .iter()
+            .try_for_each(|(outbox, entry)| output.json_of(*outbox, &InfoJson::new(&entry.info)))?;
     } else if !page.messages.is_empty() {
         output.table(&message::table(&page.messages))?;
     } else if !page.timed_out {
         output.line("no messages")?;
     }
     output.finish()?;
-    if page.timed_out {
-        warn_incomplete(page.suggested_index);
-    }
     if let Some(cursor) = &page.next {
         let verb = if page.timed_out { "may match" } else { "match" };
         diagnostic("note", &format!("more messages {verb}; continue with --after {cursor}"));
@@ -91,21 +115,27 @@ fn print_page(page: &SearchPage, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn print_groups(groups: &Ranking<ErrorGroup>, json: bool) -> Result<(), Failure> {
+fn print_groups(rankings: &[Labelled<Ranking<ErrorGroup>>], limit: usize, json: bool) -> Result<(), Failure> {
+    let each =
+        rankings.iter().flat_map(|(outbox, it)| it.items.iter().map(|group| (outbox.as_deref(), group)));
+    let mut groups: Vec<_> = each.collect();
+    groups.sort_by_key(|(_, group)| Reverse(group.count));
+    groups.truncate(limit);
     let mut output = Output::new();
     if json {
-        for group in &groups.items {
-            output.json(&json!({
+        for (outbox, group) in &groups {
+            let fields = json!({
                 "error": group.error,
                 "count": group.count,
                 "first_at": timestamp(group.first_at),
                 "last_at": timestamp(group.last_at),
                 "example_id": group.example.to_string(),
-            }))?;
+            });
+            output.json_of(*outbox, &fields)?;
         }
-    } else if !groups.items.is_empty() {
+    } else if !groups.is_empty() {
         let mut table = Table::with_headings(&["count", "last failure", "example", "error"]);
-        for group in &groups.items {
+        for (_, group) in &groups {
             table.row(vec![
                 (group.count.to_string(), Style::Bad),
                 (timestamp(group.last_at), Style::Faint),
@@ -113,11 +143,11 @@ fn print_groups(groups: &Ranking<ErrorGroup>, json: bool) -> Result<(), Failure>
                 (group.error.clone(), Style::Plain),
             ]);
         }
-        output.table(&table)?;
-    } else if !groups.timed_out {
+        output.table(&table.with_outboxes(groups.iter().map(|(outbox, _)| *outbox)))?;
+    } else if !rankings.iter().any(|(_, it)| it.timed_out) {
         output.line("no dead letters")?;
     }
     output.finish()?;
-    note_omitted(groups, "errors");
+    note_omitted(groups.len(), rankings.iter().map(|(_, it)| it.total).sum(), "errors");
     Ok(())
 }

@@ -38,9 +38,10 @@ impl<'a> InfoJson<'a> {
     }
 }
 
-pub(super) fn table(entries: &[Entry]) -> Table {
+/// Each entry has its outbox if there are many.
+pub(super) fn table(entries: &[(Option<&str>, &Entry)]) -> Table {
     let mut table = Table::with_headings(&["id", "state", "event type", "key", "attempts", "enqueued", ""]);
-    for entry in entries {
+    for (_, entry) in entries {
         let message = &entry.info;
         table.row(vec![
             (message.id.to_string(), Style::Plain),
@@ -52,7 +53,7 @@ pub(super) fn table(entries: &[Entry]) -> Table {
             (remark(entry), Style::Faint),
         ]);
     }
-    table
+    table.with_outboxes(entries.iter().map(|(outbox, _)| *outbox))
 }
 
 /// The key as `order/7`, or `-` for an unkeyed message.

@@ -8,7 +8,7 @@ use super::CommandFuture;
 use crate::config::Configuration;
 use crate::database::{Database, DatabaseUrl, Extras, Layout, SchemaArgs, Settings, Target};
 use crate::failure::{Failure, diagnostic, note, outbox_prefix, warn};
-use crate::outboxes::batch::{self, Missing, Outcome};
+use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{print_line, print_script};
 
@@ -107,12 +107,8 @@ impl Args {
     }
 }
 
-pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
-    Box::pin(async move { run_one(&target.with(args.settings()), &args).await })
-}
-
 /// Migrates or checks every outbox, including those that matching schemas lack.
-pub(crate) fn run_many<'a>(
+pub(crate) fn run<'a>(
     outboxes: &'a Outboxes,
     args: &'a Args,
     config: &'a Configuration,
@@ -121,17 +117,9 @@ pub(crate) fn run_many<'a>(
         let outboxes = outboxes.with(args.settings());
         let work = async |outbox: &Outbox| run_one(&outbox.target, args).await;
         let batch = batch::run(&outboxes, config, Missing::Include, work).await?;
-        let mut is_pending = false;
-        for Outcome { name, result, .. } in &batch.outcomes {
-            match result {
-                Err(failure) if failure.is_error() => {
-                    diagnostic("error", &format!("{name}: {}", batch::explain(failure, name, config)));
-                }
-                Err(_) => is_pending = args.check,
-                Ok(()) => {}
-            }
-        }
+        batch.print_failures("error", config);
         batch.check()?;
+        let is_pending = args.check && batch.outcomes.iter().any(|outcome| outcome.result.is_err());
         if is_pending { Err(Failure::silent()) } else { Ok(()) }
     })
 }

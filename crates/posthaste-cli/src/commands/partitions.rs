@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use posthaste_postgres::PartitionReport;
-use tokio::time::sleep;
 
 use super::CommandFuture;
-use crate::database::{Extras, PartitionRequest, Period, Target};
+use super::periodic::{Schedule, Stopped, report};
+use crate::config::Configuration;
+use crate::database::{PartitionRequest, Period, Target};
 use crate::durations::{self, OrForever};
-use crate::failure::{Failure, warn};
+use crate::failure::{Failure, diagnostic, warn};
 use crate::logging::LogArgs;
-use crate::output::Output;
-use crate::shutdown::StopRequests;
+use crate::outboxes::{Outbox, Outboxes};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -35,21 +35,15 @@ pub(crate) struct Args {
     partition: Option<Period>,
 
     /// Name of the lock that serializes instances [MySQL; default: outbox:partitions:TABLE]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "all_outboxes")]
     lock_name: Option<String>,
 
     /// Split the last partition even if producers must wait while its rows are copied [MySQL]
     #[arg(long)]
     allow_blocking: bool,
 
-    /// Run once and exit
-    #[arg(long, conflicts_with = "check_every")]
-    once: bool,
-
-    /// Interval between runs
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = durations::parse)]
-    #[arg(allow_hyphen_values = true)]
-    check_every: Duration,
+    #[command(flatten)]
+    pub(crate) schedule: Schedule,
 
     #[command(flatten)]
     logs: LogArgs,
@@ -57,7 +51,7 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 For a PostgreSQL or MySQL outbox created with `posthaste migrate --partition`. Runs until SIGTERM or \
-Ctrl-C, unless --once is given. Several instances can run; one works at a time.
+Ctrl-C, unless --once is given. Several instances can run; one works at a time. With --all-outboxes it skips the outboxes that have no partitions.
 
 A partition is dropped only if all its messages are published (or dead, with --include-dead). To avoid \
 blocking producers, a change is postponed if its lock is not granted within 300 ms (MySQL: 1 s). It is \
@@ -75,83 +69,76 @@ const BLOCKING_SPLIT: &str = "no partitions were created: the last one holds mor
 const ALLOW_BLOCKING: &str =
     "purge its processed messages, or run once with --allow-blocking at a quiet time";
 
-/// The delay before a postponed change is retried.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
-
-pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         args.logs.start();
-        let mut requests = StopRequests::listen()?;
-        let database = target.open().await?;
-        let Some(extras) = database.extras else {
-            return Err(Failure::bad_input("this kind of database has no partitions").hint(
-            "partitions are for PostgreSQL and MySQL; elsewhere `posthaste purge` and --retain delete old messages",
-        ));
-        };
-        let plan = plan(&extras, &args).await?;
-        let mut is_first = true;
         // Cancelling is safe, because each change is atomic.
-        while let Some(pass) = requests.unless_stopped(extras.maintain_partitions(&plan)).await {
-            let report = match pass {
-                Ok(report) => report,
-                // An error in the first run ends the command. Later errors are retried.
-                Err(error) if is_first => return Err(error.into()),
-                Err(error) => {
-                    warn(&format!("{error}; trying again in {}", durations::human(args.check_every)));
-                    PartitionReport::default()
-                }
-            };
-            is_first = false;
-            print(&report, args.once)?;
-            if args.once {
-                return if report.postponed.is_empty() { Ok(()) } else { Err(postponed(&report)) };
+        let work = async |outbox: &Outbox, stopped: &Stopped| {
+            tokio::select! {
+                result = maintain(&outbox.target, &args, outboxes.is_many()) => result,
+                () = stopped.wait() => Ok(true),
             }
-            if needs_blocking(&report) {
-                warn(&format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
-            }
-            let is_done = report.postponed.is_empty();
-            let pause = if is_done { args.check_every } else { args.check_every.min(RETRY_DELAY) };
-            if requests.unless_stopped(sleep(pause)).await.is_none() {
-                break;
-            }
-        }
-        Ok(())
+        };
+        args.schedule.run(outboxes, config, work).await
     })
 }
 
-async fn plan(extras: &Extras, args: &Args) -> Result<PartitionRequest, Failure> {
-    let existing = extras.partitioned_by().await?;
+/// Maintains the partitions and prints the changes. Returns whether none was postponed.
+async fn maintain(target: &Target, args: &Args, is_one_of_many: bool) -> Result<bool, Failure> {
+    let skip = |failure: Failure| {
+        is_one_of_many
+            .then(|| diagnostic("note", &format!("skipped: {}", failure.text())))
+            .map(|()| true)
+            .ok_or(failure)
+    };
+    let Some(extras) = target.open().await?.extras else {
+        return skip(Failure::bad_input("this kind of database has no partitions").hint(
+            "partitions are for PostgreSQL and MySQL; elsewhere `posthaste purge` and --retain delete old messages",
+        ));
+    };
+    let existing = extras.partitioned_by().await;
+    // A table that is not partitioned is refused as invalid input.
+    let existing = match existing {
+        Err(error) if error.kind() == posthaste::ErrorKind::InvalidInput => return skip(error.into()),
+        existing => existing?,
+    };
     let Some(period) = args.partition.or(existing) else {
         return Err(Failure::bad_input("the table has no partition from which to infer the period")
             .hint("pass --partition day or --partition month"));
     };
-    Ok(PartitionRequest {
+    let request = PartitionRequest {
         period,
         lookahead: args.lookahead.filter(|lookahead| !lookahead.is_zero()),
         retention: args.retention,
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
         allow_blocking: args.allow_blocking,
-    })
+    };
+    let changes = extras.maintain_partitions(&request).await?;
+    print(&changes, args.schedule.once)?;
+    if args.schedule.once && !changes.postponed.is_empty() {
+        return Err(postponed(&changes));
+    }
+    if needs_blocking(&changes) {
+        warn(&format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
+    }
+    Ok(changes.postponed.is_empty())
 }
 
-fn print(report: &PartitionReport, is_once: bool) -> Result<(), Failure> {
-    let mut output = Output::new();
+fn print(changes: &PartitionReport, is_once: bool) -> std::io::Result<()> {
     let parts = [
-        ("created", &report.created, ""),
-        ("dropped", &report.dropped, ""),
-        ("kept", &report.kept, ", which contains unpublished messages"),
-        ("postponed", &report.postponed, ""),
+        ("created", &changes.created, ""),
+        ("dropped", &changes.dropped, ""),
+        ("kept", &changes.kept, ", which contains unpublished messages"),
+        ("postponed", &changes.postponed, ""),
     ];
     for (verb, names, reason) in parts {
-        for name in names {
-            output.line(format_args!("{verb} {name}{reason}"))?;
-        }
+        names.iter().try_for_each(|name| report(format_args!("{verb} {name}{reason}")))?;
     }
-    if is_once && *report == PartitionReport::default() {
-        output.line("nothing to do")?;
+    if is_once && *changes == PartitionReport::default() {
+        report("nothing to do")?;
     }
-    Ok(output.finish()?)
+    Ok(())
 }
 
 fn needs_blocking(report: &PartitionReport) -> bool {

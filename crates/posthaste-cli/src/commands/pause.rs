@@ -1,14 +1,17 @@
 //! `posthaste pause` and `resume`: stop and restart publishing to a destination.
 
-use posthaste::{Admin, ErrorKind};
-use serde_json::json;
+use posthaste::{Admin, DestinationInfo, ErrorKind};
+use posthaste_runtime::internal::printable;
+use serde_json::{Value, json};
 
 use super::CommandFuture;
-use crate::config::nearest;
-use crate::database::Target;
-use crate::escape::printable;
-use crate::failure::{Failure, diagnostic, warn};
-use crate::output::Output;
+use crate::config::{Configuration, nearest};
+use crate::confirm;
+use crate::failure::{Failure, diagnostic, note, warn};
+use crate::outboxes::batch::{self, Batch, Missing, Outcome};
+use crate::outboxes::select::AllOutboxes;
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::{Output, outbox_count};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -16,9 +19,20 @@ pub(crate) struct Args {
     #[arg(value_name = "DESTINATION")]
     destination: String,
 
-    /// Print one JSON object: destination, paused, changed, `backoff_ended`
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Do not ask for confirmation. The command asks only on a terminal, and only for many outboxes
+    #[arg(long, short)]
+    yes: bool,
+
+    /// Print one JSON object: destination, paused, changed, `backoff_ended`. With many outboxes, outboxes[] has each one
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    pub(crate) outboxes: AllOutboxes,
 }
 
 pub(crate) const PAUSE_HELP: &str = "\
@@ -26,8 +40,11 @@ All relays stop publishing to the destination within a second, until `posthaste 
 survives restarts. Messages in flight complete; the others stay in the table and lose no attempts. \
 Other destinations continue, except for messages that follow a paused one of the same key.
 
+A pause is stored in an outbox. With --all-outboxes it does not cover an outbox that appears later.
+
 Examples:
   posthaste pause rabbit
+  posthaste pause rabbit --outboxes 'tenant_*.outbox' --all-outboxes
   posthaste pause default";
 
 pub(crate) const RESUME_HELP: &str = "\
@@ -38,54 +55,171 @@ message stays; `posthaste retry` ends it.
 Examples:
   posthaste resume rabbit";
 
-pub(crate) fn run(target: &Target, args: Args, paused: bool) -> CommandFuture<'_> {
+const LATER: &str = "the pause does not cover an outbox that appears later; run the command again for it";
+
+/// What the command does in one outbox.
+enum Effect {
+    Set {
+        changed: bool,
+        backoff_ended: bool,
+    },
+    /// The outbox does not have the destination.
+    Unknown(Failure),
+}
+
+struct Pause<'a> {
+    destination: &'a str,
+    paused: bool,
+    is_many: bool,
+    dry_run: bool,
+}
+
+pub(crate) fn run<'a>(
+    outboxes: &'a Outboxes,
+    args: Args,
+    paused: bool,
+    config: &'a Configuration,
+) -> CommandFuture<'a> {
     Box::pin(async move {
-        let admin = target.open().await?.admin;
-        let changed = match admin.set_paused(&args.destination, paused).await {
+        let is_many = outboxes.is_many();
+        let pause = Pause { destination: &args.destination, paused, is_many, dry_run: args.dry_run };
+        if is_many && !args.dry_run && !args.yes && confirm::is_interactive() {
+            let preview = Pause { dry_run: true, ..pause };
+            let effects = preview.apply_all(outboxes, config).await?;
+            note(&preview.lines(&effects).join("\n"));
+            let count =
+                effects.outcomes.iter().filter(|it| matches!(it.result, Ok(Effect::Set { .. }))).count();
+            let (verb, name) = (preview.verb(), printable(preview.destination));
+            confirm::require(&format!("This will {verb} {name} in {}. Continue?", outbox_count(count)))?;
+        }
+        let effects = pause.apply_all(outboxes, config).await?;
+        let mut output = Output::new();
+        let printed = if args.json {
+            output.json(&pause.json(&effects, config))
+        } else {
+            output.line(pause.lines(&effects).join("\n"))
+        };
+        let printed = printed.and_then(|()| output.finish());
+        if is_many && paused {
+            diagnostic("note", LATER);
+        }
+        effects.check()?;
+        Ok(printed?)
+    })
+}
+
+impl Pause<'_> {
+    fn verb(&self) -> &'static str {
+        if self.paused { "pause" } else { "resume" }
+    }
+
+    /// Fails if no outbox has the destination.
+    async fn apply_all(&self, outboxes: &Outboxes, config: &Configuration) -> Result<Batch<Effect>, Failure> {
+        let work = async |outbox: &Outbox| self.apply(&*outbox.target.open().await?.admin).await;
+        let effects = batch::run(outboxes, config, Missing::Report, work).await?;
+        effects.print_failures("error", config);
+        let applied = || effects.outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
+        match applied().next() {
+            Some(Effect::Unknown(failure)) if applied().all(|it| matches!(it, Effect::Unknown(_))) => {
+                Err(effects.check().err().unwrap_or_else(|| failure.clone()))
+            }
+            _ => Ok(effects),
+        }
+    }
+
+    async fn apply(&self, admin: &dyn Admin) -> Result<Effect, Failure> {
+        if self.dry_run {
+            let known = admin.stats(Some(1)).await?.destinations;
+            let Some(destination) = known.iter().find(|it| it.name == self.destination) else {
+                return self.unknown(
+                    Failure::bad_input(format!("there is no destination {}", self.destination)),
+                    &known,
+                );
+            };
+            return Ok(Effect::Set {
+                changed: destination.paused_for.is_some() != self.paused,
+                backoff_ended: false,
+            });
+        }
+        let changed = match admin.set_paused(self.destination, self.paused).await {
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
-                return Err(Failure::from(error).hint(suggest(&*admin, &args.destination).await));
+                return self
+                    .unknown(error.into(), &admin.stats(Some(1)).await.unwrap_or_default().destinations);
             }
             changed => changed?,
         };
-        let backoff_ended = !paused && end_backoff(&*admin).await;
-        if backoff_ended && admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
-            diagnostic(
-                "note",
-                "some messages wait for a delay or retry time of their own; see `posthaste retry`",
-            );
+        let backoff_ended = !self.paused && end_backoff(admin).await;
+        if backoff_ended {
+            note_backoff_ended();
+            if admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
+                diagnostic(
+                    "note",
+                    "some messages wait for a delay or retry time of their own; see `posthaste retry`",
+                );
+            }
         }
-        let mut output = Output::new();
-        if args.json {
-            output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed, "backoff_ended": backoff_ended }))?;
-        } else {
-            let name = printable(&args.destination);
-            output.line(match (paused, changed) {
-                (true, true) => format!("paused {name}"),
-                (true, false) => format!("{name} was already paused"),
-                (false, true) => format!("resumed {name}"),
-                (false, false) => format!("{name} was not paused"),
-            })?;
-        }
-        Ok(output.finish()?)
-    })
+        Ok(Effect::Set { changed, backoff_ended })
+    }
+
+    /// Routes may keep an outbox from a destination. One that has none at all would publish as soon as a relay starts.
+    fn unknown(&self, failure: Failure, known: &[DestinationInfo]) -> Result<Effect, Failure> {
+        let rule =
+            "a destination is registered when its first relay starts; a relay without routes uses `default`";
+        let hint = match nearest(self.destination, known.iter().map(|destination| destination.name.as_str()))
+        {
+            Some(name) => format!("the closest name is `{name}`; {rule}"),
+            None => rule.to_owned(),
+        };
+        let failure = failure.hint(hint);
+        if self.paused && known.is_empty() { Err(failure) } else { Ok(Effect::Unknown(failure)) }
+    }
+
+    fn lines(&self, effects: &Batch<Effect>) -> Vec<String> {
+        let (name, verb) = (self.destination, self.verb());
+        let line = |Outcome { name: outbox, result, .. }: &Outcome<Effect>| {
+            let text = match result {
+                Ok(Effect::Set { changed: true, .. }) if self.dry_run => format!("would {verb} {name}"),
+                Ok(Effect::Set { changed: true, .. }) => format!("{verb}d {name}"),
+                Ok(Effect::Set { .. }) if self.paused => format!("{name} was already paused"),
+                Ok(Effect::Set { .. }) => format!("{name} was not paused"),
+                Ok(Effect::Unknown(_)) => format!("skipped, because it does not use {name}"),
+                Err(_) => "failed".to_owned(),
+            };
+            printable(&if self.is_many { format!("{outbox}: {text}") } else { text })
+        };
+        effects.outcomes.iter().map(line).collect()
+    }
+
+    fn json(&self, effects: &Batch<Effect>, config: &Configuration) -> Value {
+        let entry = |Outcome { name, result, .. }: &Outcome<Effect>| match result {
+            Ok(Effect::Set { changed, backoff_ended }) => {
+                json!({ "name": name, "paused": self.paused, "changed": changed, "backoff_ended": backoff_ended })
+            }
+            Ok(Effect::Unknown(_)) => json!({ "name": name, "skipped": true }),
+            Err(failure) => json!({ "name": name, "error": batch::explain(failure, name, config) }),
+        };
+        let entries: Vec<_> = effects.outcomes.iter().map(entry).collect();
+        let any = |field: &str| entries.iter().any(|entry| entry[field] == true);
+        let mut json = json!({
+            "destination": self.destination,
+            "paused": self.paused,
+            "changed": any("changed"),
+            "backoff_ended": any("backoff_ended"),
+        });
+        self.dry_run.then(|| json["dry_run"] = true.into());
+        self.is_many.then(|| json["outboxes"] = entries.into());
+        json
+    }
 }
 
 /// Makes the relays retry immediately. Returns whether that succeeded; the command does not depend on it.
 pub(super) async fn end_backoff(admin: &dyn Admin) -> bool {
     let result = admin.end_backoff().await;
-    match &result {
-        Ok(()) => diagnostic("note", "relays try any failing destination or target again now"),
-        Err(error) => warn(&format!("relays keep backing off from failing destinations: {error}")),
-    }
-    result.is_ok()
+    result
+        .inspect_err(|error| warn(&format!("relays keep backing off from failing destinations: {error}")))
+        .is_ok()
 }
 
-async fn suggest(admin: &dyn Admin, unknown: &str) -> String {
-    let rule =
-        "a destination is registered when its first relay starts; a relay without routes uses `default`";
-    let known = admin.stats(Some(1)).await.unwrap_or_default().destinations;
-    match nearest(unknown, known.iter().map(|destination| destination.name.as_str())) {
-        Some(name) => format!("the closest name is `{name}`; {rule}"),
-        None => rule.to_owned(),
-    }
+pub(super) fn note_backoff_ended() {
+    diagnostic("note", "relays try any failing destination or target again now");
 }

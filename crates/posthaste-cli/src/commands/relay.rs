@@ -2,124 +2,120 @@
 
 mod args;
 mod destination;
-mod many;
-mod monitor;
-mod start;
-mod stop;
+mod endpoints;
+mod source;
 
-use futures_util::FutureExt;
-use posthaste::{Error, Relay, Summary};
-use tokio::time::Instant;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use self::args::ExitArgs;
+use posthaste::Summary;
+use posthaste_runtime::internal::{Monitor, Options, Report, Scope, Stop, supervise};
+use tokio::sync::watch;
+
 pub(crate) use self::args::{Args, RelayArgs};
 pub(crate) use self::destination::Plan;
-use self::monitor::Monitor;
-use self::stop::{Shutdown, Stop, summary_line};
+use self::source::Configured;
 use super::CommandFuture;
 use crate::config::Configuration;
 use crate::confirm::{ask, is_interactive};
-use crate::database::Target;
+use crate::durations::human;
 use crate::failure::Failure;
-use crate::health::Scope;
 use crate::outboxes::Outboxes;
+use crate::output::messages;
+use crate::service;
 use crate::shutdown::StopRequests;
 use crate::traces::Traces;
 
-pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
-    Box::pin(with_plan(args, config, async |plan, until, settings| {
-        let outbox = config.outbox.as_ref().unwrap_or(&target.table);
-        publish(target, outbox, plan, until, settings).await
-    }))
-}
-
-/// Publishes the messages of several outboxes.
-pub(crate) fn run_many(outboxes: Outboxes, args: Args, config: &Configuration) -> CommandFuture<'_> {
-    Box::pin(with_plan(args, config, async move |plan, until, settings| {
-        many::publish(outboxes.with(settings.database_settings()), plan, until, settings).await
-    }))
-}
-
-async fn with_plan(
-    Args { until, settings }: Args,
-    config: &Configuration,
-    publish: impl AsyncFnOnce(&Plan, &ExitArgs, &RelayArgs) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    settings.logs.start();
-    let result = async {
-        let mut plan = Plan::new(&settings, config)?;
-        // Before signals are handled, so that Ctrl-C ends the prompt.
-        if !config.has_destination() {
-            confirm_stdout()?;
-        }
-        plan.traces = Traces::start();
-        let result = publish(&plan, &until, &settings).await;
-        plan.traces.finish().await;
-        result
-    };
-    result.await.map_err(|failure| settings.logs.log_failure(failure))
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let settings = &args.settings;
+        settings.logs.start();
+        let result = async {
+            let mut plan = Plan::new(settings, config)?;
+            // Before signals are handled, so that Ctrl-C ends the prompt.
+            if !config.has_destination() {
+                confirm_stdout()?;
+            }
+            plan.traces = Traces::start();
+            let result =
+                publish(outboxes.with(settings.database_settings()), &plan, args.options(), settings).await;
+            plan.traces.finish().await;
+            result
+        };
+        result.await.map_err(|failure| settings.logs.log_failure(failure))
+    })
 }
 
 async fn publish(
-    target: &Target,
-    outbox: &str,
+    mut outboxes: Outboxes,
     plan: &Plan,
-    until: &ExitArgs,
+    options: Options,
     settings: &RelayArgs,
 ) -> Result<(), Failure> {
-    let logs = &settings.logs;
-    let mut requests = StopRequests::listen()?;
-    let monitor = Monitor::new(&settings.http, Scope::One);
-    monitor.add(outbox, &plan.names(outbox)?);
-    let _reporting = monitor.start().await?;
-    let wait_for_database = until.runs_until_stopped() && !settings.limits.fail_fast;
-    let target = target.with(settings.database_settings());
-    let waiting = |reason: &str| monitor.waiting(outbox, reason);
-    let Some(database) = start::open(&target, wait_for_database, waiting, &mut requests).await? else {
-        logs.status("stopped before the database could be reached");
-        return Ok(());
-    };
-    let served = plan.start()?;
-    if settings.limits.fail_fast {
+    plan.validate(settings)?;
+    plan.check_routes(&outboxes)?;
+    let waiting = outboxes.take_waiting();
+    outboxes.check()?;
+    let (logs, mut requests) = (&settings.logs, StopRequests::listen()?);
+    let scope = if outboxes.is_many() { Scope::Many } else { Scope::One };
+    let (monitor, served) = (Monitor::new(scope, settings.http.count_every()), plan.start(scope)?);
+    monitor.watch_destinations(served.fault_checks());
+    // It accepts requests only once the runtime has added the outboxes, so that the first scrape has all their metrics.
+    let listener = settings.http.bind().await?;
+    if options.fail_fast {
         served.check().await?;
     }
-    let relay = monitor.observe(outbox, served.relay(outbox, &database, settings)).build()?;
-    monitor.watch_destinations(served.fault_checks());
-    monitor.running(outbox, &relay.handle(), database, settings.limits.idle_poll);
-    let (mut shutdown, mut stop) = (Shutdown::new(relay.handle()), Stop::No);
-    let started = Instant::now();
-    let running = run_relay(relay, until);
-    tokio::pin!(running);
-    let mut ended = false;
-    let summary = loop {
-        tokio::select! {
-            summary = &mut running => break summary?,
-            _ = served.terminated(), if !ended => {
-                ended = true;
-                shutdown.handle.stop();
-            }
-            () = requests.next() => {
-                monitor.stopping();
-                let status = stop.escalate();
-                shutdown.request(stop);
-                logs.status(status);
+    let source = Configured::new(&outboxes, waiting, &served, settings);
+    let (stop, stop_requests) = watch::channel(Stop::No);
+    let control = async {
+        let _reporting = (listener.map(|it| endpoints::serve(it, &monitor)), service::ready(monitor.clone()));
+        let mut is_signalled = false;
+        loop {
+            tokio::select! {
+                _ = served.terminated(), if *stop.borrow() == Stop::No => stop.send_modify(|stop| *stop = Stop::Finish),
+                () = requests.next() => {
+                    let (request, status) = if std::mem::replace(&mut is_signalled, true) {
+                        (Stop::Abandon, "abandoning in-flight messages")
+                    } else {
+                        (Stop::Finish, "stopping: finishing in-flight messages (signal again to abandon them)")
+                    };
+                    stop.send_replace(request);
+                    if scope == Scope::Many || source.has_opened.load(Ordering::Relaxed) {
+                        logs.status(status);
+                    }
+                }
             }
         }
     };
+    let Report { summary, elapsed, remaining, failure } = tokio::select! {
+        biased;
+        report = supervise(&source, &monitor, options, stop_requests) => report,
+        never = control => never,
+    };
     served.close().await;
-    logs.status(&summary_line(&summary, started.elapsed()));
-    if until.once || until.drain {
-        shutdown.failure_lines().iter().for_each(|line| logs.status(line));
+    match elapsed {
+        Some(elapsed) => logs.status(&summary_line(&summary, elapsed)),
+        None if failure.is_none() => logs.status("stopped before the database could be reached"),
+        None => {}
     }
+    remaining.iter().for_each(|line| logs.status(line));
     served.check_not_terminated()?;
-    shutdown.check(&summary)
+    failure.map_or(Ok(()), Err)
 }
 
-async fn run_relay(relay: Relay, until: &ExitArgs) -> Result<Summary, Error> {
-    match until.for_time {
-        Some(time) => relay.run_until(tokio::time::sleep(time).boxed()).await,
-        None => start::run(relay, until).await,
-    }
+fn summary_line(summary: &Summary, elapsed: Duration) -> String {
+    let others = [
+        (summary.retried, "retried"),
+        (summary.dead, "dead"),
+        (summary.stale, "published but not settled because another relay took over"),
+        (summary.abandoned, "abandoned"),
+        (summary.unsettled, "not settled"),
+    ];
+    let counts =
+        others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
+    let parts: Vec<_> =
+        std::iter::once(format!("published {}", messages(summary.published))).chain(counts).collect();
+    format!("{} in {}", parts.join(", "), human(elapsed))
 }
 
 /// Guards against consuming an outbox by accident: asks on an interactive terminal, and logs a warning anywhere else.

@@ -1,6 +1,6 @@
 //! `posthaste cancel`, `retry`, `replay`, `redrive` and `discard`: select messages, confirm, and change them.
 
-pub(super) mod batches;
+mod batches;
 pub(crate) mod help;
 mod options;
 pub(super) mod report;
@@ -8,18 +8,27 @@ pub(super) mod report;
 use std::num::NonZeroUsize;
 
 use indicatif::ProgressBar;
-use posthaste::ops::{Action, Filter, Operations, Plan, Repair};
+use posthaste::Purge;
+use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped};
 
+use self::batches::{ByAge, Job};
 pub(super) use self::options::Options;
 use self::report::Report;
 use super::CommandFuture;
 use super::filter::FilterArgs;
 use super::message;
+use crate::config::Configuration;
 use crate::confirm;
-use crate::database::{Database, Target};
+use crate::database::Database;
 use crate::failure::{Failure, note, warn};
 use crate::numbers::at_least_one;
-use crate::output::messages;
+use crate::outboxes::batch::{self, Batch, Missing};
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::{Style, Table, messages, outbox_count};
+use crate::scope;
+
+/// How many messages the preview of many outboxes shows.
+const MAX_SAMPLE: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -27,12 +36,12 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = super::filter::FILTER)]
     all: bool,
 
-    /// Change at most this many messages, the oldest that match
+    /// Change at most this many messages in each outbox, the oldest that match
     #[arg(long, value_name = "N", value_parser = at_least_one, allow_hyphen_values = true)]
     limit: Option<NonZeroUsize>,
 
     #[command(flatten)]
-    options: Options,
+    pub(crate) options: Options,
 
     #[command(flatten)]
     filter: FilterArgs,
@@ -45,7 +54,7 @@ pub(crate) struct DiscardArgs {
     all_dead: bool,
 
     #[command(flatten)]
-    repair: Args,
+    pub(crate) repair: Args,
 }
 
 impl From<DiscardArgs> for Args {
@@ -54,7 +63,12 @@ impl From<DiscardArgs> for Args {
     }
 }
 
-pub(crate) fn run(target: &Target, action: Action, args: Args) -> CommandFuture<'_> {
+pub(crate) fn run<'a>(
+    outboxes: &'a Outboxes,
+    action: Action,
+    args: Args,
+    config: &'a Configuration,
+) -> CommandFuture<'a> {
     Box::pin(async move {
         let mut repair = Repair::new(action, Filter::from(args.filter));
         if repair.filter.is_empty() && !args.all {
@@ -62,31 +76,84 @@ pub(crate) fn run(target: &Target, action: Action, args: Args) -> CommandFuture<
             return Err(Failure::bad_input("no messages are selected").hint(hint));
         }
         repair.limit = args.limit.map(NonZeroUsize::get);
-        execute(&target.open().await?, &repair, &args.options).await
+        execute(outboxes, &repair, &args.options, config).await
     })
 }
 
-pub(super) async fn execute(database: &Database, repair: &Repair, options: &Options) -> Result<(), Failure> {
-    let mut plan = select(database, repair).await?;
-    plan.skipped().iter().for_each(|skipped| note(&format!("{} {}", skipped.id, skipped.reason)));
-    plan.warnings().iter().for_each(|warning| warn(warning));
-    let report = Report::planned(repair, &plan);
+/// Selects messages in every outbox, asks once, and changes them.
+pub(super) async fn execute(
+    outboxes: &Outboxes,
+    repair: &Repair,
+    options: &Options,
+    config: &Configuration,
+) -> Result<(), Failure> {
+    let work = async |outbox: &Outbox| prepare(outbox.target.open().await?, repair, options).await;
+    let (mut jobs, is_many) =
+        (batch::run(outboxes, config, Missing::Report, work).await?, outboxes.is_many());
+    jobs.print_failures("error", config);
+    let mut unknown = Vec::new();
+    if is_many {
+        unknown = take_unknown(&mut jobs);
+        unknown.iter().for_each(note_skipped);
+    }
+    let planned = Report::sum(repair, &jobs, &unknown);
+    let mut result = Ok(());
     if options.dry_run {
         if confirm::is_interactive() && !options.json {
-            preview(&plan);
+            preview(&jobs, &planned, is_many);
         }
-        report.print(options)?;
     } else {
-        if repair.filter.ids.is_empty() && plan.total() > 0 && options.needs_confirmation() {
-            ask(repair.action, &plan)?;
+        if repair.filter.ids.is_empty() && planned.matched() > 0 && options.needs_confirmation() {
+            preview(&jobs, &planned, is_many);
+            ask(&jobs, &planned, is_many)?;
         }
-        batches::run(&mut plan, report, options).await?;
-        // Messages that wait for a failing target are ready in the table, so no filter selects them.
-        if repair.action == Action::Retry {
-            super::pause::end_backoff(&*database.admin).await;
+        result = batches::run(&mut jobs, repair.action, options, is_many).await;
+    }
+    let total = Report::sum(repair, &jobs, &unknown);
+    let printed = total.print(is_many.then_some(&jobs), options, config);
+    for outcome in &mut jobs.outcomes {
+        match outcome.result.as_mut().ok().and_then(|job| job.failure.take()) {
+            Some(failure) if !is_many => return Err(failure),
+            Some(failure) => outcome.result = Err(failure),
+            None => {}
         }
     }
-    if plan.skipped().is_empty() { Ok(()) } else { Err(Failure::silent()) }
+    result.and(jobs.check()).and(printed)?;
+    if total.skipped.is_empty() { Ok(()) } else { Err(Failure::silent()) }
+}
+
+async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) -> Result<Job<'a>, Failure> {
+    if let (Action::Purge, Some(older_than), Some(limit)) = (repair.action, repair.older_than, repair.limit)
+        && repair.filter.is_empty()
+        && !options.needs_count()
+    {
+        let remaining = Purge { older_than, include_dead: repair.include_dead, limit };
+        let work = Box::new(ByAge { admin: database.admin.clone(), remaining });
+        return Ok(Job { report: Report::new(repair), work, admin: database.admin, failure: None });
+    }
+    let plan = select(&database, repair).await?;
+    // An id that one of many outboxes lacks may be in another.
+    plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
+    plan.warnings().iter().for_each(|warning| warn(warning));
+    Ok(Job {
+        report: Report::planned(repair, &plan),
+        work: Box::new(plan),
+        admin: database.admin,
+        failure: None,
+    })
+}
+
+fn note_skipped(skipped: &Skipped) {
+    note(&format!("{} {}", skipped.id, skipped.reason));
+}
+
+/// Removes from each report the ids that its outbox lacks, and returns those that all of them lack.
+fn take_unknown(jobs: &mut Batch<Job<'_>>) -> Vec<Skipped> {
+    let lacking =
+        jobs.outcomes.iter_mut().filter_map(|outcome| outcome.result.as_mut().ok()).map(|job| {
+            job.report.skipped.extract_if(.., |skipped| skipped.state.is_none()).collect::<Vec<_>>()
+        });
+    lacking.reduce(|all, own| all.into_iter().filter(|it| own.contains(it)).collect()).unwrap_or_default()
 }
 
 async fn select(database: &Database, repair: &Repair) -> Result<Plan, Failure> {
@@ -101,22 +168,36 @@ async fn select(database: &Database, repair: &Repair) -> Result<Plan, Failure> {
     Ok(plan?)
 }
 
-fn preview(plan: &Plan) {
-    if !plan.sample().is_empty() {
-        note(&message::table(plan.sample()).render(false));
+/// The name and the report of each outbox in which messages match.
+fn affected<'a>(jobs: &'a Batch<Job<'a>>) -> impl Iterator<Item = (&'a str, &'a Report<'a>)> {
+    let reports =
+        jobs.outcomes.iter().filter_map(|it| Some((it.name.as_str(), &it.result.as_ref().ok()?.report)));
+    reports.filter(|(_, report)| report.matched() > 0)
+}
+
+fn preview(jobs: &Batch<Job<'_>>, planned: &Report<'_>, is_many: bool) {
+    let sample = affected(jobs)
+        .flat_map(|(name, it)| it.sample.iter().map(move |entry| (is_many.then_some(name), entry)));
+    let sample: Vec<_> = sample.take(if is_many { MAX_SAMPLE } else { usize::MAX }).collect();
+    if !sample.is_empty() {
+        note(&message::table(&sample).render(false));
     }
-    if let more @ 1.. = plan.total() - plan.sample().len() as u64 {
+    if let more @ 1.. = planned.matched() - sample.len() as u64 {
         note(&format!("and {more} more"));
     }
 }
 
-fn ask(action: Action, plan: &Plan) -> Result<(), Failure> {
-    preview(plan);
+fn ask(jobs: &Batch<Job<'_>>, planned: &Report<'_>, is_many: bool) -> Result<(), Failure> {
+    let (action, mut object) = (planned.action(), messages(planned.matched()));
+    if is_many {
+        let mut table = Table::with_headings(&["outbox", "messages"]);
+        for (name, report) in affected(jobs) {
+            table.row(vec![(name.to_owned(), Style::Plain), (report.matched().to_string(), Style::Plain)]);
+        }
+        note(&table.render(false));
+        object = format!("{object} in {}", outbox_count(affected(jobs).count()));
+    }
     let caution =
         if matches!(action, Action::Discard | Action::Purge) { " and cannot be undone" } else { "" };
-    if confirm::ask(&format!("This will {} {}{caution}. Continue?", action.as_str(), messages(plan.total())))
-    {
-        return Ok(());
-    }
-    Err(Failure::failed("not confirmed; nothing was changed").hint("pass --yes to skip the question"))
+    confirm::require(&format!("This will {} {object}{caution}. Continue?", action.as_str()))
 }

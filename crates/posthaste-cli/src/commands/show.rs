@@ -9,9 +9,11 @@ use serde::Serialize;
 use super::CommandFuture;
 use super::filter::{FilterArgs, Timeout, not_found, warn_incomplete};
 use super::message::{InfoJson, key_text, state_style};
-use crate::database::Target;
+use crate::config::Configuration;
 use crate::failure::Failure;
-use crate::output::{Output, PayloadFields, Style, Table, timestamp};
+use crate::outboxes::batch::{self, Missing};
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::{Output, PayloadFields, Style, Table, name_list, timestamp};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, override_usage = "posthaste show [OPTIONS] <ID | FILTER>")]
@@ -28,7 +30,7 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-The filter must match exactly one message.
+The filter must match exactly one message. With many outboxes it searches all of them, and names the outbox.
 
 With --json, the object has the fields of `posthaste list --json`, and: lane, content_type, \
 headers, idempotency_key, blocked_by (the earlier message of its key that it waits for), and \
@@ -39,7 +41,7 @@ Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057
   posthaste show --idempotency-key payment-42 --json | jq -r .payload";
 
-pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         let mut search = Search::new(args.filter.into());
         if search.filter.is_empty() {
@@ -48,25 +50,38 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
         }
         // A recent message is the most likely to be wanted, and a scan may time out.
         (search.limit, search.newest_first) = (2, true);
-        let database = target.open().await?;
-        let page = args.timeout.operations(&database).search(&search).await?;
-        if page.timed_out {
-            warn_incomplete(page.suggested_index);
-        }
-        let message = match page.messages.as_slice() {
-            [] => None,
-            [only] => database.admin.show(only.info.id).await?,
+        let work = async |outbox: &Outbox| {
+            let database = outbox.target.open().await?;
+            let page = args.timeout.operations(&database).search(&search).await?;
+            page.timed_out.then(|| warn_incomplete(page.suggested_index));
+            let mut messages = Vec::new();
+            for entry in &page.messages {
+                messages.extend(database.admin.show(entry.info.id).await?);
+            }
+            Ok(messages)
+        };
+        let batch = batch::run(outboxes, config, Missing::Report, work).await?;
+        batch.print_failures("warning", config);
+        let (checked, mut results) = (batch.check(), batch.into_results());
+        results.retain(|(_, messages)| !messages.is_empty());
+        let (outbox, message) = match results.as_slice() {
+            [] => return checked.and(Err(not_found(&search.filter))),
+            [(outbox, messages)] if messages.len() == 1 => (outbox.as_deref(), &messages[0]),
             _ => {
-                let hint = format!("choose an id from `{}`", search.filter.command("list"));
+                let names: Vec<_> = results.iter().filter_map(|(outbox, _)| outbox.as_ref()).collect();
+                let flags = if names.is_empty() { String::new() } else { config.flags_for(None) };
+                let mut hint = format!("choose an id from `{}{flags}`", search.filter.command("list"));
+                if names.len() > 1 {
+                    hint = format!("add --outbox NAME, with one of: {}; or {hint}", name_list(&names, 20));
+                }
                 return Err(Failure::failed("more than one message matches").hint(hint));
             }
         };
-        let message = message.ok_or_else(|| not_found(&search.filter))?;
         let mut output = Output::new();
         if args.json {
-            output.json(&DetailsJson::new(&message))?;
+            output.json_of(outbox, &DetailsJson::new(message))?;
         } else {
-            print(&mut output, &message)?;
+            print(&mut output, outbox, message)?;
         }
         Ok(output.finish()?)
     })
@@ -99,9 +114,10 @@ impl<'a> DetailsJson<'a> {
     }
 }
 
-fn print(output: &mut Output, message: &MessageDetails) -> std::io::Result<()> {
+fn print(output: &mut Output, outbox: Option<&str>, message: &MessageDetails) -> std::io::Result<()> {
     let info = &message.info;
     let mut table = Table::new();
+    outbox.into_iter().for_each(|name| table.field("outbox", name));
     table.field("id", info.id.to_string());
     let state = (info.state.as_str().to_owned(), state_style(info.state));
     table.row(vec![("state".into(), Style::Faint), state]);

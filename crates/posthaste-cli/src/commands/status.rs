@@ -4,17 +4,21 @@ mod overview;
 
 use std::time::Duration;
 
-use posthaste::ops::{DeliveryState, DestinationHealth, Health, Incident, capped_stats};
+use posthaste::ops::{
+    DeliveryState, DestinationHealth, Health, Incident, Problem, ProblemKind, capped_stats, problems,
+};
 use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use posthaste_connect::redact;
+use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
 use serde::Serialize;
 
-pub(crate) use self::overview::run_many;
 use super::CommandFuture;
+use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations::human;
 use crate::failure::{Failure, warn};
-use crate::incidents::{IncidentJson, UnsettledJson};
+use crate::outboxes::batch::{self, Missing};
+use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table};
 use crate::scope;
 
@@ -68,14 +72,24 @@ Examples:
   posthaste status --outboxes 'tenant_*.outbox'
   posthaste status --json | jq .oldest_ready_age_seconds";
 
-pub(crate) fn run<'a>(target: &'a Target, args: &'a Args) -> CommandFuture<'a> {
+pub(crate) fn run<'a>(
+    outboxes: &'a Outboxes,
+    args: &'a Args,
+    config: &'a Configuration,
+) -> CommandFuture<'a> {
     Box::pin(async move {
-        let snapshot = Snapshot::load(target, args).await?;
+        let work = async |outbox: &Outbox| Snapshot::load(&outbox.target, args).await;
+        let batch = batch::run(outboxes, config, Missing::Report, work).await?;
+        if outboxes.is_many() {
+            return overview::print(&batch, args.json, config);
+        }
         let mut output = Output::new();
-        if args.json {
-            output.json(&Status::new(&snapshot))?;
-        } else {
-            print(&mut output, &snapshot)?;
+        for (_, snapshot) in batch.into_results() {
+            if args.json {
+                output.json(&Status::new(&snapshot))?;
+            } else {
+                print(&mut output, &snapshot)?;
+            }
         }
         Ok(output.finish()?)
     })
@@ -86,6 +100,7 @@ struct Snapshot {
     stats: Stats,
     published: Option<Count>,
     health: Health,
+    problems: Vec<Problem>,
     cap: Option<u64>,
 }
 
@@ -103,7 +118,14 @@ impl Snapshot {
         });
         let health = Health::load(&*database.admin, &stats).await;
         database.print_warnings().await;
-        Ok(Self { stats, published, health, cap })
+        Ok(Self { problems: problems(&stats, &health), stats, published, health, cap })
+    }
+
+    /// The labels of its problems, each once.
+    fn labels(&self) -> Vec<&str> {
+        let mut labels: Vec<_> = self.problems.iter().map(|problem| problem.label.as_str()).collect();
+        labels.dedup();
+        labels
     }
 }
 
@@ -157,7 +179,7 @@ struct Relay<'a> {
 }
 
 impl<'a> Status<'a> {
-    fn new(&Snapshot { ref stats, published, ref health, cap }: &'a Snapshot) -> Self {
+    fn new(&Snapshot { ref stats, published, ref health, cap, .. }: &'a Snapshot) -> Self {
         let counts = [
             ("ready", stats.ready),
             ("waiting", stats.waiting),
@@ -229,7 +251,7 @@ fn seconds(duration: Duration) -> f64 {
 
 fn print(
     output: &mut Output,
-    &Snapshot { ref stats, published, ref health, .. }: &Snapshot,
+    &Snapshot { ref stats, published, ref health, ref problems, .. }: &Snapshot,
 ) -> std::io::Result<()> {
     let mut table = Table::new();
     let mut row = |name: &str, value: String, style, remark: String| {
@@ -270,7 +292,7 @@ fn print(
         output.line("+ means at least: not every message was counted; use --exact to count them all")?;
     }
     output.line("")?;
-    print_findings(output, health)?;
+    print_findings(output, health, problems)?;
     print_destinations(output, &stats.destinations, health)?;
     print_relays(output, &stats.relays)
 }
@@ -280,9 +302,14 @@ fn count(count: Count) -> String {
     format!("{}{}", count.count, if count.capped { "+" } else { "" })
 }
 
-fn print_findings(output: &mut Output, health: &Health) -> std::io::Result<()> {
+fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) -> std::io::Result<()> {
     let findings = health.findings();
-    if findings.is_empty() {
+    // The tables show the other kinds.
+    let others: Vec<_> = problems
+        .iter()
+        .filter(|problem| [ProblemKind::Lag, ProblemKind::Unserved].contains(&problem.kind))
+        .collect();
+    if findings.is_empty() && others.is_empty() {
         return Ok(());
     }
     let mut table = Table::new();
@@ -290,6 +317,9 @@ fn print_findings(output: &mut Output, health: &Health) -> std::io::Result<()> {
         let command =
             finding.commands.first().map(|it| format!("; run: {}", scope::command(it))).unwrap_or_default();
         table.row(vec![(redact(&finding.summary) + &command, Style::Warning)]);
+    }
+    for Problem { label, finding, .. } in others {
+        table.row(vec![(format!("{label}: {}", finding.message), Style::Warning)]);
     }
     output.table(&table)?;
     output.line("")

@@ -16,12 +16,11 @@ use self::discovery::Discovery;
 use self::password::PasswordFile;
 use super::CommandFuture;
 use crate::config::Configuration;
-use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
-use crate::http::{Limits, Server};
+use crate::http::{Limits, Listener, Server};
 use crate::logging::LogArgs;
-use crate::outboxes::Outboxes;
+use crate::outboxes::{Outbox, Outboxes};
 use crate::output::print_line;
 use crate::shutdown::StopRequests;
 
@@ -118,26 +117,9 @@ Examples:
   posthaste ui --listen 0.0.0.0:9187 --password-file /run/secrets/ui --allow-host outbox.example.com
   posthaste ui --base-path /outbox --password-file /run/secrets/ui --allow-host ops.example.com";
 
-pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
-        let name = config.outbox.as_ref().unwrap_or(&target.table);
-        let mut dashboard =
-            Dashboard::new(target.open().await?.admin).title(name).routes(config.routing.relay_routes(name));
-        if config.outbox.is_some() {
-            dashboard = dashboard.cli_option("--outbox", name);
-        } else if target.table != "outbox" {
-            dashboard = dashboard.cli_option("--table", name);
-        }
-        let mut stop = StopRequests::listen()?;
-        args.server.start_logging();
-        let _server = args.serve(dashboard).await?;
-        stop.next().await;
-        Ok(())
-    })
-}
-
-pub(crate) fn run_many(mut outboxes: Outboxes, args: Args, config: &Configuration) -> CommandFuture<'_> {
-    Box::pin(async move {
+        let mut outboxes = outboxes.clone();
         let waiting = outboxes.take_waiting();
         outboxes.check()?;
         args.server.start_logging();
@@ -149,8 +131,14 @@ pub(crate) fn run_many(mut outboxes: Outboxes, args: Args, config: &Configuratio
         {
             return Err(failure);
         }
+        let dashboard = match outboxes.named() {
+            [only] if !outboxes.is_many() => without_list(only, config).await?,
+            _ => Dashboard::many(discovery.shown.clone()),
+        };
+        let dashboard = args.title.iter().fold(dashboard, Dashboard::title);
         let mut stop = StopRequests::listen()?;
-        let _server = args.serve(Dashboard::many(discovery.shown.clone())).await?;
+        let _server =
+            args.server.serve(dashboard.time_limit(args.time_limit).refresh_interval(args.refresh)).await?;
         tokio::select! {
             () = stop.next() => {}
             () = discovery.follow() => {}
@@ -159,11 +147,17 @@ pub(crate) fn run_many(mut outboxes: Outboxes, args: Args, config: &Configuratio
     })
 }
 
-impl Args {
-    async fn serve(&self, dashboard: Dashboard) -> Result<Server, Failure> {
-        let dashboard = self.title.iter().fold(dashboard, Dashboard::title);
-        self.server.serve(dashboard.time_limit(self.time_limit).refresh_interval(self.refresh)).await
-    }
+async fn without_list(
+    Outbox { name, target }: &Outbox,
+    config: &Configuration,
+) -> Result<Dashboard, Failure> {
+    let dashboard =
+        Dashboard::new(target.open().await?.admin).title(name).routes(config.routing.relay_routes(name));
+    Ok(match config.outbox {
+        Some(_) => dashboard.cli_option("--outbox", name),
+        None if name != "outbox" => dashboard.cli_option("--table", name),
+        None => dashboard,
+    })
 }
 
 impl ServerArgs {
@@ -209,11 +203,11 @@ impl ServerArgs {
             (None, _) => dashboard,
         };
         let router = self.allow_host.iter().fold(dashboard, Dashboard::allow_host).router()?;
-        let server = Server::start(self.listen, router, LIMITS)
+        let listener = Listener::bind(self.listen)
             .await
             .map_err(|failure| failure.hint("choose another address with --listen"))?;
-        print_line(format_args!("dashboard: http://{}{}", server.address, self.base_path))?;
-        Ok(server)
+        print_line(format_args!("dashboard: http://{}{}", listener.address, self.base_path))?;
+        Ok(listener.serve(router, LIMITS))
     }
 }
 

@@ -4,21 +4,21 @@
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Args, Command, FromArgMatches, ValueEnum};
 use posthaste::DEFAULT_DESTINATION;
 use posthaste_connect::files::is_stream;
-use posthaste_connect::{Parameters, Secret};
 
 use super::destination_keys::{self, accepts};
 use super::file::{Entry, File};
 use super::nearest::nearest;
+use super::recipe::Recipe;
 use super::sources::{Source, SourcedValue, Sources};
 use super::validate::{check_value, reason};
-use crate::destinations::{self, Config, Kind, Spec};
+use crate::destinations::{self, Kind};
 use crate::durations;
 use crate::failure::{Failure, warn};
 use crate::numbers::{at_least_one, at_least_one_u32};
@@ -222,27 +222,22 @@ impl Destination {
         Ok(kind)
     }
 
-    /// Validates the destination and reads the files that it names, without connecting. Its publisher reloads them when
-    /// they change.
-    pub(crate) fn configure(&self, to: &str, publish_timeout: Duration) -> Result<Box<dyn Config>, Failure> {
+    /// The settings from which its publisher is built.
+    pub(crate) fn recipe(&self, to: &str, publish_timeout: Duration) -> Result<Recipe, Failure> {
         let kind = self.kind(to)?;
-        let mut settings = Parameters::default();
-        for (key, value) in &self.sources.values {
-            if accepts(kind, key) && !self.sources.is_overridden(key) {
-                settings.push(key, &value.text);
-            }
-        }
-        let (to, name) = (to.to_owned(), self.name.clone());
-        // `stdout` and `null` have no URL that could change.
-        let url_file = self.url_file.clone().filter(|_| to.contains(':'));
-        destinations::reloading(move || {
-            let url = url_file.as_deref().map_or_else(|| Ok(to.clone()), |path| read_url(path, kind))?;
-            let spec = Spec { url: url.trim(), settings: settings.clone(), publish_timeout };
-            let config = (kind.configure)(spec).map_err(|error| match &*name {
-                DEFAULT_DESTINATION => Failure::from(error),
-                name => Failure::from(error).at(table(name)),
-            })?;
-            Ok((config, url.into()))
+        let used = self
+            .sources
+            .values
+            .iter()
+            .filter(|(key, _)| accepts(kind, key) && !self.sources.is_overridden(key));
+        Ok(Recipe {
+            kind,
+            location: (self.name != DEFAULT_DESTINATION).then(|| table(&self.name)),
+            to: to.to_owned(),
+            // `stdout` and `null` have no URL that could change.
+            url_file: self.url_file.clone().filter(|_| to.contains(':')),
+            settings: used.map(|(key, value)| (key.clone(), value.text.clone())).collect(),
+            publish_timeout,
         })
     }
 }
@@ -250,19 +245,6 @@ impl Destination {
 fn url_file(sources: &Sources) -> Option<PathBuf> {
     let path = PathBuf::from(&sources.get("to_file")?.text);
     (!sources.is_overridden("to_file") && !is_stream(&path)).then_some(path)
-}
-
-/// Reads a URL that must be of this kind, because the destination's other settings are.
-fn read_url(path: &Path, kind: &Kind) -> Result<String, Failure> {
-    let (url, name) = (Secret::from_file(path)?.expose().to_owned(), path.display().to_string());
-    match destinations::find_kind(&url, &name)?.name {
-        _ if url.contains('\n') => Err(Failure::bad_input(format!("{name} has more than one line"))),
-        other if other != kind.name => Err(Failure::bad_input(format!(
-            "a change from {} to {other} in {name} needs a restart",
-            kind.name
-        ))),
-        _ => Ok(url),
-    }
 }
 
 /// The entries of tables such as `headers`, with lowercase keys.

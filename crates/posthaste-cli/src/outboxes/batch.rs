@@ -30,6 +30,7 @@ pub(crate) struct Outcome<T> {
 
 /// The results of a command on all outboxes.
 pub(crate) struct Batch<T> {
+    is_many: bool,
     /// Sorted by name.
     pub(crate) outcomes: Vec<Outcome<T>>,
     /// The names that outboxes would have in matching schemas without one.
@@ -43,13 +44,19 @@ pub(crate) enum Missing {
     Report,
 }
 
-/// Runs `work` on every outbox, and prints their notes and warnings. It fails only if there is no outbox.
+/// Runs `work` on every outbox, and prints their notes and warnings. It fails only if there is no outbox, or with the
+/// failure of a single one.
 pub(crate) async fn run<T>(
     outboxes: &Outboxes,
     config: &Configuration,
     missing: Missing,
     work: impl AsyncFn(&Outbox) -> Result<T, Failure>,
 ) -> Result<Batch<T>, Failure> {
+    if let (false, [only]) = (outboxes.is_many(), outboxes.named()) {
+        let outcome =
+            Outcome { name: only.name.clone(), result: Ok(work(only).await?), diagnostics: Vec::new() };
+        return Ok(Batch { is_many: false, outcomes: vec![outcome], missing: Vec::new() });
+    }
     // Some checks and migrations open a connection of their own beside the pooled one.
     let per_database = config.max_connections().map_or(usize::MAX, |max| max / 2).clamp(1, MAX_PER_DATABASE);
     let targets = outboxes.named.iter().map(|outbox| &outbox.target).chain([&outboxes.server]);
@@ -63,7 +70,11 @@ pub(crate) async fn run<T>(
     let run_one = async |outbox: &Outbox| {
         let _permits = (limits[&outbox.target.url].acquire().await, total.acquire().await);
         let scope = Scope::among_many(&outbox.name, config.flags_for(Some(&outbox.name)));
-        let (result, diagnostics) = scope::enter(scope, Box::pin(work(outbox))).await;
+        let checked = async {
+            outboxes.check_unique(&outbox.name, &outbox.target).await?;
+            work(outbox).await
+        };
+        let (result, diagnostics) = scope::enter(scope, Box::pin(checked)).await;
         Outcome { name: outbox.name.clone(), result, diagnostics }
     };
     let discovered = async {
@@ -97,7 +108,7 @@ pub(crate) async fn run<T>(
         warn(&format!("no outbox matches {pattern}"));
     }
     print_diagnostics(&outcomes, config);
-    Ok(Batch { outcomes, missing })
+    Ok(Batch { is_many: true, outcomes, missing })
 }
 
 fn no_match(outboxes: &Outboxes, missing: &[String], config: &Configuration) -> Failure {
@@ -151,7 +162,32 @@ pub(crate) fn explain(failure: &Failure, name: &str, config: &Configuration) -> 
     advice(&text, &[name], config)
 }
 
+/// The result for an outbox, with its name if it is one of many.
+pub(crate) type Labelled<T> = (Option<String>, T);
+
 impl<T> Batch<T> {
+    /// Prints each failure as an `error` or a `warning`.
+    pub(crate) fn print_failures(&self, label: &str, config: &Configuration) {
+        for Outcome { name, result, .. } in &self.outcomes {
+            if let Some(failure) = result.as_ref().err().filter(|failure| failure.is_error()) {
+                diagnostic(label, &format!("{name}: {}", explain(failure, name, config)));
+            }
+        }
+    }
+
+    /// The results of the outboxes that did not fail.
+    pub(crate) fn into_results(self) -> Vec<Labelled<T>> {
+        let labelled = |it: Outcome<T>| Some((self.is_many.then_some(it.name), it.result.ok()?));
+        self.outcomes.into_iter().filter_map(labelled).collect()
+    }
+
+    /// Prints the failures. Returns the other results, and how the command ends after it has printed those.
+    pub(crate) fn finish(self, config: &Configuration) -> (Vec<Labelled<T>>, Result<(), Failure>) {
+        self.print_failures("error", config);
+        let checked = self.check();
+        (self.into_results(), checked)
+    }
+
     /// Fails if the command failed on any outbox, and names those.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         let failed = self.outcomes.iter().filter(|it| it.result.as_ref().is_err_and(Failure::is_error));

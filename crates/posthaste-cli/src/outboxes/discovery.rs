@@ -3,21 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Mutex;
 
+use futures_util::future::join_all;
 use posthaste::Error;
 use posthaste::dialect::{MySqlTable, PostgresTable, SqliteTable};
+use posthaste_runtime::internal::{Catalog, Match, Pattern, catalog_filters};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use tokio::sync::OnceCell;
 
-use super::outbox::{Outbox, identity};
-use super::pattern::{Pattern, catalog_filters};
+use super::location::locate;
+use super::outbox::{Outbox, identity, url};
+use super::set::lock;
 use crate::database::{DatabaseUrl, Extras, Target, sqlite_store};
 use crate::failure::Failure;
-
-/// A wildcard matches only tables that have [`MIN_SIDE_TABLES`] of these. An outbox of the first schema version that
-/// has lost one of them still qualifies.
-const SIDE_TABLES: [&str; 5] = ["lane", "relay", "key", "migrations", "destination"];
-const MIN_SIDE_TABLES: usize = 3;
 
 /// What the patterns match. The lists are sorted by name, and exclude the named outboxes.
 #[derive(Debug, Default)]
@@ -45,17 +44,15 @@ pub(super) struct Claim {
 
 /// Keeps a store between searches, so that they reuse its connection.
 #[derive(Default)]
-pub(super) struct Finder(OnceCell<Server>);
+pub(super) struct Finder {
+    server: OnceCell<Server>,
+    /// For each named outbox with another URL, its table if that URL leads to this server too.
+    aliases: Mutex<BTreeMap<String, Option<String>>>,
+}
 
 enum Server {
     Sqlite(PathBuf, SqliteStore),
     Remote(Extras),
-}
-
-/// The relevant tables by schema. SQLite has one schema with an empty name.
-struct Catalog {
-    default_schema: String,
-    schemas: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Finder {
@@ -65,16 +62,27 @@ impl Finder {
         patterns: &[Pattern],
         claims: &[Claim],
     ) -> Result<Matches, Failure> {
-        let server = self.0.get_or_try_init(async || Server::open(target)).await?;
+        let server = self.server.get_or_try_init(async || Server::open(target)).await?;
         let catalog = server.catalog(patterns).await?;
         // A named outbox may connect as another user, so that is left out.
         let identify = |other: &Target| {
             let default_schema = (other.url == target.url).then_some(catalog.default_schema.as_str());
             identity(other, default_schema).map(|it| (it.database, it.table))
         };
-        let taken: BTreeMap<_, _> =
+        let mut taken: BTreeMap<_, _> =
             claims.iter().filter_map(|claim| Some((identify(claim.target.as_ref()?)?, claim))).collect();
-        let (tables, unmatched) = catalog.matching(server, patterns);
+        let (tables, unmatched) =
+            catalog.matching(patterns, |schema, table, suffix| server.derived(schema, table, suffix).ok());
+        let any = Target { table: "outbox".to_owned(), ..target.clone() };
+        self.find_aliases(&any, claims, tables.keys().map(|(_, table)| table.to_lowercase()).collect()).await;
+        if let Some((database, _)) = identify(&any) {
+            let aliases = lock(&self.aliases);
+            taken.extend(
+                claims
+                    .iter()
+                    .filter_map(|it| Some(((database.clone(), aliases.get(&it.name)?.clone()?), it))),
+            );
+        }
         let mut matches = Matches { unmatched, ..Matches::default() };
         for ((schema, table), Match { exists, is_qualified }) in tables {
             let target = Target { table: server.spell(Some(schema), &table), ..target.clone() };
@@ -110,58 +118,35 @@ impl Finder {
         }
         Ok(matches)
     }
+
+    /// Asks once whether the named outboxes that could be one of these `tables` are on the server of `target`.
+    async fn find_aliases(&self, target: &Target, claims: &[Claim], tables: BTreeSet<String>) {
+        let kind = |target: &Target| url(target).map(|url| std::mem::discriminant(&url));
+        let is_candidate = |name: &String, other: &Target| {
+            let spelled = other.table.to_lowercase();
+            other.url != target.url
+                && kind(other) == kind(target)
+                && !lock(&self.aliases).contains_key(name)
+                && tables.iter().any(|table| spelled.contains(table))
+        };
+        let named = claims.iter().filter_map(|claim| Some((&claim.name, claim.target.as_ref()?)));
+        let candidates: Vec<_> = named.filter(|(name, other)| is_candidate(name, other)).collect();
+        if candidates.is_empty() {
+            return;
+        }
+        let (own, others) =
+            tokio::join!(locate(target), join_all(candidates.iter().map(|(_, other)| locate(other))));
+        for ((name, _), other) in candidates.into_iter().zip(others) {
+            if let (Some(own), Some(other)) = (&own, other) {
+                lock(&self.aliases).insert(name.clone(), (other.server == own.server).then_some(other.table));
+            }
+        }
+    }
 }
 
 impl fmt::Debug for Finder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Finder").finish_non_exhaustive()
-    }
-}
-
-struct Match {
-    exists: bool,
-    /// Whether its name includes the schema, which it does unless a pattern without a schema matches it.
-    is_qualified: bool,
-}
-
-impl Catalog {
-    /// The matches by schema and table, and the patterns without any.
-    fn matching(
-        &self,
-        server: &Server,
-        patterns: &[Pattern],
-    ) -> (BTreeMap<(&str, String), Match>, Vec<String>) {
-        let (mut matches, mut unmatched) = (BTreeMap::new(), Vec::new());
-        for pattern in patterns {
-            let (literal, mut is_matched) = (pattern.literal_table(), false);
-            for (schema, tables) in &self.schemas {
-                if !pattern.matches_schema(schema, &self.default_schema) {
-                    continue;
-                }
-                let is_outbox = |table: &str| {
-                    let side_tables =
-                        SIDE_TABLES.iter().filter_map(|it| server.derived(schema, table, it).ok());
-                    side_tables.filter(|name| tables.contains(name)).count() >= MIN_SIDE_TABLES
-                };
-                let existing = tables
-                    .iter()
-                    .filter(|it| pattern.matches_table(it) && (literal.is_some() || is_outbox(it)));
-                let mut found: Vec<_> = existing.map(|table| (table.clone(), true)).collect();
-                if found.is_empty() {
-                    found.extend(literal.clone().map(|table| (table, false)));
-                }
-                for (table, exists) in found {
-                    let entry = matches.entry((schema.as_str(), table));
-                    entry.or_insert(Match { exists, is_qualified: true }).is_qualified &=
-                        pattern.has_schema();
-                    is_matched = true;
-                }
-            }
-            if !is_matched {
-                unmatched.push(pattern.text().to_owned());
-            }
-        }
-        (matches, unmatched)
     }
 }
 
@@ -190,11 +175,7 @@ impl Server {
             Self::Remote(Extras::Postgres(store)) => store.list_tables(&schemas, &tables).await?,
             Self::Remote(Extras::MySql(store)) => store.list_tables(&schemas, &tables).await?,
         };
-        let mut schemas = BTreeMap::<_, BTreeSet<_>>::new();
-        for (schema, table) in rows {
-            schemas.entry(schema).or_default().extend(table);
-        }
-        Ok(Catalog { default_schema, schemas })
+        Ok(Catalog::new(default_schema, rows))
     }
 
     /// The name of a side table. It fails if the store does not accept the schema's or the table's name.

@@ -1,4 +1,4 @@
-//! Chooses the one outbox that a command works on.
+//! Chooses the outboxes that a command works on.
 
 use super::named::own_table;
 use super::outbox::{Outbox, is_same_table};
@@ -11,11 +11,72 @@ use crate::output::name_list;
 /// Errors list at most this many names.
 const MAX_LISTED: usize = 40;
 
-/// The outbox that `--outbox` or a command-line `--table` selects. Without either, there is none.
-pub(crate) async fn requested(
+/// Which of several outboxes a command works on, unless `--outbox` or `--table` selects one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// None of them.
+    OwnTables,
+    /// It needs one.
+    One,
+    /// It changes something, and so needs one or `--all-outboxes`.
+    Changes { all: bool },
+    /// All of them. If there can be only one, its results are not labelled.
+    Reads,
+    /// All of them.
+    Set,
+    /// All of them, even with a selection, and without connecting.
+    Configuration,
+}
+
+/// The option of the commands that change something.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AllOutboxes {
+    /// Work on every outbox of --outboxes and the configuration file. A broken one does not stop the others
+    #[arg(long)]
+    all_outboxes: bool,
+}
+
+impl AllOutboxes {
+    pub(crate) fn reach(&self) -> Reach {
+        Reach::Changes { all: self.all_outboxes }
+    }
+}
+
+/// Refuses a selection that contradicts `--all-outboxes`.
+pub(crate) fn check_flags(reach: Reach, config: &Configuration) -> Result<(), Failure> {
+    let other = match reach {
+        Reach::Changes { all: true } if config.outbox.is_some() => "--outbox or POSTHASTE_OUTBOX",
+        Reach::Changes { all: true }
+            if config.has_outboxes() && config.sources.is_on_command_line("table") =>
+        {
+            "--table"
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::bad_input(format!("--all-outboxes cannot be used with {other}")).hint("remove one of them"))
+}
+
+/// The only outbox that a command works on, or `None` if it works on all.
+pub(crate) async fn one(
     outboxes: &Outboxes,
+    reach: Reach,
     config: &Configuration,
 ) -> Result<Option<Outbox>, Failure> {
+    if reach == Reach::Configuration {
+        return Ok(None);
+    }
+    let is_alone = outboxes.names().len() == 1 && !outboxes.has_patterns();
+    match (requested(outboxes, config).await?, reach) {
+        (None, Reach::One | Reach::Changes { all: false }) => {
+            implied(outboxes, reach, config).await.map(Some)
+        }
+        (None, Reach::Reads) if is_alone => implied(outboxes, reach, config).await.map(Some),
+        (requested, _) => Ok(requested),
+    }
+}
+
+/// The outbox that `--outbox` or a command-line `--table` selects. Without either, there is none.
+async fn requested(outboxes: &Outboxes, config: &Configuration) -> Result<Option<Outbox>, Failure> {
     let is_explicit = |option| config.sources.is_on_command_line(option);
     match &config.outbox {
         Some(_) if is_explicit("table") && is_explicit("outbox") => {
@@ -28,7 +89,7 @@ pub(crate) async fn requested(
 }
 
 /// The outbox for a command that needs one and was given none. It is implied if no other can exist.
-pub(crate) async fn implied(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failure> {
+async fn implied(outboxes: &Outboxes, reach: Reach, config: &Configuration) -> Result<Outbox, Failure> {
     let mut names = outboxes.names();
     if let ([only], false) = (names.as_slice(), outboxes.has_patterns()) {
         let outbox = by_name(outboxes, only).await?;
@@ -53,8 +114,9 @@ pub(crate) async fn implied(outboxes: &Outboxes, config: &Configuration) -> Resu
         }
         _ => {}
     }
+    let all = if reach == Reach::One { "" } else { "--all-outboxes or " };
     Err(Failure::bad_input("this command works on one outbox, and none is selected")
-        .hint(format!("add --outbox NAME, with one of: {}", name_list(&names, MAX_LISTED))))
+        .hint(format!("add {all}--outbox NAME, with one of: {}", name_list(&names, MAX_LISTED))))
 }
 
 fn has_explicit_url(config: &Configuration) -> bool {

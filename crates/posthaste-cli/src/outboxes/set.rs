@@ -2,18 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+
+use posthaste_runtime::internal::Pattern;
 
 use super::discovery::{Claim, Finder, Matches};
+use super::location::Owners;
 use super::named;
 use super::outbox::{Outbox, url};
-use super::pattern::Pattern;
 use crate::config::{Configuration, Sources};
 use crate::database::{DatabaseUrl, ListenArgs, Settings, Target};
 use crate::failure::{Failure, sanitize};
-
-/// How often a long-running command looks for new and dropped outboxes.
-pub(crate) const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum number of outboxes in one process.
 const MAX_OUTBOXES: usize = 2_000;
@@ -21,6 +19,8 @@ const MAX_OUTBOXES: usize = 2_000;
 /// The configured outboxes.
 #[derive(Debug, Clone)]
 pub(crate) struct Outboxes {
+    /// Whether results are labelled with their outbox.
+    is_many: bool,
     /// The global database settings. Patterns apply to its server.
     pub(super) server: Target,
     pub(super) named: Vec<Outbox>,
@@ -31,6 +31,7 @@ pub(crate) struct Outboxes {
     /// The outboxes of [`take_waiting`](Self::take_waiting), each with its settings once they have been loaded.
     waiting: Arc<Mutex<BTreeMap<String, Option<Outbox>>>>,
     finder: Arc<Finder>,
+    owners: Arc<Owners>,
     /// The unusable and missing outboxes that have been logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -51,24 +52,39 @@ impl Outboxes {
         let mut parsed = Vec::new();
         if !patterns.is_empty() {
             let has_schemas = !matches!(DatabaseUrl::parse(server.require_url()?)?, DatabaseUrl::Sqlite(_));
-            parsed =
-                patterns.iter().map(|text| Pattern::parse(text, has_schemas)).collect::<Result<_, _>>()?;
+            let hint = "write TABLE or SCHEMA.TABLE, with * for any text and ? for one character, as in 'tenant_*.outbox'";
+            let each = patterns.iter().map(|text| Pattern::parse(text, has_schemas));
+            parsed = each.collect::<Result<_, _>>().map_err(|error| Failure::from(error).hint(hint))?;
         }
         let sources = Arc::new(config.sources.clone());
-        Ok(Self {
-            server,
-            named,
-            invalid,
-            patterns: parsed,
-            sources,
-            waiting: Arc::default(),
-            finder: Arc::default(),
-            logged: Arc::default(),
-        })
+        Ok(Self { is_many: true, named, invalid, patterns: parsed, sources, ..Self::on(server) })
+    }
+
+    /// A set of one outbox, whose results have no label.
+    pub(crate) fn single(outbox: Outbox) -> Self {
+        let server = outbox.target.clone();
+        Self { named: vec![outbox], ..Self::on(server) }
+    }
+
+    fn on(server: Target) -> Self {
+        let (named, invalid, patterns, sources, waiting, finder, owners, logged) = Default::default();
+        Self { is_many: false, server, named, invalid, patterns, sources, waiting, finder, owners, logged }
+    }
+
+    pub(crate) fn is_many(&self) -> bool {
+        self.is_many
+    }
+
+    /// The single outbox, or the global settings of many.
+    pub(crate) fn target(&self) -> &Target {
+        &self.server
     }
 
     /// The same outboxes with other settings. Each outbox takes those that its database supports.
     pub(crate) fn with(&self, settings: Settings) -> Self {
+        if let (false, [Outbox { name, target }]) = (self.is_many, self.named()) {
+            return Self::single(Outbox { name: name.clone(), target: target.with(settings) });
+        }
         let kind = |target: &Target| url(target).map(|url| std::mem::discriminant(&url));
         let targets = self.named.iter().map(|outbox| &outbox.target);
         let kinds: Vec<_> = targets.chain(self.has_patterns().then_some(&self.server)).map(kind).collect();
@@ -138,12 +154,25 @@ impl Outboxes {
         Ok(outbox.target)
     }
 
+    /// Fails if the server says that another named outbox is the same table, however their URLs are spelled.
+    pub(crate) async fn check_unique(&self, name: &str, target: &Target) -> Result<(), Failure> {
+        let is_named = self.named.iter().any(|it| it.name == name) || lock(&self.waiting).contains_key(name);
+        let has_other_url = self.named.iter().any(|it| it.target.url != target.url);
+        if is_named && (has_other_url || lock(&self.waiting).len() > 1) {
+            self.owners.claim(name, target).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn has_patterns(&self) -> bool {
         !self.patterns.is_empty()
     }
 
     /// Validates every URL, table name and setting without connecting.
     pub(crate) fn check(&self) -> Result<(), Failure> {
+        if !self.is_many {
+            return self.server.check();
+        }
         if let Some((_, failure)) = self.invalid.first() {
             return Err(failure.clone());
         }
@@ -201,7 +230,7 @@ impl Outboxes {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

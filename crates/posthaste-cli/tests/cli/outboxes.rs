@@ -1,7 +1,10 @@
-//! Many outboxes: their configuration, their discovery, and the commands other than `relay` and `ui`.
+//! Many outboxes: their configuration, their discovery, and the commands that work on all of them.
 
+mod isolation;
 mod named;
+mod operating;
 mod patterns;
+mod tenants;
 
 use serde_json::Value;
 

@@ -1,72 +1,49 @@
-//! `posthaste doctor` for many outboxes. The destinations are checked once, and identical findings are merged.
+//! The findings of `posthaste doctor`, and their output for many outboxes, in which equal ones are merged.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io;
 
 use posthaste::{Finding, Severity};
 use serde_json::{Value, json};
 
-use super::{
-    Args, count, database, destinations, finding_json, reconcile, redact_finding, summary, table, totals,
-};
-use crate::commands::CommandFuture;
-use crate::commands::relay::Plan;
+use super::{count, finding_json, reconcile, redact_finding, summary, table, totals};
 use crate::config::Configuration;
 use crate::failure::Failure;
-use crate::outboxes::batch::{self, Batch, Missing, advice};
-use crate::outboxes::{Outbox, Outboxes};
-use crate::output::{Output, name_list};
+use crate::outboxes::batch::{Batch, advice};
+use crate::output::{Output, name_list, outbox_count};
 
 /// A longer list of names is abbreviated where possible.
 const MAX_LISTED: usize = 5;
 
-struct Report {
+pub(super) struct Report {
     /// The findings of each outbox, with the unhealthy ones first.
     outboxes: Vec<(String, Vec<Finding>)>,
     /// The findings that are about no single outbox.
     shared: Vec<Finding>,
-}
-
-pub(crate) fn run_many<'a>(
-    outboxes: &'a Outboxes,
-    args: &'a Args,
-    config: &'a Configuration,
-) -> CommandFuture<'a> {
-    Box::pin(async move {
-        let outboxes = outboxes.with(args.settings.database_settings());
-        let plan = Plan::new(&args.settings, config);
-        let work = async |outbox: &Outbox| {
-            let mut findings = database(&outbox.target, args).await;
-            if let Ok(Err(failure)) = plan.as_ref().map(|plan| plan.check_route(&outbox.name)) {
-                findings.push(Finding::error("routes", failure.text(), failure.hint_or("add a route")));
-            }
-            Ok(findings)
-        };
-        let (batch, destinations) =
-            tokio::join!(batch::run(&outboxes, config, Missing::Report, work), destinations(&plan, config));
-        let report = Report::new(batch, destinations, config);
-        let printed = report.print(args.json, config);
-        if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
-    })
+    /// The table of each outbox.
+    tables: BTreeMap<String, String>,
 }
 
 impl Report {
-    fn new(
-        batch: Result<Batch<Vec<Finding>>, Failure>,
+    pub(super) fn new(
+        batch: Result<Batch<(String, Vec<Finding>)>, Failure>,
         destinations: Vec<Finding>,
         config: &Configuration,
     ) -> Self {
         let error = |check, failure: Failure| {
             Finding::error(check, failure.text(), failure.hint_or("check the database and its URL"))
         };
-        let (mut outboxes, mut shared) = (Vec::new(), Vec::new());
+        let (mut outboxes, mut shared, mut tables) = (Vec::new(), Vec::new(), BTreeMap::new());
         match batch {
             Ok(batch) => {
                 let fix = advice("run `posthaste migrate`", &[], config);
                 shared.extend(batch.missing_text().map(|text| Finding::warning("outboxes", text, fix)));
                 for outcome in batch.outcomes {
-                    let findings =
-                        outcome.result.unwrap_or_else(|failure| vec![error("connection", failure)]);
+                    let (table, findings) = outcome
+                        .result
+                        .unwrap_or_else(|failure| (String::new(), vec![error("connection", failure)]));
+                    tables.insert(outcome.name.clone(), table);
                     outboxes.push((outcome.name, findings));
                 }
             }
@@ -77,21 +54,24 @@ impl Report {
         outboxes.sort_by_key(|(_, findings)| {
             Reverse((count(findings, Severity::Error), count(findings, Severity::Warning)))
         });
-        Self { outboxes, shared }
+        Self { outboxes, shared, tables }
     }
 
-    fn findings(&self) -> impl Iterator<Item = &Finding> + Clone {
+    pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> + Clone {
         self.outboxes.iter().flat_map(|(_, findings)| findings).chain(&self.shared)
     }
 
-    fn print(&self, json: bool, config: &Configuration) -> io::Result<()> {
+    pub(super) fn print(&self, json: bool, config: &Configuration) -> io::Result<()> {
         let mut output = Output::new();
         if json {
             output.json(&self.json(config))?;
         } else {
             output.table(&table(&self.merged(config)))?;
-            let noun = if self.outboxes.len() == 1 { "outbox" } else { "outboxes" };
-            output.line(format_args!("\n{} {noun}: {}", self.outboxes.len(), summary(self.findings())))?;
+            output.line(format_args!(
+                "\n{}: {}",
+                outbox_count(self.outboxes.len()),
+                summary(self.findings())
+            ))?;
         }
         output.finish()
     }
@@ -120,21 +100,26 @@ impl Report {
 
     /// One finding for each distinct problem and for each passed check, with the most severe first.
     fn merged(&self, config: &Configuration) -> Vec<Finding> {
-        let mut groups: Vec<(&Finding, Vec<&str>)> = Vec::new();
+        // Each has its first finding, its outboxes, and whether their fixes differ.
+        let (mut groups, mut indexes) = (Vec::<(&Finding, Vec<&str>, bool)>::new(), BTreeMap::new());
         for (name, findings) in &self.outboxes {
+            let general = |text: &str| without_names(text, name, &self.tables[name]);
             for finding in findings {
-                let is_same = |other: &Finding| match finding.severity {
-                    Severity::Ok => other.severity == Severity::Ok && other.check == finding.check,
-                    _ => other == finding,
-                };
-                match groups.iter_mut().find(|(other, _)| is_same(other)) {
-                    Some((_, names)) if names.last() == Some(&name.as_str()) => {}
-                    Some((_, names)) => names.push(name),
-                    None => groups.push((finding, vec![name])),
+                let texts = (general(&finding.message), finding.fix.as_deref().map(general));
+                let key =
+                    (finding.severity, finding.check, (finding.severity != Severity::Ok).then_some(texts));
+                let index = *indexes.entry(key).or_insert(groups.len());
+                match groups.get_mut(index) {
+                    Some((_, names, _)) if names.last() == Some(&name.as_str()) => {}
+                    Some((first, names, fixes_differ)) => {
+                        names.push(name);
+                        *fixes_differ |= first.fix != finding.fix;
+                    }
+                    None => groups.push((finding, vec![name], false)),
                 }
             }
         }
-        let merge = |(finding, names): (&Finding, Vec<&str>)| {
+        let merge = |(finding, names, fixes_differ): (&Finding, Vec<&str>, bool)| {
             let subject = self.subject(finding.severity, &names);
             let mut merged = finding.clone();
             // The messages of passed checks describe one outbox each.
@@ -144,7 +129,14 @@ impl Report {
             } else {
                 subject
             };
-            merged.fix = finding.fix.as_deref().map(|fix| advice(fix, &names, config));
+            merged.fix = finding.fix.as_deref().map(|fix| {
+                if fixes_differ {
+                    advice(fix, &names[..1], config)
+                        + " (likewise for the others; --json has the fix of each)"
+                } else {
+                    advice(fix, &names, config)
+                }
+            });
             merged
         };
         let mut merged: Vec<_> = groups.into_iter().map(merge).chain(self.shared.iter().cloned()).collect();
@@ -156,7 +148,6 @@ impl Report {
     fn subject(&self, severity: Severity, names: &[&str]) -> String {
         let total = self.outboxes.len();
         match severity {
-            Severity::Error => names.join(", "),
             _ if names.len() <= MAX_LISTED => names.join(", "),
             _ if names.len() == total => format!("all {total} outboxes"),
             Severity::Ok => format!("{} of {total} outboxes", names.len()),
@@ -165,8 +156,31 @@ impl Report {
                 let others: Vec<_> = all.filter(|name| !names.contains(name)).collect();
                 format!("all outboxes except {}", others.join(", "))
             }
-            Severity::Warning => names.join(", "),
+            Severity::Error | Severity::Warning => names.join(", "),
             _ => name_list(names, MAX_LISTED),
         }
     }
+}
+
+/// Removes an outbox's name, schema and table from a text. A table's name also begins the names of its side tables.
+fn without_names(text: &str, name: &str, table: &str) -> String {
+    // The word also occurs in ordinary sentences, so it is removed for every outbox.
+    let parts = table.split('.').map(|part| part.trim_matches(['"', '`'])).chain(["outbox"]);
+    let mut words: Vec<_> = parts.chain([name]).filter(|word| !word.is_empty()).collect();
+    words.sort_by_key(|word| Reverse(word.len()));
+    // Some names are quoted, and others need no quotes.
+    let text = text.replace(['"', '`', '\''], "");
+    let (mut general, mut rest) = (String::new(), text.as_str());
+    while let Some(next) = rest.chars().next() {
+        let is_start = !general.ends_with(|it: char| it.is_alphanumeric() || it == '_');
+        let after =
+            |word: &&str| rest.strip_prefix(*word).filter(|after| !after.starts_with(char::is_alphanumeric));
+        if let Some(after) = words.iter().filter(|_| is_start).find_map(after) {
+            rest = after.strip_prefix('.').unwrap_or(after);
+        } else {
+            general.push(next);
+            rest = &rest[next.len_utf8()..];
+        }
+    }
+    general
 }

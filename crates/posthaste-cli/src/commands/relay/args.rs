@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use posthaste::{DeadPolicy, RelayBuilder, Retain, RetryPolicy};
+use posthaste_runtime::internal::{Options, Until, default_idle_poll};
 
-use super::monitor::HttpArgs;
+use super::endpoints::HttpArgs;
 use crate::config::{Backoff, DestinationArgs, Sources};
 use crate::database::{ListenArgs, Settings};
 use crate::durations;
@@ -18,7 +19,7 @@ use crate::numbers::{at_least_one, at_least_one_u32};
 #[command(after_help = format!("{}\n\n{}\n\n{EXAMPLES}", crate::destinations::help(), crate::traces::HELP))]
 pub(crate) struct Args {
     #[command(flatten)]
-    pub(super) until: ExitArgs,
+    until: ExitArgs,
 
     #[command(flatten)]
     pub(crate) settings: RelayArgs,
@@ -87,19 +88,19 @@ pub(super) struct RoutingArgs {
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 #[command(next_help_heading = "When to exit [default: on SIGTERM or Ctrl-C]")]
-pub(super) struct ExitArgs {
+struct ExitArgs {
     /// After one round, which publishes up to 2,048 messages. It does not wait for an unavailable destination
     #[arg(long)]
-    pub(super) once: bool,
+    once: bool,
 
     /// When no message can be published. It waits out an outage, but delayed, blocked, paused and unrouted messages stay
     /// pending, as do those that wait for a retry
     #[arg(long)]
-    pub(super) drain: bool,
+    drain: bool,
 
     /// After this time (units: ms, s, m, h, d)
     #[arg(long = "for", value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
-    pub(super) for_time: Option<Duration>,
+    for_time: Option<Duration>,
 }
 
 /// Concurrency, buffer and time limits.
@@ -154,10 +155,10 @@ pub(crate) struct Limits {
     #[arg(default_value = "10s", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) publish_timeout: Duration,
 
-    /// Time to wait for in-flight messages at shutdown
+    /// Time to wait for in-flight messages at shutdown. With --once or --drain, also how long database calls may fail
     #[arg(long, value_name = "TIME", env = "POSTHASTE_DRAIN_TIMEOUT")]
     #[arg(default_value = "30s", value_parser = durations::parse, allow_hyphen_values = true)]
-    pub(super) drain_timeout: Duration,
+    drain_timeout: Duration,
 
     /// Polling interval while messages are arriving; --idle-poll caps it. A longer one puts less load on the database,
     /// and 2ms removes most of the wait
@@ -168,7 +169,7 @@ pub(crate) struct Limits {
     /// Polling interval while idle. Unless this is set, it is 10ms per outbox if that is longer
     #[arg(long, value_name = "TIME", env = "POSTHASTE_IDLE_POLL")]
     #[arg(default_value = "500ms", value_parser = durations::parse, allow_hyphen_values = true)]
-    pub(crate) idle_poll: Duration,
+    idle_poll: Duration,
 
     #[arg(skip)]
     idle_poll_is_set: bool,
@@ -270,10 +271,15 @@ Examples:
   posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
-impl ExitArgs {
-    /// Whether only a signal stops the relay.
-    pub(super) fn runs_until_stopped(&self) -> bool {
-        !self.once && !self.drain && self.for_time.is_none()
+impl Args {
+    pub(super) fn options(&self) -> Options {
+        let until = match self.until {
+            ExitArgs { once: true, .. } => Until::Once,
+            ExitArgs { drain: true, .. } => Until::Drained,
+            ExitArgs { for_time, .. } => for_time.map_or(Until::Stopped, Until::Elapsed),
+        };
+        let Limits { fail_fast, drain_timeout, .. } = self.settings.limits;
+        Options { until, fail_fast, patience: drain_timeout }
     }
 }
 
@@ -295,11 +301,9 @@ impl RelayArgs {
         Ok(())
     }
 
-    /// The idle polling interval of each of this many outboxes. By default they poll at most 100 times a second together.
+    /// The idle polling interval of each of this many outboxes.
     pub(super) fn idle_poll(&self, outboxes: usize) -> Duration {
-        let Limits { idle_poll, idle_poll_is_set, .. } = self.limits;
-        let shared = Duration::from_millis(10 * outboxes as u64);
-        if idle_poll_is_set { idle_poll } else { idle_poll.max(shared) }
+        if self.limits.idle_poll_is_set { self.limits.idle_poll } else { default_idle_poll(outboxes) }
     }
 
     /// The settings that affect database connections.

@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
 use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, Publisher, Relay, RelayBuilder};
+use posthaste_runtime::internal::{FaultCheck, Opened, Scope};
 
 use super::args::RelayArgs;
-use crate::config::{Configuration, Destination, DestinationArgs, Routes, nearest};
+use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
 use crate::database::Database;
 use crate::destinations::{Client, Config, Kind, Null, is_stdout};
 use crate::failure::Failure;
-use crate::health::FaultCheck;
 use crate::outboxes::Outboxes;
 use crate::traces::{Address, Traces};
 
@@ -32,8 +32,15 @@ struct Planned {
     address: Address,
     /// Longer than the publisher's own timeout, whose error is more specific.
     relay_timeout: Duration,
-    /// `None` if other relays serve it. Its secret files then need not exist here.
-    config: Option<Box<dyn Config>>,
+    publishers: Publishers,
+}
+
+/// The publishers that a destination has in this process.
+enum Publishers {
+    /// Other relays serve it. Its secret files need not exist here.
+    None,
+    Shared(Box<dyn Config>),
+    PerOutbox(Recipe),
 }
 
 impl Plan {
@@ -50,7 +57,7 @@ impl Plan {
             all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
         let plan = Self { destinations, routes: routing.routes.clone(), traces: Traces::default() };
         plan.check_serve(&settings.routing.serve)?;
-        if plan.served().filter(|(planned, _)| is_stdout(planned.kind)).count() > 1 {
+        if plan.served().filter(|planned| is_stdout(planned.kind)).count() > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
         }
         Ok(plan)
@@ -67,15 +74,38 @@ impl Plan {
         Err(failure.hint(hint).suggest("destination", nearest))
     }
 
-    fn served(&self) -> impl Iterator<Item = (&Planned, &dyn Config)> {
-        self.destinations.iter().filter_map(|planned| Some((planned, planned.config.as_deref()?)))
+    fn served(&self) -> impl Iterator<Item = &Planned> {
+        self.destinations.iter().filter(|planned| !matches!(planned.publishers, Publishers::None))
+    }
+
+    /// The destinations that have one publisher for all outboxes.
+    fn shared(&self) -> impl Iterator<Item = (&Planned, &dyn Config)> {
+        self.served().filter_map(|planned| match &planned.publishers {
+            Publishers::Shared(config) => Some((planned, &**config)),
+            _ => None,
+        })
+    }
+
+    /// The destinations for which an outbox needs a publisher of its own, configured from its files.
+    fn own(&self, outbox: &str) -> impl Iterator<Item = (&Planned, Result<Box<dyn Config>, Failure>)> {
+        self.served().filter_map(move |planned| match &planned.publishers {
+            Publishers::PerOutbox(recipe) if self.routes.may_reach(outbox, &planned.name) => {
+                Some((planned, recipe.configure_for(outbox)))
+            }
+            _ => None,
+        })
+    }
+
+    /// Validates the files of an outbox.
+    pub(crate) fn check_files(&self, outbox: &str) -> Result<(), Failure> {
+        self.own(outbox).try_for_each(|(_, config)| config.map(drop))
     }
 
     /// The names of the destinations to which this relay publishes the messages of an outbox.
     pub(super) fn names(&self, outbox: &str) -> Result<Vec<String>, Failure> {
         let names: Vec<_> = self
             .served()
-            .map(|(planned, _)| &planned.name)
+            .map(|planned| &planned.name)
             .filter(|name| self.routes.may_reach(outbox, name))
             .cloned()
             .collect();
@@ -105,31 +135,72 @@ impl Plan {
 
     /// Settings of the served destinations that are accepted but not applied as specified.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Finding> {
-        self.served()
+        self.shared()
             .flat_map(|(planned, config)| config.warnings().into_iter().map(|found| planned.label(found)))
     }
 
-    /// Checks each served destination without publishing or changing anything.
+    /// Checks each shared destination without publishing or changing anything.
     pub(crate) async fn diagnose(&self) -> Vec<Finding> {
-        let probes = join_all(self.served().map(|(planned, config)| planned.diagnose(config))).await;
+        let probes = join_all(self.shared().map(|(planned, config)| planned.diagnose(config))).await;
         probes.into_iter().flatten().chain(self.warnings()).collect()
+    }
+
+    /// The same for the destinations with files of this outbox.
+    pub(crate) async fn diagnose_own(&self, outbox: &str) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (planned, config) in self.own(outbox) {
+            findings.extend(match config {
+                Ok(config) => planned.diagnose(&*config).await,
+                Err(failure) => {
+                    let fix = failure.hint_or("create or correct this outbox's file");
+                    vec![planned.label(Finding::error("destination", failure.text(), fix))]
+                }
+            });
+        }
+        findings
     }
 
     /// Validates the settings of the relay and of each served destination, by building a relay that is not run.
     pub(crate) fn validate(&self, settings: &RelayArgs) -> Result<(), Failure> {
-        let served = Served {
-            plan: self,
-            clients: self.served().map(|(planned, _)| (planned, Arc::new(Null) as _)).collect(),
-        };
         let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
-        served.attach(builder, settings, self.routes.of_any_outbox(), |_| true).build()?;
+        let publishers: Vec<_> =
+            self.served().map(|planned| Running::new(self, planned, Arc::new(Null))).collect();
+        self.attach(builder, &publishers.iter().collect::<Vec<_>>(), settings, None).build()?;
         Ok(())
     }
 
-    /// Starts the publishers.
-    pub(super) fn start(&self) -> Result<Served<'_>, Failure> {
-        let clients = self.served().map(|(planned, config)| Ok((planned, config.start()?)));
-        Ok(Served { plan: self, clients: clients.collect::<Result<_, Failure>>()? })
+    /// Starts the publishers that all outboxes share.
+    pub(super) fn start(&self, scope: Scope) -> Result<Served<'_>, Failure> {
+        let shared = self.shared().map(|(planned, config)| Ok(Running::new(self, planned, config.start()?)));
+        let shared: Vec<_> = shared.collect::<Result<_, Failure>>()?;
+        if scope == Scope::Many {
+            shared.iter().for_each(|running| running.client.expect_many_outboxes());
+        }
+        Ok(Served { plan: self, shared })
+    }
+
+    /// Adds the destinations and routes of an outbox, or those of any outbox.
+    fn attach(
+        &self,
+        mut builder: RelayBuilder,
+        publishers: &[&Running<'_>],
+        settings: &RelayArgs,
+        outbox: Option<&str>,
+    ) -> RelayBuilder {
+        let is_used =
+            |planned: &&Planned| outbox.is_none_or(|outbox| self.routes.may_reach(outbox, &planned.name));
+        for planned in self.destinations.iter().filter(is_used) {
+            let running = publishers.iter().find(|running| running.planned.name == planned.name);
+            builder = match running.map(|running| running.traced.clone()) {
+                Some(publisher) if planned.name == DEFAULT_DESTINATION => {
+                    builder.publish_timeout(planned.relay_timeout).publisher(publisher)
+                }
+                Some(publisher) => builder.destination(planned.destination(publisher, settings)),
+                None => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
+            };
+        }
+        let routes = outbox.map_or_else(|| self.routes.of_any_outbox(), |outbox| self.routes.of(outbox));
+        routes.into_iter().fold(builder, RelayBuilder::route_by)
     }
 }
 
@@ -140,11 +211,19 @@ impl Planned {
         let to = args.to.as_ref().unwrap_or(&settings.to);
         let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
         let is_served = serve.iter().all(String::is_empty) || serve.contains(&name);
-        let kind = destination.kind(to)?;
-        let config = is_served.then(|| destination.configure(to, timeout)).transpose()?;
+        let recipe = destination.recipe(to, timeout)?;
+        let kind = recipe.kind;
+        let publishers = if !is_served {
+            Publishers::None
+        } else if recipe.is_per_outbox() {
+            recipe.check_without_outbox()?;
+            Publishers::PerOutbox(recipe)
+        } else {
+            Publishers::Shared(recipe.configure()?)
+        };
         let relay_timeout = timeout.saturating_mul(2).min(posthaste::MAX_DELAY).max(timeout);
         let address = Address::new(&name, kind, to, &destination.sources);
-        Ok(Self { name, kind, args, address, relay_timeout, config })
+        Ok(Self { name, kind, args, address, relay_timeout, publishers })
     }
 
     async fn diagnose(&self, config: &dyn Config) -> Vec<Finding> {
@@ -193,69 +272,88 @@ impl Planned {
     }
 }
 
-/// The running publishers. There is at least one.
+/// A running publisher.
+struct Running<'a> {
+    planned: &'a Planned,
+    client: Arc<dyn Client>,
+    /// What the relays call. They share what they learn about its targets only if they have the same one.
+    traced: Arc<dyn Publisher>,
+}
+
+impl<'a> Running<'a> {
+    fn new(plan: &Plan, planned: &'a Planned, client: Arc<dyn Client>) -> Self {
+        Self { planned, traced: plan.traces.wrap(client.clone(), &planned.address), client }
+    }
+
+    /// Waits until the destination is reachable, or is known not to be.
+    async fn check(&self) -> Result<(), Failure> {
+        let Planned { name, kind, .. } = self.planned;
+        self.client.probe().await.map_err(|error| {
+            let text = format!("destination {name} ({}) cannot be reached: {error}", kind.name);
+            Failure::failed(text).hint("without --fail-fast the relay waits for it")
+        })
+    }
+
+    fn fault_check(&self) -> (String, FaultCheck) {
+        let client = self.client.clone();
+        (self.planned.name.clone(), Box::new(move || client.fault()))
+    }
+}
+
+/// The publishers that all outboxes share.
 pub(super) struct Served<'a> {
-    plan: &'a Plan,
-    clients: Vec<(&'a Planned, Arc<dyn Client>)>,
+    pub(super) plan: &'a Plan,
+    shared: Vec<Running<'a>>,
 }
 
 impl Served<'_> {
-    /// Configures the relay of an outbox.
-    pub(super) fn relay(&self, outbox: &str, database: &Database, settings: &RelayArgs) -> RelayBuilder {
-        let builder = settings.configure(Relay::builder(database.store.clone())).outbox(outbox);
+    /// Configures the relay of an outbox, and starts the publishers that only it uses.
+    pub(super) async fn open(
+        &self,
+        outbox: &str,
+        Database { store, admin, .. }: Database,
+        settings: &RelayArgs,
+        must_be_reachable: bool,
+    ) -> Result<Opened, Failure> {
+        let mut configs = Vec::new();
+        for (planned, config) in self.plan.own(outbox) {
+            configs.push((planned, config?));
+        }
+        let mut own = Vec::new();
+        for (planned, config) in configs {
+            let running = own.push_mut(Running::new(self.plan, planned, config.start()?));
+            if must_be_reachable {
+                running.check().await?;
+            }
+        }
+        let builder = settings.configure(Relay::builder(store));
         #[cfg(feature = "failpoints")]
         let builder = with_test_maintenance_interval(builder);
-        let routes = &self.plan.routes;
-        self.attach(builder, settings, routes.of(outbox), |name| routes.may_reach(outbox, name))
-    }
-
-    fn attach(
-        &self,
-        mut builder: RelayBuilder,
-        settings: &RelayArgs,
-        routes: Vec<posthaste::Route>,
-        is_used: impl Fn(&str) -> bool,
-    ) -> RelayBuilder {
-        for planned in self.plan.destinations.iter().filter(|planned| is_used(&planned.name)) {
-            let client = self.clients.iter().find(|(served, _)| served.name == planned.name);
-            builder = match client.map(|(_, client)| self.plan.traces.wrap(client.clone(), &planned.address))
-            {
-                Some(client) if planned.name == DEFAULT_DESTINATION => {
-                    builder.publish_timeout(planned.relay_timeout).publisher(client)
-                }
-                Some(client) => builder.destination(planned.destination(client, settings)),
-                None => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
-            };
-        }
-        routes.into_iter().fold(builder, RelayBuilder::route_by)
+        let publishers: Vec<_> = self.shared.iter().chain(&own).collect();
+        let relay = self.plan.attach(builder, &publishers, settings, Some(outbox));
+        let checks = own.iter().map(Running::fault_check).collect();
+        let clients: Vec<_> = own.into_iter().map(|running| running.client).collect();
+        let close = async move { _ = join_all(clients.iter().map(|client| client.close())).await };
+        Ok(Opened { relay, admin, checks, close: close.boxed() })
     }
 
     /// Waits until every destination is reachable, or one is known not to be.
     pub(super) async fn check(&self) -> Result<(), Failure> {
-        for (Planned { name, kind, .. }, client) in &self.clients {
-            client.probe().await.map_err(|error| {
-                let text = format!("destination {name} ({}) cannot be reached: {error}", kind.name);
-                Failure::failed(text).hint("without --fail-fast the relay waits for it")
-            })?;
+        for running in &self.shared {
+            running.check().await?;
         }
         Ok(())
     }
 
-    pub(super) fn expect_many_outboxes(&self) {
-        self.clients.iter().for_each(|(_, client)| client.expect_many_outboxes());
-    }
-
     /// The health check of each destination.
     pub(super) fn fault_checks(&self) -> Vec<(String, FaultCheck)> {
-        let clients = self.clients.iter().cloned();
-        clients
-            .map(|(planned, client)| (planned.name.clone(), Box::new(move || client.fault()) as FaultCheck))
-            .collect()
+        self.shared.iter().map(Running::fault_check).collect()
     }
 
     /// Completes with the reason once a destination has failed permanently.
     pub(super) async fn terminated(&self) -> String {
-        select_all(self.clients.iter().map(|(_, client)| client.terminated())).await.0
+        let each = self.shared.iter().map(|running| running.client.terminated());
+        select_all(each.chain([std::future::pending().boxed()])).await.0
     }
 
     pub(super) fn check_not_terminated(&self) -> Result<(), Failure> {
@@ -266,7 +364,7 @@ impl Served<'_> {
     }
 
     pub(super) async fn close(&self) {
-        join_all(self.clients.iter().map(|(_, client)| client.close())).await;
+        join_all(self.shared.iter().map(|running| running.client.close())).await;
     }
 }
 

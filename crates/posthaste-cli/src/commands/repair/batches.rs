@@ -1,23 +1,38 @@
 //! Applies a repair in transactions, with a rate limit, a progress bar and a clean stop on a signal.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::Error;
 use posthaste::ops::{Action, Plan};
+use posthaste::{Admin, Error, Purge, PurgeReport};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::options::Options;
 use super::report::Report;
-use crate::failure::Failure;
+use crate::commands::pause::{end_backoff, note_backoff_ended};
+use crate::failure::{Failure, diagnostic};
+use crate::outboxes::batch::Batch;
 use crate::output::messages;
 use crate::progress::Progress;
 use crate::shutdown::StopRequests;
 
+/// The most rows that one transaction of a purge deletes.
+const MAX_BATCH: usize = 10_000;
+
+/// The repair of one outbox.
+pub(super) struct Job<'a> {
+    pub(super) report: Report<'a>,
+    pub(super) work: Box<dyn Batches>,
+    pub(super) admin: Arc<dyn Admin>,
+    /// Why it ended before its last batch.
+    pub(super) failure: Option<Failure>,
+}
+
 /// Work that is done one transaction at a time.
 #[async_trait(?Send)]
-pub(crate) trait Batches {
+pub(super) trait Batches {
     /// An upper bound on the messages that are left.
     fn remaining(&self) -> u64;
 
@@ -40,31 +55,69 @@ impl Batches for Plan {
     }
 }
 
-/// Runs the batches and prints the report, also after a signal or when a later batch fails.
-pub(crate) async fn run(
-    work: &mut dyn Batches,
-    mut report: Report<'_>,
+/// A purge that needs no list of messages, and skips locked rows.
+pub(super) struct ByAge {
+    pub(super) admin: Arc<dyn Admin>,
+    pub(super) remaining: Purge,
+}
+
+#[async_trait(?Send)]
+impl Batches for ByAge {
+    fn remaining(&self) -> u64 {
+        self.remaining.limit as u64
+    }
+
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error> {
+        let limit = self.remaining.limit.min(max_rows).min(MAX_BATCH);
+        let PurgeReport { purged, locked, .. } =
+            self.admin.purge_with_report(&Purge { limit, ..self.remaining }).await?;
+        let deleted = purged.processed + purged.dead;
+        report.add(deleted, purged.dead);
+        // Each batch starts at the oldest row, so its count includes the rows that earlier batches skipped.
+        report.locked = locked;
+        self.remaining.limit = if deleted < limit as u64 { 0 } else { self.remaining.limit - limit };
+        Ok(())
+    }
+}
+
+/// Runs the jobs one after the other, so that the rate applies to all of them together. It fails only after a signal.
+pub(super) async fn run(
+    jobs: &mut Batch<Job<'_>>,
+    action: Action,
     options: &Options,
+    is_many: bool,
 ) -> Result<(), Failure> {
-    let (action, total) = (report.action(), work.remaining());
+    let each = jobs.outcomes.iter_mut().filter_map(|it| Some((&it.name, it.result.as_mut().ok()?)));
+    let jobs: Vec<_> = each.collect();
+    let total = jobs.iter().fold(0_u64, |total, (_, job)| total.saturating_add(job.work.remaining()));
     let mut requests = StopRequests::listen()?;
     let (rows, period) = pace(options.rate);
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress = Progress::new(total, action.past_tense());
-    let mut result = Ok(());
-    while result.is_ok() && work.remaining() > 0 {
-        progress.set(total - work.remaining());
-        result = tokio::select! {
-            biased;
-            () = requests.next() => Err(interrupted(action, total - work.remaining(), total)),
-            _ = ticks.tick() => work.apply(rows, &mut report).await.map_err(Failure::from),
-        };
+    let (mut result, mut done, mut backoff_ended) = (Ok(()), 0_u64, false);
+    for (name, Job { report, work, admin, failure }) in jobs {
+        while result.is_ok() && failure.is_none() && work.remaining() > 0 {
+            progress.set(done);
+            let before = work.remaining();
+            tokio::select! {
+                biased;
+                () = requests.next() => result = Err(interrupted(action, done, total)),
+                _ = ticks.tick() => *failure = work.apply(rows, report).await.err().map(Failure::from),
+            }
+            done = done.saturating_add(before - work.remaining());
+        }
+        report.complete = work.remaining() == 0;
+        match failure {
+            Some(failure) if is_many => diagnostic("error", &format!("{name}: {}", failure.text())),
+            // Messages that wait for a failing target are ready in the table, so no filter selects them.
+            None if action == Action::Retry && result.is_ok() => backoff_ended |= end_backoff(&**admin).await,
+            _ => {}
+        }
     }
     progress.finish();
-    report.complete = result.is_ok();
-    let printed = report.print(options);
-    result.and(printed)
+    backoff_ended.then(note_backoff_ended);
+    result
 }
 
 fn interrupted(action: Action, done: u64, total: u64) -> Failure {

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use crate::confirm;
 use crate::numbers::at_least_one_u32;
+use crate::outboxes::select::AllOutboxes;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -19,9 +20,12 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", value_parser = at_least_one_u32, allow_hyphen_values = true)]
     pub(super) rate: Option<NonZeroU32>,
 
-    /// Print the result as one JSON object
+    /// Print the result as one JSON object. With many outboxes it has the totals, and outboxes[] with each name
     #[arg(long)]
     pub(super) json: bool,
+
+    #[command(flatten)]
+    pub(crate) outboxes: AllOutboxes,
 }
 
 impl Options {
@@ -30,7 +34,7 @@ impl Options {
     }
 
     /// Whether the messages must be counted before any is changed.
-    pub(crate) fn needs_count(&self) -> bool {
+    pub(super) fn needs_count(&self) -> bool {
         self.dry_run || self.needs_confirmation()
     }
 }

@@ -1,12 +1,15 @@
 //! The result of a repair, as text or JSON.
 
 use posthaste::State;
-use posthaste::ops::{Action, Plan, Repair, Skipped};
-use serde_json::json;
+use posthaste::ops::{Action, Entry, Plan, Repair, Skipped};
+use serde_json::{Value, json};
 
+use super::batches::Job;
 use super::options::Options;
+use crate::config::Configuration;
 use crate::failure::{Failure, warn};
-use crate::output::{Output, messages};
+use crate::outboxes::batch::{self, Batch, Outcome};
+use crate::output::{Output, messages, outbox_count};
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Tally {
@@ -14,30 +17,35 @@ struct Tally {
     dead: u64,
 }
 
-pub(crate) struct Report<'a> {
+pub(super) struct Report<'a> {
     repair: &'a Repair,
     /// `None` if the messages were not counted first.
     matched: Option<Tally>,
     changed: Tally,
     may_be_in_flight: u64,
-    skipped: Vec<Skipped>,
+    pub(super) sample: Vec<Entry>,
+    pub(super) skipped: Vec<Skipped>,
     warnings: Vec<String>,
     /// Messages that were skipped because another transaction had locked them.
-    pub(crate) locked: u64,
+    pub(super) locked: u64,
+    /// Set in a sum. Otherwise the count tells.
+    limit_reached: Option<bool>,
     /// False after a signal or an error.
     pub(super) complete: bool,
 }
 
 impl<'a> Report<'a> {
-    pub(crate) fn new(repair: &'a Repair) -> Self {
+    pub(super) fn new(repair: &'a Repair) -> Self {
         Self {
             repair,
             matched: None,
             changed: Tally::default(),
             may_be_in_flight: 0,
+            sample: Vec::new(),
             skipped: Vec::new(),
             warnings: Vec::new(),
             locked: 0,
+            limit_reached: None,
             complete: true,
         }
     }
@@ -46,10 +54,40 @@ impl<'a> Report<'a> {
         Self {
             matched: Some(Tally { total: plan.total(), dead: plan.dead() }),
             may_be_in_flight: plan.may_be_in_flight(),
+            sample: plan.sample().to_vec(),
             skipped: plan.skipped().to_vec(),
             warnings: plan.warnings(),
             ..Self::new(repair)
         }
+    }
+
+    /// The totals of all outboxes. `unknown` are the ids that none of them has.
+    pub(super) fn sum(repair: &'a Repair, jobs: &Batch<Job<'_>>, unknown: &[Skipped]) -> Self {
+        let (mut sum, mut matched, mut limit_reached) = (Self::new(repair), Tally::default(), false);
+        sum.skipped = unknown.to_vec();
+        for outcome in &jobs.outcomes {
+            sum.complete &= outcome.result.as_ref().is_ok_and(|job| job.report.complete);
+            let Ok(Job { report, .. }) = &outcome.result else { continue };
+            let own = report.matched.unwrap_or(report.changed);
+            (matched.total, matched.dead) = (matched.total + own.total, matched.dead + own.dead);
+            sum.add(report.changed.total, report.changed.dead);
+            sum.may_be_in_flight += report.may_be_in_flight;
+            sum.skipped.extend_from_slice(&report.skipped);
+            let new: Vec<_> =
+                report.warnings.iter().filter(|it| !sum.warnings.contains(it)).cloned().collect();
+            sum.warnings.extend(new);
+            sum.locked += report.locked;
+            limit_reached |= report.is_limit_reached();
+        }
+        Self { matched: Some(matched), limit_reached: Some(limit_reached), ..sum }
+    }
+
+    pub(super) fn matched(&self) -> u64 {
+        self.matched.unwrap_or(self.changed).total
+    }
+
+    fn is_limit_reached(&self) -> bool {
+        self.limit_reached.unwrap_or(self.repair.limit.is_some_and(|limit| self.matched() >= limit as u64))
     }
 
     pub(super) fn action(&self) -> Action {
@@ -57,51 +95,85 @@ impl<'a> Report<'a> {
     }
 
     /// Records changed messages, of which `dead` were dead letters.
-    pub(crate) fn add(&mut self, total: u64, dead: u64) {
+    pub(super) fn add(&mut self, total: u64, dead: u64) {
         self.changed.total += total;
         self.changed.dead += dead;
     }
 
-    pub(super) fn print(&self, options: &Options) -> Result<(), Failure> {
-        let (action, matched) = (self.action(), self.matched.unwrap_or(self.changed));
-        let (verb, shown) = if options.dry_run {
-            (format!("would {}", action.as_str()), matched)
+    /// What was done or would be done, and to how many messages.
+    fn shown(&self, options: &Options) -> (String, Tally) {
+        if options.dry_run {
+            (format!("would {}", self.action().as_str()), self.matched.unwrap_or(self.changed))
         } else {
-            (action.past_tense().to_owned(), self.changed)
-        };
-        let limit_reached = self.repair.limit.is_some_and(|limit| matched.total >= limit as u64);
+            (self.action().past_tense().to_owned(), self.changed)
+        }
+    }
+
+    fn json(&self, options: &Options) -> Value {
+        let skipped = self.skipped.iter().map(|Skipped { id, state, reason, .. }| {
+            json!({ "id": id.to_string(), "state": state.map(State::as_str), "reason": reason })
+        });
+        json!({
+            "action": self.action().as_str(),
+            "dry_run": options.dry_run,
+            "matched": self.matched(),
+            "changed": self.changed.total,
+            "dead": self.shown(options).1.dead,
+            "may_be_in_flight": self.may_be_in_flight,
+            "skipped": skipped.collect::<Vec<_>>(),
+            "warnings": self.warnings,
+            "locked": self.locked,
+            "limit_reached": self.is_limit_reached(),
+            "complete": self.complete && self.locked == 0,
+        })
+    }
+
+    fn lines(&self, options: &Options) -> Vec<String> {
+        let (verb, shown) = self.shown(options);
+        let dead = if self.repair.include_dead { format!(" ({} dead)", shown.dead) } else { String::new() };
+        let mut lines = vec![format!("{verb} {}{dead}", messages(shown.total))];
+        lines.extend((self.locked > 0).then(|| skipped_as_locked(self.locked)));
+        lines.extend(self.is_limit_reached().then(|| "the limit was reached; there may be more".to_owned()));
+        lines
+    }
+
+    /// Prints these totals, after the result of `each` outbox if there are many.
+    pub(super) fn print(
+        &self,
+        each: Option<&Batch<Job<'_>>>,
+        options: &Options,
+        config: &Configuration,
+    ) -> Result<(), Failure> {
         let mut output = Output::new();
         if options.json {
-            let skipped = self.skipped.iter().map(|Skipped { id, state, reason, .. }| {
-                json!({ "id": id.to_string(), "state": state.map(State::as_str), "reason": reason })
-            });
-            output.json(&json!({
-                "action": action.as_str(),
-                "dry_run": options.dry_run,
-                "matched": matched.total,
-                "changed": self.changed.total,
-                "dead": shown.dead,
-                "may_be_in_flight": self.may_be_in_flight,
-                "skipped": skipped.collect::<Vec<_>>(),
-                "warnings": self.warnings,
-                "locked": self.locked,
-                "limit_reached": limit_reached,
-                "complete": self.complete && self.locked == 0,
-            }))?;
+            let entry = |Outcome { name, result, .. }: &Outcome<Job<'_>>| {
+                let mut entry = result.as_ref().map_or_else(|_| json!({}), |job| job.report.json(options));
+                if let Some(failure) = result.as_ref().map_or_else(Some, |job| job.failure.as_ref()) {
+                    entry["error"] = json!(batch::explain(failure, name, config));
+                }
+                entry["name"] = json!(name);
+                entry
+            };
+            let mut totals = self.json(options);
+            each.inspect(|jobs| totals["outboxes"] = jobs.outcomes.iter().map(entry).collect());
+            output.json(&totals)?;
         } else {
-            let dead =
-                if self.repair.include_dead { format!(" ({} dead)", shown.dead) } else { String::new() };
-            output.line(format_args!("{verb} {}{dead}", messages(shown.total)))?;
-            if self.locked > 0 {
-                output.line(skipped_as_locked(self.locked))?;
+            let mut lines = self.lines(options);
+            if let Some(Batch { outcomes, .. }) = each {
+                for Outcome { name, result, .. } in outcomes {
+                    let text = result
+                        .as_ref()
+                        .map_or_else(|_| "failed".to_owned(), |job| job.report.lines(options).join("; "));
+                    output.line(format_args!("{name}: {text}"))?;
+                }
+                lines[0] = format!("{}: {}", outbox_count(outcomes.len()), lines[0]);
             }
-            if limit_reached {
-                output.line("the limit was reached; there may be more")?;
-            }
+            output.line(lines.join("\n"))?;
         }
         output.finish()?;
-        if self.complete && shown.total < matched.total {
-            let count = messages(matched.total - shown.total);
+        let (verb, shown) = self.shown(options);
+        if self.complete && shown.total < self.matched() {
+            let count = messages(self.matched() - shown.total);
             warn(&format!("{count} not {verb}: a relay or another operator changed the state first"));
         }
         Ok(())

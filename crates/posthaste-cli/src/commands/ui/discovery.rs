@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use posthaste::{Admin, Error, ErrorKind};
+use posthaste_runtime::internal::DISCOVERY_INTERVAL;
 use tokio::time::sleep;
 
 use crate::config::Configuration;
 use crate::database::Database;
 use crate::failure::Failure;
-use crate::outboxes::{DISCOVERY_INTERVAL, Outbox, Outboxes};
+use crate::outboxes::{Outbox, Outboxes};
 
 pub(super) struct Discovery<'a> {
     outboxes: &'a Outboxes,

@@ -27,7 +27,7 @@ pub(crate) struct StdoutPublisher {
     default_content_type: DefaultContentType,
     names_outboxes: AtomicBool,
     /// Lines whose publish was cancelled while they were being written.
-    in_doubt: Mutex<HashMap<MessageId, Ticket>>,
+    in_doubt: Mutex<HashMap<Identity, Ticket>>,
     /// The reason why the writer stopped.
     termination: Arc<SetOnce<String>>,
 }
@@ -80,7 +80,7 @@ impl StdoutPublisher {
 
     /// Queues a record's line, or returns the ticket of an earlier attempt that is in doubt.
     fn submit(&self, record: &Record) -> Result<Ticket, PublishError> {
-        if let Some(ticket) = self.in_doubt().remove(&record.id) {
+        if let Some(ticket) = self.in_doubt().remove(&identity(record)) {
             return Ok(ticket);
         }
         let outbox = record.outbox().filter(|_| self.names_outboxes.load(Ordering::Relaxed));
@@ -93,7 +93,7 @@ impl StdoutPublisher {
         Ok(Ticket { status, written: receiver })
     }
 
-    fn in_doubt(&self) -> std::sync::MutexGuard<'_, HashMap<MessageId, Ticket>> {
+    fn in_doubt(&self) -> std::sync::MutexGuard<'_, HashMap<Identity, Ticket>> {
         self.in_doubt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -103,7 +103,7 @@ impl Publisher for StdoutPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = self.default_content_type.apply(record);
         let ticket = self.submit(&record)?;
-        let mut waiting = Waiting { publisher: self, id: record.id, ticket: Some(ticket) };
+        let mut waiting = Waiting { publisher: self, record: &record, ticket: Some(ticket) };
         let written = tokio::time::timeout(self.timeout, waiting.written()).await;
         written.unwrap_or_else(|_| Err(self.timeout_error()))
     }
@@ -124,6 +124,13 @@ impl Client for StdoutPublisher {
     }
 }
 
+/// A message's outbox and id. Two outboxes can have the same id, as when one tenant is a copy of another.
+type Identity = (Option<String>, MessageId);
+
+fn identity(record: &Record) -> Identity {
+    (record.outbox().map(str::to_owned), record.id)
+}
+
 fn closed() -> PublishError {
     PublishError::unavailable("stdout closed")
 }
@@ -131,7 +138,7 @@ fn closed() -> PublishError {
 /// Waits for a line to be written. If dropped early, it cancels the line, or records it as in doubt.
 struct Waiting<'a> {
     publisher: &'a StdoutPublisher,
-    id: MessageId,
+    record: &'a Record,
     ticket: Option<Ticket>,
 }
 
@@ -149,7 +156,7 @@ impl Drop for Waiting<'_> {
         if let Some(ticket) = self.ticket.take()
             && !try_transition(&ticket.status, CANCELLED)
         {
-            self.publisher.in_doubt().insert(self.id, ticket);
+            self.publisher.in_doubt().insert(identity(self.record), ticket);
         }
     }
 }
@@ -243,7 +250,7 @@ fn render(record: &Record, outbox: Option<&str>) -> serde_json::Result<Vec<u8>> 
     };
     let mut text = Vec::with_capacity(512 + record.payload.as_ref().map_or(0, |payload| payload.len() * 2));
     serde_json::to_writer(&mut text, &line)?;
-    if let std::borrow::Cow::Owned(escaped) = crate::escape::printable_json(&text) {
+    if let std::borrow::Cow::Owned(escaped) = posthaste_runtime::internal::printable_json(&text) {
         text = escaped;
     }
     text.push(b'\n');

@@ -16,6 +16,7 @@ fn the_suggested_grants_and_policy_let_a_role_relay() {
     enqueue(&db, "e");
     let role = format!("--no-listen --database-url {}", db.schema().role());
     fix(&db, &role, "privileges", "error");
+    db.sql("REVOKE SELECT ON SEQUENCE outbox_seq_seq FROM {}");
     fix(&db, &role, "sequence", "warning");
     db.sql("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY");
     fix(&db, &role, "row_security", "error");

@@ -118,8 +118,7 @@ fn config_check_prints_outboxes_without_secrets_and_its_output_is_valid() {
 fn commands_for_one_outbox_need_its_name() {
     let fixture = configured(TWO_FILES);
     posthaste(&fixture, "migrate").succeeded();
-    for command in
-        ["redrive --all", "list", "enqueue --event-type e --payload x", "pause default", "migrate --print"]
+    for command in ["redrive --all", "enqueue --event-type e --payload x", "pause default", "migrate --print"]
     {
         posthaste(&fixture, command).failed_with(2, &["--outbox NAME", "orders, billing"]);
     }

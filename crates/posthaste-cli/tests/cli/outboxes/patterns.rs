@@ -2,68 +2,9 @@
 
 use serde_json::{Value, json};
 
+use super::tenants::{Tenants, on_every_server};
 use super::{entries, names};
-use crate::mysql_server::Kind;
-use crate::support::{Fixture, RunResult};
-
-/// Schemas or MySQL databases whose names start with that of the fixture's.
-struct Tenants {
-    fixture: Fixture,
-    is_postgres: bool,
-    prefix: String,
-    created: Vec<String>,
-}
-
-impl Tenants {
-    fn on_postgres() -> Self {
-        let fixture = Fixture::bare_on_postgres().unwrap();
-        Self { prefix: fixture.schema().name.clone(), fixture, is_postgres: true, created: Vec::new() }
-    }
-
-    fn on_mysql(kind: Kind) -> Self {
-        let fixture = Fixture::bare_on_mysql(kind);
-        Self { prefix: fixture.mysql().name.clone(), fixture, is_postgres: false, created: Vec::new() }
-    }
-
-    fn sql(&self, sql: &str) {
-        if self.is_postgres {
-            self.fixture.schema().sql(sql)
-        } else {
-            self.fixture.mysql().sql(sql)
-        };
-    }
-
-    fn create(&mut self, suffixes: &[&str]) {
-        let quote = if self.is_postgres { "\"" } else { "`" };
-        for suffix in suffixes {
-            let name = format!("{quote}{{}}{}{quote}", suffix.replace(quote, &quote.repeat(2)));
-            self.sql(&format!("CREATE SCHEMA {name}"));
-            self.created.push(name);
-        }
-    }
-
-    /// Runs a command with `{}` replaced by the prefix.
-    fn run(&self, arguments: &[&str]) -> RunResult {
-        let arguments: Vec<_> =
-            arguments.iter().map(|argument| argument.replace("{}", &self.prefix)).collect();
-        self.fixture.run(&arguments.iter().map(String::as_str).collect::<Vec<_>>())
-    }
-
-    /// The sorted names of the outboxes that `status` shows, with `{}` for the prefix.
-    fn matching(&self, arguments: &[&str]) -> Vec<String> {
-        let mut names = names(&self.run(&[&["status", "--json"], arguments].concat()));
-        names.sort();
-        names.iter().map(|name| name.replace(&self.prefix, "{}")).collect()
-    }
-}
-
-impl Drop for Tenants {
-    fn drop(&mut self) {
-        for name in &self.created {
-            self.sql(&format!("DROP SCHEMA {name}{}", if self.is_postgres { " CASCADE" } else { "" }));
-        }
-    }
-}
+use crate::support::Fixture;
 
 fn schemas_are_migrated_and_checked(mut tenants: Tenants) {
     let pattern = "--outboxes={}_*.outbox";
@@ -123,18 +64,6 @@ fn a_named_outbox_with_its_own_url_is_not_discovered_again(mut tenants: Tenants)
         let file = tenants.fixture.file("named.toml", format!("[outboxes.billing]\nurl = '{url}'"));
         assert_eq!(tenants.matching(&[pattern, "--config", &file]), ["billing", "{}_b.outbox"], "{url}");
     }
-}
-
-macro_rules! on_every_server {
-    ($($test:ident),*) => {
-        $(mod $test {
-            use super::{Kind, Tenants};
-
-            #[test] fn postgres() { super::$test(Tenants::on_postgres()); }
-            #[test] fn mysql() { super::$test(Tenants::on_mysql(Kind::MySql)); }
-            #[test] fn mariadb() { super::$test(Tenants::on_mysql(Kind::MariaDb)); }
-        })*
-    };
 }
 
 on_every_server!(

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use posthaste::{Event, Observer, RelayHandle};
+use posthaste::{Admin, Event, Observer, RelayHandle};
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
@@ -24,7 +24,6 @@ use self::events::EventMetrics;
 use self::merge::Exposition;
 use self::state::{Running, State};
 use self::table::TableStats;
-use crate::database::Database;
 use crate::health::{Readiness, Scope};
 
 /// The content type of `/metrics`.
@@ -98,10 +97,10 @@ impl Metrics {
     }
 
     /// Adds the metrics of a relay and its table, once it is running.
-    pub(crate) fn attach(&self, outbox: &str, relay: RelayHandle, database: Database) {
+    pub(crate) fn attach(&self, outbox: &str, relay: RelayHandle, admin: Arc<dyn Admin>) {
         if let Some(outbox) = self.outboxes().by_name.get(outbox) {
-            let table = TableStats::new(database.admin, self.count_every, self.counting.clone());
-            outbox.state.set_running(Running { relay, table, extras: database.extras });
+            let table = TableStats::new(admin, self.count_every, self.counting.clone());
+            outbox.state.set_running(Running { relay, table });
         }
     }
 

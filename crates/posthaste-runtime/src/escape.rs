@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use posthaste::internal::text::is_invisible;
 
 /// Escapes every invisible character, as in `\n` and `\u{202e}`.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut safe, character| {
         if is_invisible(character) {
             safe.extend(character.escape_default());
@@ -18,12 +18,12 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// As [`printable`], but keeps line feeds.
-pub(crate) fn printable_lines(text: &str) -> String {
+pub fn printable_lines(text: &str) -> String {
     text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
 }
 
 /// Escapes the invisible characters that a JSON serializer leaves in strings. The result parses to the same value.
-pub(crate) fn printable_json(json: &[u8]) -> Cow<'_, [u8]> {
+pub fn printable_json(json: &[u8]) -> Cow<'_, [u8]> {
     const DELETE: u8 = 0x7F;
     if json.is_ascii() && !json.contains(&DELETE) {
         return json.into();

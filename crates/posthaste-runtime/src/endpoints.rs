@@ -1,8 +1,6 @@
-//! `relay --http`: `/livez`, `/readyz` and `/metrics`.
+//! `/livez`, `/readyz` and `/metrics`.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
@@ -11,37 +9,22 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 
-use super::{Limits, Server};
 use crate::escape::printable_json;
-use crate::failure::Failure;
 use crate::health::Health;
 use crate::metrics::{self, Metrics};
 
-const LIMITS: Limits = Limits {
-    connections: 64,
-    header_bytes: 16 * 1024,
-    header_timeout: Duration::from_secs(5),
-    connection_lifetime: Duration::from_secs(120),
-};
-
 /// The state that the endpoints report.
-pub(crate) struct Endpoints {
-    pub(crate) health: Arc<Health>,
-    pub(crate) metrics: Arc<Metrics>,
+struct Endpoints {
+    health: Arc<Health>,
+    metrics: Arc<Metrics>,
 }
 
-pub(crate) async fn serve(address: SocketAddr, endpoints: Endpoints) -> Result<Server, Failure> {
-    let router = Router::new()
-        .route("/", get("posthaste: /livez /readyz /metrics\n"))
+pub(crate) fn router<S>(health: Arc<Health>, metrics: Arc<Metrics>) -> Router<S> {
+    Router::new()
         .route("/livez", get(liveness))
         .route("/readyz", get(readiness))
         .route("/metrics", get(scrape))
-        .fallback(get((StatusCode::NOT_FOUND, "not found; try /livez, /readyz or /metrics\n")))
-        .with_state(Arc::new(endpoints));
-    let server =
-        Server::start(address, router, LIMITS).await.map_err(|failure| failure.hint("see --http"))?;
-    tracing::info!(address = %server.address, "serving /livez, /readyz and /metrics");
-    Ok(server)
+        .with_state(Arc::new(Endpoints { health, metrics }))
 }
 
 async fn liveness(State(endpoints): State<Arc<Endpoints>>) -> (StatusCode, &'static str) {

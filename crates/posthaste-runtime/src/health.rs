@@ -18,11 +18,11 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_QUOTED_OUTBOXES: usize = 5;
 
 /// Returns a destination's known fault, if any, without publishing.
-pub(crate) type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
+pub type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// Whether the process is configured with one outbox or with a set of them, which its reports then name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
     One,
     Many,
 }
@@ -46,7 +46,8 @@ enum Phase {
     Starting(String),
     Running {
         relay: RelayHandle,
-        idle_poll: Duration,
+        /// The checks of the publishers that only this outbox uses.
+        checks: Vec<(String, FaultCheck)>,
     },
 }
 
@@ -99,8 +100,8 @@ impl Health {
         self.state().outboxes.insert(outbox.to_owned(), Phase::Starting(redact(reason)));
     }
 
-    pub(crate) fn running(&self, outbox: &str, relay: RelayHandle, idle_poll: Duration) {
-        self.state().outboxes.insert(outbox.to_owned(), Phase::Running { relay, idle_poll });
+    pub(crate) fn running(&self, outbox: &str, relay: RelayHandle, checks: Vec<(String, FaultCheck)>) {
+        self.state().outboxes.insert(outbox.to_owned(), Phase::Running { relay, checks });
     }
 
     pub(crate) fn remove(&self, outbox: &str) {
@@ -137,12 +138,13 @@ impl Health {
         for (name, phase) in &state.outboxes {
             let readiness = match phase {
                 Phase::Starting(reason) => Readiness::new(vec![reason.clone()], None),
-                Phase::Running { relay, idle_poll } => {
+                Phase::Running { relay, checks } => {
                     let snapshot = snapshots.push_mut(relay.snapshot());
-                    let mut reasons = relay::reasons(snapshot, *idle_poll);
+                    let mut reasons = relay::reasons(snapshot, relay.idle_poll());
                     reasons.extend(state.is_stopping.then(|| "stopping".to_owned()));
                     let names = snapshot.report.destinations.iter().map(|destination| &destination.name);
                     reasons.extend(names.filter_map(|name| faults.get(name).cloned()));
+                    reasons.extend(checks.iter().filter_map(fault).map(|(_, text)| text));
                     Readiness::new(reasons, Some(Details::new(snapshot)))
                 }
             };
@@ -276,10 +278,14 @@ mod tests {
     async fn readiness_after_fault(hang_reads: bool) -> Readiness {
         let store = Arc::new(HangingStore { store: MemoryStore::new(4), reads_hang: AtomicBool::new(false) });
         let publisher = publish_fn(async |_| Ok::<_, PublishError>(()));
-        let relay = Relay::builder(store.clone()).publisher(publisher).build().unwrap();
+        let relay = Relay::builder(store.clone())
+            .publisher(publisher)
+            .idle_poll(Duration::from_millis(400))
+            .build()
+            .unwrap();
         let health = Health::new(Scope::One);
         assert!(!health.readiness().ready, "the relay has not started");
-        health.running("outbox", relay.handle(), Duration::from_millis(400));
+        health.running("outbox", relay.handle(), Vec::new());
         let task = tokio::spawn(relay.run_until(std::future::pending()));
         wait_for_readiness(&health, true).await;
         if hang_reads {

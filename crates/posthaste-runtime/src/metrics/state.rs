@@ -11,7 +11,6 @@ use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encoder::Encoder;
 use super::table::TableStats;
-use crate::database::Extras;
 
 /// The collector of relay and table metrics.
 #[derive(Default)]
@@ -24,7 +23,6 @@ pub(super) struct State {
 pub(super) struct Running {
     pub(super) relay: RelayHandle,
     pub(super) table: Arc<TableStats>,
-    pub(super) extras: Option<Extras>,
 }
 
 impl State {
@@ -47,10 +45,7 @@ impl Collector for State {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (running, ready) = (self.running(), self.ready.load(Ordering::Relaxed));
         let running = running.as_deref();
-        let listening = match running.and_then(|running| running.extras.as_ref()) {
-            Some(Extras::Postgres(store)) => Some(store.is_listening().into()),
-            _ => None,
-        };
+        let listening = running.and_then(|running| running.relay.receives_notifications()).map(f64::from);
         let mut encoder = Encoder(encoder);
         encoder.gauge("ready", "Whether /readyz reports ready", Some(ready.into()))?;
         encoder.gauge("listening", "Whether producers can wake the relay; if not, it polls", listening)?;

@@ -5,10 +5,10 @@ use posthaste::ops::Incident;
 use posthaste_connect::redact;
 use serde::Serialize;
 
-use crate::output::timestamp;
+use crate::format::timestamp;
 
 #[derive(Debug, Serialize)]
-pub(crate) struct IncidentJson {
+pub struct IncidentJson {
     /// The target or relay that it affects.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
@@ -20,7 +20,7 @@ pub(crate) struct IncidentJson {
 }
 
 impl IncidentJson {
-    pub(crate) fn new(Incident { outage, since, .. }: &Incident) -> Self {
+    pub fn new(Incident { outage, since, .. }: &Incident) -> Self {
         Self {
             name: None,
             reason: redact(&outage.reason),
@@ -31,19 +31,19 @@ impl IncidentJson {
         }
     }
 
-    pub(crate) fn named(name: &str, incident: &Incident) -> Self {
+    pub fn named(name: &str, incident: &Incident) -> Self {
         Self { name: Some(name.to_owned()), ..Self::new(incident) }
     }
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct UnsettledJson {
+pub struct UnsettledJson {
     id: String,
     reason: String,
 }
 
 impl UnsettledJson {
-    pub(crate) fn new(message: &UnsettledMessage) -> Self {
+    pub fn new(message: &UnsettledMessage) -> Self {
         Self { id: message.id.to_string(), reason: redact(&message.reason) }
     }
 }

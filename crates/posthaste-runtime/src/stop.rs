@@ -1,48 +1,34 @@
-//! Stopping a relay, and reporting what it has done.
-
-use std::time::Duration;
+//! Stops a relay, and checks what it has left undone.
 
 use posthaste::{DestinationReport, RelayHandle, Summary};
 
-use crate::durations::human;
 use crate::escape::printable;
-use crate::failure::Failure;
-use crate::output::messages;
+use crate::format::messages;
+use crate::source::Failure;
 
-/// A request to stop. The first signal finishes in-flight messages, and the second abandons them.
+/// A request to stop, in ascending order of urgency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stop {
+pub enum Stop {
     No,
+    /// Finish the messages in flight.
     Finish,
+    /// Leave them to the next relay.
     Abandon,
 }
 
-impl Stop {
-    /// Advances to the stage after a signal, and returns its status line.
-    pub(super) fn escalate(&mut self) -> &'static str {
-        if *self == Self::No {
-            *self = Self::Finish;
-            "stopping: finishing in-flight messages (signal again to abandon them)"
-        } else {
-            *self = Self::Abandon;
-            "abandoning in-flight messages"
-        }
-    }
-}
-
 /// Stops one relay, and checks the result.
-pub(super) struct Shutdown {
-    pub(super) handle: RelayHandle,
+pub(crate) struct Shutdown {
+    pub(crate) handle: RelayHandle,
     /// The counters at the first request.
     before: Option<Summary>,
 }
 
 impl Shutdown {
-    pub(super) fn new(handle: RelayHandle) -> Self {
+    pub(crate) fn new(handle: RelayHandle) -> Self {
         Self { handle, before: None }
     }
 
-    pub(super) fn request(&mut self, stop: Stop) {
+    pub(crate) fn request(&mut self, stop: Stop) {
         if stop != Stop::No {
             self.before.get_or_insert_with(|| self.handle.summary());
         }
@@ -54,7 +40,7 @@ impl Shutdown {
     }
 
     /// Fails if the shutdown abandoned messages or left outcomes unrecorded.
-    pub(super) fn check(&self, summary: &Summary) -> Result<(), Failure> {
+    pub(crate) fn check<F: Failure>(&self, summary: &Summary) -> Result<(), F> {
         let abandoned = self.before.map_or(0, |before| summary.abandoned - before.abandoned);
         let cause = self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
         let mut problems = Vec::new();
@@ -68,12 +54,11 @@ impl Shutdown {
         if problems.is_empty() {
             return Ok(());
         }
-        Err(Failure::failed(problems.join("; "))
-            .hint("the next relay publishes them, which may cause duplicates"))
+        Err(F::with_hint(problems.join("; "), "the next relay publishes them, which may cause duplicates"))
     }
 
     /// Describes why messages remain for each destination that was failing when the relay exited.
-    pub(super) fn failure_lines(&self) -> Vec<String> {
+    pub(crate) fn failure_lines(&self) -> Vec<String> {
         self.handle.snapshot().report.destinations.iter().filter_map(failure_line).collect()
     }
 }
@@ -85,19 +70,4 @@ fn failure_line(destination: &DestinationReport) -> Option<String> {
         None => (format!("target {} of destination {name}", first_target?.name), &first_target?.outage),
     };
     Some(printable(&format!("messages remain pending, because {label} is failing: {}", outage.reason)))
-}
-
-pub(super) fn summary_line(summary: &Summary, elapsed: Duration) -> String {
-    let others = [
-        (summary.retried, "retried"),
-        (summary.dead, "dead"),
-        (summary.stale, "published but not settled because another relay took over"),
-        (summary.abandoned, "abandoned"),
-        (summary.unsettled, "not settled"),
-    ];
-    let counts =
-        others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
-    let parts: Vec<_> =
-        std::iter::once(format!("published {}", messages(summary.published))).chain(counts).collect();
-    format!("{} in {}", parts.join(", "), human(elapsed))
 }

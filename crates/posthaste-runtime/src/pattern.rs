@@ -1,15 +1,14 @@
 //! The patterns of `--outboxes`: `[SCHEMA.]TABLE` with the wildcards `*` and `?`.
 
+use posthaste::{Error, ErrorKind};
 use wildmatch::WildMatch;
-
-use crate::failure::Failure;
 
 const MAX_BYTES: usize = 256;
 /// Side tables of an outbox with a long name share at least this many bytes with it.
 const SHARED_PREFIX_BYTES: usize = 32;
 
 #[derive(Debug, Clone)]
-pub(super) struct Pattern {
+pub struct Pattern {
     text: String,
     /// `None` selects the default schema.
     schema: Option<WildMatch>,
@@ -18,7 +17,11 @@ pub(super) struct Pattern {
 
 impl Pattern {
     /// Parses a pattern. SQLite has no schemas and ignores case, so a dot is part of the table name there.
-    pub(super) fn parse(text: &str, has_schemas: bool) -> Result<Self, Failure> {
+    ///
+    /// # Errors
+    ///
+    /// Fails if the text is too long, or is not of the form `table` or `schema.table`.
+    pub fn parse(text: &str, has_schemas: bool) -> Result<Self, Error> {
         let parts: Vec<_> = if has_schemas { text.split('.').collect() } else { vec![text] };
         let problem = match parts.as_slice() {
             _ if text.len() > MAX_BYTES => "is longer than 256 bytes",
@@ -38,33 +41,32 @@ impl Pattern {
                 return Ok(Self { text: text.into(), schema: parts.next(), table });
             }
         };
-        Err(Failure::bad_input(format!("the outbox pattern {text:?} {problem}"))
-            .hint("write TABLE or SCHEMA.TABLE, with * for any text and ? for one character, as in 'tenant_*.outbox'"))
+        Err(Error::new(ErrorKind::InvalidInput, format!("the outbox pattern {text:?} {problem}")))
     }
 
-    pub(super) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         &self.text
     }
 
-    pub(super) fn has_schema(&self) -> bool {
+    pub(crate) fn has_schema(&self) -> bool {
         self.schema.is_some()
     }
 
     /// The table's name, if it has no wildcard.
-    pub(super) fn literal_table(&self) -> Option<String> {
+    pub(crate) fn literal_table(&self) -> Option<String> {
         Some(self.table.pattern()).filter(|table| !table.contains(['*', '?']))
     }
 
-    pub(super) fn matches_schema(&self, schema: &str, default_schema: &str) -> bool {
+    pub(crate) fn matches_schema(&self, schema: &str, default_schema: &str) -> bool {
         self.schema.as_ref().map_or(schema == default_schema, |pattern| pattern.matches(schema))
     }
 
-    pub(super) fn matches_table(&self, table: &str) -> bool {
+    pub(crate) fn matches_table(&self, table: &str) -> bool {
         self.table.matches(table)
     }
 
     /// Whether an outbox with this name would match, as far as can be told without the database.
-    pub(super) fn matches_name(&self, name: &str) -> bool {
+    pub fn matches_name(&self, name: &str) -> bool {
         match (&self.schema, name.split_once('.')) {
             (Some(pattern), Some((schema, table))) => pattern.matches(schema) && self.matches_table(table),
             (Some(_), None) => false,
@@ -81,7 +83,7 @@ fn unquoted(part: &str) -> &str {
 
 /// Regular expressions for schemas and tables, with which the server narrows its catalog. They accept at least every
 /// match, and the side tables of every match of a wildcard.
-pub(super) fn catalog_filters(patterns: &[Pattern]) -> (String, String) {
+pub fn catalog_filters(patterns: &[Pattern]) -> (String, String) {
     let schemas =
         patterns.iter().filter_map(|it| it.schema.as_ref()).map(|schema| filter(&schema.pattern(), false));
     let tables = patterns.iter().map(|it| filter(&it.table.pattern(), it.literal_table().is_none()));

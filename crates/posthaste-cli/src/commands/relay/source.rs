@@ -1,0 +1,100 @@
+//! Gives the runtime the outboxes and destinations of the configuration.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use async_trait::async_trait;
+use posthaste_runtime::internal::{Opened, Source};
+
+use super::args::RelayArgs;
+use super::destination::Served;
+use crate::database::Target;
+use crate::failure::Failure;
+use crate::outboxes::{Outbox, Outboxes};
+use crate::service;
+
+pub(super) struct Configured<'a> {
+    outboxes: &'a Outboxes,
+    /// The named outboxes whose URL file was unusable at startup.
+    waiting: Vec<String>,
+    served: &'a Served<'a>,
+    settings: &'a RelayArgs,
+    pub(super) has_opened: AtomicBool,
+}
+
+impl<'a> Configured<'a> {
+    pub(super) fn new(
+        outboxes: &'a Outboxes,
+        waiting: Vec<String>,
+        served: &'a Served<'a>,
+        settings: &'a RelayArgs,
+    ) -> Self {
+        Self { outboxes, waiting, served, settings, has_opened: AtomicBool::new(false) }
+    }
+}
+
+fn entry(Outbox { name, target }: Outbox) -> (String, Option<Target>) {
+    (name, Some(target))
+}
+
+#[async_trait]
+impl Source for Configured<'_> {
+    /// Without a target, each attempt to open the outbox reads its settings again.
+    type Outbox = Option<Target>;
+    type Failure = Failure;
+
+    fn named(&self) -> Vec<(String, Option<Target>)> {
+        let waiting = self.waiting.iter().map(|name| (name.clone(), None));
+        self.outboxes.named().iter().cloned().map(entry).chain(waiting).collect()
+    }
+
+    fn has_patterns(&self) -> bool {
+        self.outboxes.has_patterns()
+    }
+
+    async fn search(&self) -> Result<Vec<(String, Option<Target>)>, Failure> {
+        Ok(self.outboxes.discover().await?.into_iter().map(entry).collect())
+    }
+
+    fn destinations(&self, name: &str, _: &Option<Target>) -> Option<Vec<String>> {
+        let plan = self.served.plan;
+        // A single outbox that is served elsewhere leaves the process nothing to do, which `open` reports.
+        let is_skipped = self.outboxes.is_many() && plan.is_served_elsewhere(name);
+        (!is_skipped).then(|| plan.names(name).unwrap_or_default())
+    }
+
+    async fn open(
+        &self,
+        name: &str,
+        target: &Option<Target>,
+        outboxes: usize,
+        is_final: bool,
+    ) -> Result<Opened, Failure> {
+        self.served.plan.names(name)?;
+        let target = target.clone().map_or_else(|| self.outboxes.load(name), Ok)?;
+        let database = target.open().await?;
+        self.outboxes.check_unique(name, &target).await?;
+        // The relay retries transient errors itself, but would never recover from a read-only file.
+        database.check_writable().await?;
+        // It would also repeat a read that can never succeed.
+        if is_final {
+            target.open_unchecked()?.check_readable().await?;
+        }
+        let warnings = database.admin.warnings().await.unwrap_or_default();
+        let must_be_reachable = is_final && self.settings.limits.fail_fast;
+        let mut opened = self.served.open(name, database, self.settings, must_be_reachable).await?;
+        opened.relay = opened.relay.idle_poll(self.settings.idle_poll(outboxes));
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        self.has_opened.store(true, Ordering::Relaxed);
+        Ok(opened)
+    }
+
+    fn status(&self, text: &str) {
+        service::status(text);
+    }
+
+    fn stopping(&self) {
+        service::stopping();
+    }
+}

@@ -1,0 +1,74 @@
+//! Decides which tables of a database are the outboxes that patterns ask for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::pattern::Pattern;
+
+/// A wildcard matches only tables that have [`MIN_SIDE_TABLES`] of these. An outbox of the first schema version that
+/// has lost one of them still qualifies.
+const SIDE_TABLES: [&str; 5] = ["lane", "relay", "key", "migrations", "destination"];
+const MIN_SIDE_TABLES: usize = 3;
+
+/// The relevant tables by schema. SQLite has one schema with an empty name.
+#[derive(Debug)]
+pub struct Catalog {
+    pub default_schema: String,
+    schemas: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// A table that a pattern matches.
+#[derive(Debug)]
+pub struct Match {
+    pub exists: bool,
+    /// Whether its name includes the schema, which it does unless a pattern without a schema matches it.
+    pub is_qualified: bool,
+}
+
+impl Catalog {
+    /// Collects schemas, each with `None`, and their tables.
+    pub fn new(default_schema: String, rows: Vec<(String, Option<String>)>) -> Self {
+        let mut schemas = BTreeMap::<_, BTreeSet<_>>::new();
+        for (schema, table) in rows {
+            schemas.entry(schema).or_default().extend(table);
+        }
+        Self { default_schema, schemas }
+    }
+
+    /// The matches by schema and table, and the patterns without any. `side_table` takes a schema, a table and a suffix.
+    pub fn matching(
+        &self,
+        patterns: &[Pattern],
+        side_table: impl Fn(&str, &str, &str) -> Option<String>,
+    ) -> (BTreeMap<(&str, String), Match>, Vec<String>) {
+        let (mut matches, mut unmatched) = (BTreeMap::new(), Vec::new());
+        for pattern in patterns {
+            let (literal, mut is_matched) = (pattern.literal_table(), false);
+            for (schema, tables) in &self.schemas {
+                if !pattern.matches_schema(schema, &self.default_schema) {
+                    continue;
+                }
+                let is_outbox = |table: &str| {
+                    let side_tables = SIDE_TABLES.iter().filter_map(|it| side_table(schema, table, it));
+                    side_tables.filter(|name| tables.contains(name)).count() >= MIN_SIDE_TABLES
+                };
+                let existing = tables
+                    .iter()
+                    .filter(|it| pattern.matches_table(it) && (literal.is_some() || is_outbox(it)));
+                let mut found: Vec<_> = existing.map(|table| (table.clone(), true)).collect();
+                if found.is_empty() {
+                    found.extend(literal.clone().map(|table| (table, false)));
+                }
+                for (table, exists) in found {
+                    let entry = matches.entry((schema.as_str(), table));
+                    entry.or_insert(Match { exists, is_qualified: true }).is_qualified &=
+                        pattern.has_schema();
+                    is_matched = true;
+                }
+            }
+            if !is_matched {
+                unmatched.push(pattern.text().to_owned());
+            }
+        }
+        (matches, unmatched)
+    }
+}

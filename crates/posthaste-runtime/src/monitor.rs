@@ -1,0 +1,83 @@
+//! Keeps the health checks and the metrics in step with the outboxes of a process.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use posthaste::{Admin, RelayBuilder, RelayHandle};
+
+use crate::endpoints;
+use crate::health::{FaultCheck, Health, Scope};
+use crate::metrics::Metrics;
+
+/// The state behind `/livez`, `/readyz` and `/metrics`. Clones share it.
+#[derive(Clone)]
+pub struct Monitor {
+    pub(crate) scope: Scope,
+    pub(crate) health: Arc<Health>,
+    metrics: Option<Arc<Metrics>>,
+}
+
+impl Monitor {
+    /// `count_every` is the minimum interval between two counts of a table. Without it, no metrics are collected.
+    pub fn new(scope: Scope, count_every: Option<Duration>) -> Self {
+        let metrics = count_every.map(|interval| Arc::new(Metrics::new(scope, interval)));
+        Self { scope, health: Arc::new(Health::new(scope)), metrics }
+    }
+
+    /// The endpoints. There are none without metrics.
+    pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
+        self.metrics
+            .clone()
+            .map(|metrics| endpoints::router(self.health.clone(), metrics))
+            .unwrap_or_default()
+    }
+
+    /// Whether no relay is stuck.
+    pub fn is_alive(&self) -> bool {
+        self.health.is_alive()
+    }
+
+    /// Sets the checks of the destinations that all outboxes share.
+    pub fn watch_destinations(&self, checks: Vec<(String, FaultCheck)>) {
+        self.health.watch_destinations(checks);
+    }
+
+    /// Adds an outbox whose relay is starting.
+    pub(crate) fn add(&self, outbox: &str, destinations: &[String]) {
+        self.health.starting(outbox, "starting");
+        self.metrics.iter().for_each(|metrics| metrics.add(outbox, destinations));
+    }
+
+    pub(crate) fn remove(&self, outbox: &str) {
+        self.health.remove(outbox);
+        self.metrics.iter().for_each(|metrics| metrics.remove(outbox));
+    }
+
+    /// Adds the metrics observer, if metrics are enabled.
+    pub(crate) fn observe(&self, outbox: &str, builder: RelayBuilder) -> RelayBuilder {
+        let observer = self.metrics.as_ref().and_then(|metrics| metrics.observer(outbox));
+        observer.into_iter().fold(builder, RelayBuilder::observer)
+    }
+
+    /// Reports that the relay of an outbox is running.
+    pub(crate) fn running(
+        &self,
+        outbox: &str,
+        relay: RelayHandle,
+        admin: Arc<dyn Admin>,
+        checks: Vec<(String, FaultCheck)>,
+    ) {
+        if let Some(metrics) = &self.metrics {
+            metrics.attach(outbox, relay.clone(), admin);
+        }
+        self.health.running(outbox, relay, checks);
+    }
+}
+
+impl fmt::Debug for Monitor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Monitor").field("scope", &self.scope).finish_non_exhaustive()
+    }
+}

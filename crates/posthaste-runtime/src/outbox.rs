@@ -1,0 +1,249 @@
+//! The life of one outbox: it is opened, with retries, and published until it is stopped.
+
+use std::future::pending;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use posthaste::internal::backoff::exponential;
+use posthaste::{Relay, RelayGroup, RelayHandle, Summary};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::format::human;
+use crate::health::Scope;
+use crate::monitor::Monitor;
+use crate::source::{Failure, Opened, Options, Source, Until};
+use crate::stop::{Shutdown, Stop};
+
+/// How many outboxes are opened at a time, so that hundreds of new ones do not delay the leases of the others.
+const CONCURRENT_OPENINGS: usize = 4;
+/// An outbox that takes longer to open is probably locked or unreachable, and lets the next one begin.
+const SLOW_OPENING: Duration = Duration::from_millis(250);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// How often a relay that ends by itself is checked for failing database calls.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) const DOCTOR: &str = "run `posthaste doctor` with the same configuration";
+
+/// The idle polling interval of each of this many outboxes. Together they poll at most 100 times a second.
+pub fn default_idle_poll(outboxes: usize) -> Duration {
+    Duration::from_millis(10 * outboxes.max(50) as u64)
+}
+
+/// What the supervisor asks of an outbox.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Stop(Stop),
+    /// Its table is gone, or belongs to a named outbox now.
+    Discard,
+}
+
+const RUN: Order = Order::Stop(Stop::No);
+
+/// What the relays of all outboxes share.
+pub(crate) struct Context<'a, S> {
+    pub(crate) source: &'a S,
+    pub(crate) monitor: &'a Monitor,
+    pub(crate) options: Options,
+    /// How many outboxes the process serves.
+    pub(crate) count: AtomicUsize,
+    /// When the first relay started.
+    pub(crate) started: OnceLock<Instant>,
+    group: RelayGroup,
+    openings: Semaphore,
+}
+
+/// The result of an outbox.
+pub(crate) struct Ended<F> {
+    pub(crate) summary: Summary,
+    /// Why messages remain pending, for each destination that was failing.
+    pub(crate) remaining: Vec<String>,
+    pub(crate) failure: Option<F>,
+}
+
+impl<F> Ended<F> {
+    fn unstarted(failure: Option<F>) -> Self {
+        Self { summary: Summary::default(), remaining: Vec::new(), failure }
+    }
+}
+
+impl<'a, S: Source> Context<'a, S> {
+    pub(crate) fn new(source: &'a S, monitor: &'a Monitor, options: Options) -> Self {
+        let (count, started, group) = Default::default();
+        Self {
+            source,
+            monitor,
+            options,
+            count,
+            started,
+            group,
+            openings: Semaphore::new(CONCURRENT_OPENINGS),
+        }
+    }
+
+    pub(crate) fn is_single(&self) -> bool {
+        self.monitor.scope == Scope::One
+    }
+
+    /// Whether the process runs until a signal or a deadline.
+    pub(crate) fn keeps_running(&self) -> bool {
+        matches!(self.options.until, Until::Stopped | Until::Elapsed(_))
+    }
+
+    /// The time after which all relays are stopped. A single relay counts it from its own start instead.
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        let Until::Elapsed(time) = self.options.until else { return None };
+        (!self.is_single()).then_some(time)
+    }
+
+    /// Whether a failure is retried.
+    pub(crate) fn retries(&self, is_startup: bool) -> bool {
+        let can_wait = self.options.until == Until::Stopped || self.time_limit().is_some();
+        can_wait && !(is_startup && self.options.fail_fast)
+    }
+
+    /// Publishes an outbox until it is done or stopped.
+    pub(crate) async fn serve(
+        &self,
+        name: &str,
+        outbox: &S::Outbox,
+        retries: bool,
+        mut orders: watch::Receiver<Order>,
+    ) -> Ended<S::Failure> {
+        let (mut failures, mut last, mut delay) = (0_u32, None::<S::Failure>, None);
+        loop {
+            let opening = async {
+                if let Some(delay) = delay {
+                    sleep(delay).await;
+                }
+                self.open(name, outbox, !retries).await
+            };
+            let opened = tokio::select! {
+                biased;
+                order = orders.wait_for(|order| *order != RUN).map(|order| order.ok().map(|order| *order)) => {
+                    if order == Some(Order::Discard) {
+                        log_discarded();
+                    }
+                    // A signal is not a failure, but every outbox is expected to be served within a time limit.
+                    return Ended::unstarted(last.filter(|_| self.time_limit().is_some()));
+                }
+                opened = opening => opened,
+            };
+            let failure = match async { self.publish(name, opened?, &mut orders).await }.await {
+                Ok(ended) => return ended,
+                Err(failure) => failure,
+            };
+            // Without other outboxes to serve, it is better to exit than to wait for an operator.
+            if !retries || *orders.borrow() != RUN || self.is_single() && !failure.is_transient() {
+                return Ended::unstarted(Some(failure));
+            }
+            let retry_in = *delay.insert(exponential(MIN_RETRY_DELAY, failures, MAX_RETRY_DELAY));
+            let mut reason = failure.text();
+            if self.is_single() {
+                tracing::warn!(reason, ?retry_in, "the database cannot be reached; trying again");
+                reason = format!("waiting for the database: {reason}");
+                self.source.status(&reason);
+            } else if last.is_none_or(|last| last.text() != reason) {
+                tracing::warn!(reason, "the outbox cannot be published; trying again");
+            }
+            self.monitor.health.starting(name, &reason);
+            (failures, last) = (failures.saturating_add(1), Some(failure));
+        }
+    }
+
+    async fn open(&self, name: &str, outbox: &S::Outbox, is_final: bool) -> Result<Opened, S::Failure> {
+        let permit = self.openings.acquire().await;
+        let mut opening = self.source.open(name, outbox, self.count.load(Ordering::Relaxed), is_final);
+        let early = timeout(SLOW_OPENING, &mut opening).await.ok();
+        drop(permit);
+        match early {
+            Some(result) => result,
+            None => opening.await,
+        }
+    }
+
+    /// Runs the relay. It fails only at its start.
+    async fn publish(
+        &self,
+        name: &str,
+        Opened { relay, admin, checks, close }: Opened,
+        orders: &mut watch::Receiver<Order>,
+    ) -> Result<Ended<S::Failure>, S::Failure> {
+        let relay = if self.is_single() { relay } else { relay.group(&self.group) };
+        let ended = async {
+            let relay = self.monitor.observe(name, relay.outbox(name)).build()?;
+            self.monitor.running(name, relay.handle(), admin, checks);
+            self.started.get_or_init(Instant::now);
+            self.source.status("running");
+            self.run(relay, orders).await
+        };
+        let ended = ended.await;
+        close.await;
+        ended
+    }
+
+    async fn run(
+        &self,
+        relay: Relay,
+        orders: &mut watch::Receiver<Order>,
+    ) -> Result<Ended<S::Failure>, S::Failure> {
+        let mut shutdown = Shutdown::new(relay.handle());
+        let mut running = match self.options.until {
+            Until::Once => relay.run_once().boxed(),
+            Until::Drained => relay.drain().boxed(),
+            Until::Elapsed(time) if self.is_single() => relay.run_until(sleep(time)).boxed(),
+            _ => relay.run_until(pending()).boxed(),
+        };
+        let mut failing = Box::pin(keeps_failing(shutdown.handle.clone(), self.options.patience));
+        let mut problem = None;
+        let summary = loop {
+            tokio::select! {
+                summary = &mut running => break summary?,
+                Ok(()) = orders.changed() => match *orders.borrow() {
+                    Order::Stop(stop) => {
+                        problem = problem.or_else(|| self.time_limit().and_then(|_| never_read(&shutdown.handle)));
+                        shutdown.request(stop);
+                    }
+                    Order::Discard if shutdown.handle.discard() => log_discarded(),
+                    Order::Discard => {}
+                },
+                text = &mut failing, if !self.keeps_running() && problem.is_none() => {
+                    problem = Some(text);
+                    shutdown.request(Stop::Finish);
+                }
+            }
+        };
+        let remaining = if self.keeps_running() { Vec::new() } else { shutdown.failure_lines() };
+        let failure = shutdown.check(&summary).err().or(problem.map(|text| Failure::with_hint(text, DOCTOR)));
+        Ok(Ended { summary, remaining, failure })
+    }
+}
+
+fn log_discarded() {
+    tracing::info!("the outbox no longer exists under this name");
+}
+
+/// Completes once the relay's database calls have failed for `limit` without interruption.
+async fn keeps_failing(relay: RelayHandle, limit: Duration) -> String {
+    let mut worked_at = Instant::now();
+    loop {
+        sleep(STORE_CHECK_INTERVAL).await;
+        match relay.snapshot().store_error {
+            None => worked_at = Instant::now(),
+            Some(error) if worked_at.elapsed() >= limit => {
+                return format!("gave up after {}: {error}", human(limit));
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// The failure of a relay whose database calls have kept it from reading at all.
+fn never_read(relay: &RelayHandle) -> Option<String> {
+    let snapshot = relay.snapshot();
+    let error = snapshot.store_error.filter(|_| snapshot.last_read.is_none())?;
+    Some(format!("it was never read: {error}"))
+}

@@ -1,0 +1,114 @@
+//! What a program tells the runtime: which outboxes it has, how to open one, and when to end.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use posthaste::{Admin, Error, ErrorKind, RelayBuilder};
+use posthaste_connect::redact;
+
+use crate::health::FaultCheck;
+
+/// The outboxes of a program.
+#[async_trait]
+pub trait Source: Sync {
+    /// What it takes to open an outbox, besides its name.
+    type Outbox: Send + Sync;
+    type Failure: Failure;
+
+    /// The outboxes that are configured by name.
+    fn named(&self) -> Vec<(String, Self::Outbox)>;
+
+    /// Whether [`search`](Self::search) can find further outboxes.
+    fn has_patterns(&self) -> bool {
+        false
+    }
+
+    /// The other outboxes that exist now.
+    async fn search(&self) -> Result<Vec<(String, Self::Outbox)>, Self::Failure> {
+        Ok(Vec::new())
+    }
+
+    /// The destinations to which this process publishes an outbox. `None` means that other processes serve them all.
+    fn destinations(&self, name: &str, outbox: &Self::Outbox) -> Option<Vec<String>>;
+
+    /// Prepares the relay of one of `outboxes`. A failure is retried, unless this attempt `is_final`.
+    async fn open(
+        &self,
+        name: &str,
+        outbox: &Self::Outbox,
+        outboxes: usize,
+        is_final: bool,
+    ) -> Result<Opened, Self::Failure>;
+
+    /// Receives the state of the process, for a service manager.
+    fn status(&self, _text: &str) {}
+
+    /// Called when shutdown begins.
+    fn stopping(&self) {}
+}
+
+/// An outbox whose relay can start.
+pub struct Opened {
+    pub relay: RelayBuilder,
+    pub admin: Arc<dyn Admin>,
+    /// The checks of the publishers that only this outbox uses, by destination.
+    pub checks: Vec<(String, FaultCheck)>,
+    /// Closes those publishers.
+    pub close: BoxFuture<'static, ()>,
+}
+
+impl fmt::Debug for Opened {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Opened").finish_non_exhaustive()
+    }
+}
+
+/// The error type of a program.
+pub trait Failure: From<Error> + Send + Sync {
+    /// A failure of the runtime itself.
+    fn with_hint(text: String, hint: &str) -> Self;
+
+    /// The message, without passwords.
+    fn text(&self) -> String;
+
+    /// Whether a retry may succeed, as when a server is unreachable.
+    fn is_transient(&self) -> bool;
+}
+
+impl Failure for Error {
+    fn with_hint(text: String, hint: &str) -> Self {
+        Self::new(ErrorKind::Unavailable, format!("{text}; {hint}"))
+    }
+
+    fn text(&self) -> String {
+        redact(&self.to_string())
+    }
+
+    fn is_transient(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::Conflict)
+    }
+}
+
+/// When the runtime ends, unless it is stopped earlier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    Stopped,
+    Elapsed(Duration),
+    /// After one round of each relay.
+    Once,
+    /// When no message can be published.
+    Drained,
+}
+
+/// How the runtime runs.
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    pub until: Until,
+    /// Whether an outbox that fails at startup stops all.
+    pub fail_fast: bool,
+    /// How long the database calls of an outbox may fail before [`Until::Once`] or [`Until::Drained`] ends without it.
+    pub patience: Duration,
+}

@@ -1,0 +1,84 @@
+//! The runtime as a service embeds it.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use posthaste::{BoxError, ErrorKind, MemoryStore, Message, RelayBuilder, publish_fn};
+use posthaste_runtime::{Runtime, RuntimeBuilder};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+async fn get(router: &Router, path: &str) -> (u16, String) {
+    let request = Request::get(path).body(Body::empty()).unwrap();
+    let (head, body) = TowerToHyperService::new(router.clone()).call(request).await.unwrap().into_parts();
+    (head.status.as_u16(), String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap())
+}
+
+/// Outboxes with one message each, whose publisher takes this long.
+fn outboxes(names: &[&str], latency: Duration) -> RuntimeBuilder {
+    let publisher = Arc::new(publish_fn(move |_| async move {
+        sleep(latency).await;
+        Ok::<_, BoxError>(())
+    }));
+    names.iter().fold(Runtime::builder(), |builder, name| {
+        let (store, publisher) = (MemoryStore::new(2), publisher.clone());
+        let mut transaction = store.begin();
+        transaction.enqueue(&Message::new("paid")).unwrap();
+        transaction.commit();
+        let configure = move |relay: RelayBuilder| {
+            relay.publisher(publisher.clone()).drain_timeout(Duration::from_secs(1))
+        };
+        builder.outbox(*name, Arc::new(store), configure)
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_endpoints_follow_the_relays_and_name_outboxes_only_if_there_are_several() {
+    for (names, ready) in
+        [(&["a"][..], "posthaste_ready 1"), (&["a", "b"], "posthaste_ready{outbox=\"b\"} 1")]
+    {
+        let runtime = outboxes(names, Duration::ZERO).build().unwrap();
+        let (router, (stop, stopped)) = (runtime.router(), oneshot::channel());
+        assert_eq!(get(&router, "/readyz").await.0, 503);
+        let running = tokio::spawn(runtime.run_until(async { stopped.await.unwrap() }));
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!([get(&router, "/readyz").await.0, get(&router, "/livez").await.0], [200; 2]);
+        let (_, metrics) = get(&router, "/metrics").await;
+        let published = metrics
+            .lines()
+            .filter(|line| line.starts_with("posthaste_published_total{") && line.ends_with(" 1"));
+        assert!(metrics.contains(ready) && published.count() == names.len(), "{metrics}");
+        assert!(metrics.contains("posthaste_messages{"), "{metrics}");
+        stop.send(()).unwrap();
+        assert_eq!(running.await.unwrap().unwrap().published, names.len() as u64);
+        assert_eq!(get(&router, "/readyz").await.0, 503);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_that_abandons_messages_is_an_error() {
+    for names in [&["a"][..], &["a", "b"]] {
+        let runtime = outboxes(names, Duration::from_secs(5)).build().unwrap();
+        let error = runtime.run_until(sleep(Duration::from_secs(1))).await.unwrap_err();
+        assert!(error.to_string().contains("abandoned 1 message"), "{error}");
+    }
+}
+
+#[test]
+fn invalid_settings_are_refused_before_anything_runs() {
+    let without_publisher = Runtime::builder().outbox("c", Arc::new(MemoryStore::new(1)), |relay| relay);
+    for (builder, cause) in [
+        (Runtime::builder(), "no outbox"),
+        (outboxes(&["a", "a"], Duration::ZERO), "two outboxes have the name a"),
+        (without_publisher, "outbox c: "),
+    ] {
+        let error = builder.build().unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidInput && error.to_string().contains(cause), "{error}");
+    }
+}
