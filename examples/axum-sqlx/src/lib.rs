@@ -1,5 +1,5 @@
 //! A web service on PostgreSQL. `POST /orders` writes an order and enqueues its event in one sqlx transaction, and a
-//! relay in the same process publishes the event.
+//! relay in the same process publishes the event. `/metrics` and `/readyz` are those of `posthaste relay`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -8,8 +8,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use posthaste::{Admin, BoxError, ErrorKind, Message, Outbox, Record, Relay, publish_fn};
+use posthaste::{Admin, BoxError, ErrorKind, Message, Outbox, Record, publish_fn};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
 use tokio::net::TcpListener;
@@ -44,20 +45,21 @@ pub async fn serve(
     store.migrate().await?; // or `posthaste migrate`, before the service is deployed
 
     let shop = Shop { pool, outbox: store.outbox() };
-    let app = Router::new().route("/orders", post(place_order)).with_state(shop);
-    let relay = Relay::builder(Arc::new(store))
-        .publisher(publish_fn(move |record| {
-            destination(record); // publish to your broker here; `Ok` confirms delivery
-            async { Ok::<_, BoxError>(()) }
-        }))
+    let publisher = Arc::new(publish_fn(move |record| {
+        destination(record); // publish to your broker here; `Ok` confirms delivery
+        async { Ok::<_, BoxError>(()) }
+    }));
+    let runtime = Runtime::builder()
+        .outbox("outbox", Arc::new(store), move |relay| relay.publisher(publisher.clone()))
         .build()?;
+    let app = Router::new().route("/orders", post(place_order)).merge(runtime.router()).with_state(shop);
 
     let (stop, stopped) = watch::channel(false);
     let until_stopped = |mut stopped: watch::Receiver<bool>| async move {
         // An error means that the sender was dropped, which also ends the wait.
         let _ = stopped.wait_for(|stopped| *stopped).await;
     };
-    let relay = tokio::spawn(relay.run_until(until_stopped(stopped.clone())));
+    let relay = tokio::spawn(runtime.run_until(until_stopped(stopped.clone())));
     let server = axum::serve(listener, app).with_graceful_shutdown(until_stopped(stopped));
     let server = tokio::spawn(async move { server.await });
     shutdown.await;

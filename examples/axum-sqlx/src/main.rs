@@ -2,6 +2,7 @@
 //! createdb shop && psql shop -c 'CREATE TABLE orders (id bigint PRIMARY KEY, total text NOT NULL)'
 //! DATABASE_URL=postgres://localhost/shop cargo run
 //! curl -i localhost:8080/orders --json '{"id": 7, "total": "12.50"}'
+//! curl localhost:8080/metrics
 //! ```
 
 use posthaste::BoxError;

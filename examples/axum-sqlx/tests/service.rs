@@ -30,6 +30,12 @@ fn post(port: u16, body: &str) -> String {
     answer.lines().next().unwrap().to_owned()
 }
 
+fn get(port: u16, path: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nhost: shop\r\nconnection: close\r\n\r\n").unwrap();
+    std::io::read_to_string(stream).unwrap()
+}
+
 async fn execute(pool: &sqlx::PgPool, sql: impl Into<String>) {
     pool.execute(sqlx::raw_sql(sqlx::AssertSqlSafe(sql.into()))).await.unwrap();
 }
@@ -69,6 +75,13 @@ async fn an_order_is_published_once() {
         [publishes.recv().await.unwrap(), publishes.recv().await.unwrap()].map(|record| record.message_id());
     keys.sort_unstable();
     assert_eq!(keys, ["order 7", "order 8"]);
+
+    let [ready, metrics] =
+        tokio::task::block_in_place(|| ["/readyz", "/metrics"].map(|path| get(port, path)));
+    assert!(
+        ready.contains(r#""lanes_held":64"#) && metrics.contains("posthaste_lanes_held 64"),
+        "{ready}{metrics}"
+    );
 
     stop.send(()).unwrap();
     service.await.unwrap();
