@@ -121,7 +121,7 @@ impl Pause<'_> {
         let applied = || effects.outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
         match applied().next() {
             Some(Effect::Unknown(failure)) if applied().all(|it| matches!(it, Effect::Unknown(_))) => {
-                Err(effects.check().err().unwrap_or_else(|| failure.clone()))
+                Err(failure.clone())
             }
             _ => Ok(effects),
         }

@@ -63,9 +63,18 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let batch = batch::run(outboxes, config, Missing::Report, work).await?;
         batch.print_failures("warning", config);
         let (checked, mut results) = (batch.check(), batch.into_results());
+        let is_searched = !results.is_empty();
         results.retain(|(_, messages)| !messages.is_empty());
         let (outbox, message) = match results.as_slice() {
-            [] => return checked.and(Err(not_found(&search.filter))),
+            [] => {
+                let not_found = not_found(&search.filter);
+                return Err(match checked {
+                    Err(failure) if is_searched => {
+                        failure.hint(format!("in the others: {}", not_found.text()))
+                    }
+                    checked => checked.err().unwrap_or(not_found),
+                });
+            }
             [(outbox, messages)] if messages.len() == 1 => (outbox.as_deref(), &messages[0]),
             _ => {
                 let names: Vec<_> = results.iter().filter_map(|(outbox, _)| outbox.as_ref()).collect();

@@ -114,8 +114,11 @@ async fn implied(outboxes: &Outboxes, reach: Reach, config: &Configuration) -> R
         }
         _ => {}
     }
-    let all = if reach == Reach::One { "" } else { "--all-outboxes or " };
-    Err(Failure::bad_input("this command works on one outbox, and none is selected")
+    let (text, all) = match reach {
+        Reach::One => ("this command works on one outbox, and none is selected", ""),
+        _ => ("this command changes an outbox, and none is selected", "--all-outboxes or "),
+    };
+    Err(Failure::bad_input(text)
         .hint(format!("add {all}--outbox NAME, with one of: {}", name_list(&names, MAX_LISTED))))
 }
 

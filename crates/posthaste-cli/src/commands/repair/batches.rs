@@ -36,8 +36,8 @@ pub(super) trait Batches {
     /// An upper bound on the messages that are left.
     fn remaining(&self) -> u64;
 
-    /// Changes at most `max_rows` messages, and adds them to the report.
-    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error>;
+    /// Changes at most `max_rows` messages, and adds them to the report. Returns how many it has dealt with.
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error>;
 }
 
 #[async_trait(?Send)]
@@ -46,12 +46,12 @@ impl Batches for Plan {
         self.total() - self.done()
     }
 
-    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error> {
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {
         // Dead messages come last, in batches of their own.
-        let is_dead = self.remaining() <= self.dead();
+        let (is_dead, before) = (self.remaining() <= self.dead(), self.done());
         let changed = self.apply_batch(max_rows).await?;
         report.add(changed, if is_dead { changed } else { 0 });
-        Ok(())
+        Ok(self.done() - before)
     }
 }
 
@@ -67,7 +67,7 @@ impl Batches for ByAge {
         self.remaining.limit as u64
     }
 
-    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error> {
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {
         let limit = self.remaining.limit.min(max_rows).min(MAX_BATCH);
         let PurgeReport { purged, locked, .. } =
             self.admin.purge_with_report(&Purge { limit, ..self.remaining }).await?;
@@ -76,7 +76,7 @@ impl Batches for ByAge {
         // Each batch starts at the oldest row, so its count includes the rows that earlier batches skipped.
         report.locked = locked;
         self.remaining.limit = if deleted < limit as u64 { 0 } else { self.remaining.limit - limit };
-        Ok(())
+        Ok(deleted)
     }
 }
 
@@ -99,13 +99,14 @@ pub(super) async fn run(
     for (name, Job { report, work, admin, failure }) in jobs {
         while result.is_ok() && failure.is_none() && work.remaining() > 0 {
             progress.set(done);
-            let before = work.remaining();
             tokio::select! {
                 biased;
                 () = requests.next() => result = Err(interrupted(action, done, total)),
-                _ = ticks.tick() => *failure = work.apply(rows, report).await.err().map(Failure::from),
+                _ = ticks.tick() => match work.apply(rows, report).await {
+                    Ok(count) => done += count,
+                    Err(error) => *failure = Some(error.into()),
+                },
             }
-            done = done.saturating_add(before - work.remaining());
         }
         report.complete = work.remaining() == 0;
         match failure {

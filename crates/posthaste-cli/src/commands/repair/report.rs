@@ -161,9 +161,11 @@ impl<'a> Report<'a> {
             let mut lines = self.lines(options);
             if let Some(Batch { outcomes, .. }) = each {
                 for Outcome { name, result, .. } in outcomes {
-                    let text = result
-                        .as_ref()
-                        .map_or_else(|_| "failed".to_owned(), |job| job.report.lines(options).join("; "));
+                    let text = match result {
+                        Ok(Job { report, failure: None, .. }) => report.lines(options).join("; "),
+                        Ok(Job { report, .. }) => format!("failed; {}", report.lines(options).join("; ")),
+                        Err(_) => "failed".to_owned(),
+                    };
                     output.line(format_args!("{name}: {text}"))?;
                 }
                 lines[0] = format!("{}: {}", outbox_count(outcomes.len()), lines[0]);

@@ -1,5 +1,9 @@
 //! One tenant's table, name and secrets stay its own.
 
+use std::time::Duration;
+
+use posthaste::{Clock, SystemClock};
+
 use super::tenants::{Tenants, on_every_server};
 use crate::http::HttpRelay;
 use crate::support::{Fixture, json_lines, numbered_lines, until};
@@ -23,11 +27,12 @@ fn a_new_tenant_does_not_get_the_buffered_messages_of_an_old_one(mut tenants: Te
 
     // The relay sees neither the missing table nor a search without it.
     relay.process.signal("STOP");
+    let stopped_at = SystemClock.now();
     tenants.drop_schema("_a");
     tenants.migrate(&["_a"]);
     let id = tenants.on("_a", "enqueue --event-type new --payload 1").succeeded();
     // What a relay has just read counts as current.
-    std::thread::sleep(std::time::Duration::from_millis(300));
+    until("that has expired", || SystemClock.now() > stopped_at + Duration::from_millis(300));
     receiver.start();
     relay.process.signal("CONT");
     let is_new = |request: &Request| request.headers["webhook-id"] == id.trim();

@@ -100,7 +100,8 @@ fn show_and_explain_find_a_message_wherever_it_is() {
     add_broken_outbox(&fixture);
     let found = all(&fixture, &format!("show {delayed}"));
     assert!(found.code == 0 && found.stderr.contains("warning: broken: "), "{found:?}");
-    all(&fixture, "show --idempotency-key other").failed_with(1, &["1 of 4 outboxes failed"]);
+    all(&fixture, "show --idempotency-key other")
+        .failed_with(1, &["1 of 4 outboxes failed", "in the others: "]);
 }
 
 #[test]
@@ -166,6 +167,7 @@ fn a_pause_covers_the_outboxes_that_exist() {
         &["does not cover an outbox that appears later", "1 of 4 outboxes failed: new_outbox"],
     );
     assert_eq!(per_outbox(&paused, "changed"), json!([true, true, true, null]));
+    all(&fixture, "pause defalt --all-outboxes").failed_with(2, &["the closest name is `default`"]);
     assert_eq!(all(&fixture, "relay --drain --to stdout").succeeded(), "");
     assert!(all(&fixture, "resume default --all-outboxes").succeeded().contains("a_outbox: resumed default"));
     assert_eq!(all(&fixture, "relay --drain --to stdout").succeeded().lines().count(), 3);
@@ -184,6 +186,19 @@ fn status_and_doctor_agree_about_an_old_backlog_in_postgres() {
 }
 
 #[test]
+fn a_purge_reports_no_progress_that_it_has_not_made_in_postgres() {
+    let mut tenants = Tenants::on_postgres();
+    tenants.migrate(&["_a", "_b", "_c"]);
+    let _lock = tenants.fixture.schema().hold("LOCK TABLE {}_b.outbox");
+    let result = tenants.all("purge --older-than 1h --all-outboxes");
+    assert!(result.code == 1 && result.stdout.contains("_b.outbox: failed"), "{result:?}");
+    assert!(
+        result.stderr.lines().all(|line| !line.ends_with(" purged") || line.starts_with("0 ")),
+        "{result:?}"
+    );
+}
+
+#[test]
 fn doctor_merges_equal_findings_and_its_postgres_grant_is_complete() {
     let mut tenants = Tenants::on_postgres();
     tenants.migrate(&["_1", "_B"]);
@@ -191,10 +206,10 @@ fn doctor_merges_equal_findings_and_its_postgres_grant_is_complete() {
     let few = tenants.all(&doctor).stdout;
     tenants.migrate(&["_10", "_11", "_12", "_13", "_14", "_15"]);
     let many = tenants.all(&doctor).stdout;
-    assert!(
-        many.lines().count() == few.lines().count() && many.matches("GRANT USAGE").count() == 1,
-        "{many}"
-    );
+    // Notes depend on what other sessions of the server are doing.
+    let problems =
+        |text: &str| text.lines().filter(|it| it.starts_with("error") || it.starts_with("warning")).count();
+    assert!(problems(&many) == problems(&few) && many.matches("GRANT USAGE").count() == 1, "{many}");
 
     let report = json_lines(&tenants.all(&format!("{doctor} --json")).stdout).remove(0);
     for finding in report["findings"].as_array().unwrap().iter().filter(|it| it["check"] == "privileges") {
