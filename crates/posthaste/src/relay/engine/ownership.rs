@@ -1,5 +1,6 @@
 //! The lease, and the lanes that it covers for each destination.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -91,13 +92,19 @@ impl Ownership {
     }
 
     /// Keeps as many lanes active as each destination's share allows. Returns the lanes that changed.
+    ///
+    /// It keeps the lanes that it serves for the most destinations, so that a key with several stays with one relay.
     pub(super) fn rebalance(&mut self, shares: &[usize]) -> Vec<Lane> {
+        let mut served = BTreeMap::<Lane, usize>::new();
+        for (hold, assignment) in &self.assignments {
+            *served.entry(hold.lane).or_default() += usize::from(assignment.phase == Phase::Active);
+        }
         let mut candidates: Vec<_> = self
             .assignments
             .iter_mut()
             .filter(|(_, assignment)| assignment.phase != Phase::Released)
             .collect();
-        candidates.sort_by_key(|(_, assignment)| assignment.phase != Phase::Active);
+        candidates.sort_by_key(|(hold, it)| (it.phase != Phase::Active, Reverse(served[&hold.lane])));
         let (mut remaining, mut changed) = (shares.to_vec(), Vec::new());
         for (hold, assignment) in candidates {
             let Some(share) = remaining.get_mut(hold.destination) else { continue };
