@@ -149,6 +149,21 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{job="billing", destination="default", instance="a"}', value: 1}]
 
+  - name: a total outage of a quiet outbox pages, although each retry restarts the age of ready messages
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_lag_seconds{job="orders"}', values: 0+60x20}
+      - {series: 'posthaste_oldest_ready_age_seconds{job="orders"}', values: 0 19 3 0 12 0 7 0 19 0 3}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", destination="default"}', values: 0+60x20}
+      - {series: 'posthaste_destination_standby{job="orders", destination="default"}', values: 0x20}
+      - {series: 'posthaste_lag_seconds{job="billing"}', values: 0x20}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{job=~".+", alertstate="firing", severity="critical"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="PosthasteLag", job="orders"}', value: 1}
+          - {labels: '{alertname="PosthasteDestinationUnavailable", job="orders"}', value: 1}
+
   - name: targets fail and updates are refused
     interval: 1m
     input_series:

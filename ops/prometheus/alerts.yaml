@@ -24,12 +24,13 @@ groups:
           description: Its /readyz response gives the reason.
           runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteLag
-        expr: max by (job, outbox) (posthaste_oldest_ready_age_seconds) > 60
+        # Older relays export only the age of ready messages.
+        expr: max by (job, outbox) (posthaste_lag_seconds or posthaste_oldest_ready_age_seconds) > 60
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The oldest ready message has waited for more than a minute
-          description: A destination is down or slow, or the relays cannot keep up.
+          summary: A message has been overdue for more than a minute
+          description: A destination is down or slow, a message keeps failing, or the relays cannot keep up.
           runbook_url: docs/runbook.md#lag-is-growing
       - alert: PosthasteBlockedMessages
         expr: max by (job, outbox) (posthaste_messages{state="blocked"}) > 0

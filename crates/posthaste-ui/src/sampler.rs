@@ -116,7 +116,7 @@ impl Task {
         let sample = Sample {
             at: SystemClock.now(),
             backlog: stats.map(|stats| (stats.ready.count + stats.waiting.count) as f64),
-            lag_seconds: stats.map(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
+            lag_seconds: reading.as_ref().map(|(_, health, _)| health.lag.as_secs_f64()),
             rates: reading.and_then(|(_, health, at)| {
                 self.meter.update(&health.reports, at).filter(|_| health.is_complete)
             }),

@@ -52,6 +52,7 @@ With --json:
   ready, waiting, blocked, dead  counts (waiting includes blocked)
   capped, cap                    the counts that are lower bounds, and the limit
   oldest_ready_age_seconds       how long the oldest ready message has waited; 0 if there is none
+  lag_seconds                    how long the oldest undelivered message has been overdue, across retries
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
   destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes,
@@ -70,7 +71,7 @@ be read. --outbox NAME shows the details of one. With --json:
 Examples:
   posthaste status
   posthaste status --outboxes 'tenant_*.outbox'
-  posthaste status --json | jq .oldest_ready_age_seconds";
+  posthaste status --json | jq .lag_seconds";
 
 pub(crate) fn run<'a>(
     outboxes: &'a Outboxes,
@@ -136,6 +137,7 @@ struct Status<'a> {
     blocked: u64,
     dead: u64,
     oldest_ready_age_seconds: f64,
+    lag_seconds: f64,
     capped: Vec<&'static str>,
     cap: Option<u64>,
     lanes: Lanes,
@@ -192,6 +194,7 @@ impl<'a> Status<'a> {
             blocked: stats.blocked.count,
             dead: stats.dead.count,
             oldest_ready_age_seconds: seconds(stats.oldest_ready_age.unwrap_or_default()),
+            lag_seconds: seconds(health.lag),
             capped: counts.iter().filter(|(_, count)| count.capped).map(|(name, _)| *name).collect(),
             cap,
             lanes: Lanes { total: stats.lanes_total, leased: stats.lanes_leased },
@@ -268,6 +271,14 @@ fn print(
         _ => format!("{} of them blocked by an earlier message; see: {explain}", count(stats.blocked)),
     };
     row("waiting", count(stats.waiting), Style::Plain, blocked);
+    if !health.lag.is_zero() {
+        row(
+            "lag",
+            human(health.lag),
+            Style::Plain,
+            "since the oldest undelivered message was first due".into(),
+        );
+    }
     let (style, hint) = match stats.dead.count {
         0 => (Style::Good, String::new()),
         _ => (Style::Bad, format!("see: {}", scope::command("posthaste list --state dead"))),

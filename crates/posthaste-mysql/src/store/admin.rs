@@ -114,6 +114,10 @@ impl Admin for MySqlStore {
         self.0.leaser.relay_reports().await
     }
 
+    async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
+        stats::oldest_overdue_age(&self.0.table, &self.0.order, rows).await
+    }
+
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {
         stats::count_processed(&self.0.table, cap).await.map(Some)
     }

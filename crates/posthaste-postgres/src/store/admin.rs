@@ -117,6 +117,10 @@ impl Admin for PostgresStore {
         self.jobs().await?.leaser.relay_reports().await
     }
 
+    async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
+        stats::oldest_overdue_age(self.table().await?, rows).await
+    }
+
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
         stats::count_processed(self.table().await?, cap).await
     }

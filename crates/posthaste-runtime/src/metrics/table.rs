@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::ops::capped_stats;
+use posthaste::ops::{capped_stats, lag};
 use posthaste::{Admin, DestinationInfo, Stats};
 use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
@@ -31,6 +31,7 @@ pub(super) struct TableStats {
 #[derive(Clone, Default)]
 struct Cache {
     stats: Option<(Stats, Instant)>,
+    lag: Option<Duration>,
     started_at: Option<Instant>,
     in_progress: bool,
     failures: u64,
@@ -62,10 +63,14 @@ impl TableStats {
         let _permit = self.permits.acquire().await;
         // Twice the cap is enough for exact counts while no state exceeds it.
         let result = capped_stats(&*self.admin, CAP, 2 * CAP).await;
+        let result = match result {
+            Ok(stats) => lag(&*self.admin, &stats).await.map(|lag| (stats, lag)),
+            Err(error) => Err(error),
+        };
         let mut cache = self.cache();
         cache.in_progress = false;
         match result {
-            Ok(stats) => cache.stats = Some((stats, Instant::now())),
+            Ok((stats, lag)) => (cache.stats, cache.lag) = (Some((stats, Instant::now())), Some(lag)),
             Err(error) => {
                 cache.failures += 1;
                 tracing::debug!(error = &error as &dyn std::error::Error, "cannot collect table statistics");
@@ -96,6 +101,11 @@ pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> f
         "oldest_ready_age_seconds",
         "How long the oldest ready message has been ready, or 0 if there is none",
         sample(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
+    )?;
+    encoder.gauge(
+        "lag_seconds",
+        "How long the oldest undelivered message has been overdue, or 0 if there is none",
+        cache.as_ref().and_then(|cache| cache.lag).map(|lag| lag.as_secs_f64()),
     )?;
     encoder.gauge("lanes", "Total number of lanes", sample(|stats| stats.lanes_total as f64))?;
     encoder.gauge(

@@ -98,6 +98,10 @@ impl Admin for SqliteStore {
         self.run(|jobs, session| jobs.leaser.reports(session)).await
     }
 
+    async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
+        self.run(move |jobs, session| jobs.statistics.oldest_overdue_age(session, rows)).await
+    }
+
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
         self.run(move |jobs, session| jobs.statistics.count_processed(session, cap)).await
     }

@@ -7,7 +7,7 @@ use posthaste::{Count, Outcome, Stats};
 use super::fixture::StoreFixture;
 use super::support::{
     LONG, Relay, dead, delayed, enqueue, enqueue_and_join, enqueue_and_wait, enqueue_many, find, keyed, ok,
-    read_all, retry, stats, unkeyed, with_outcome,
+    read_all, retry, show, stats, unkeyed, with_outcome,
 };
 
 fn exactly(count: u64) -> Count {
@@ -118,6 +118,42 @@ pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
     assert_eq!(stats(f).await.oldest_ready_age, None, "delayed, dead, and blocked");
     f.advance(LONG * 2).await;
     assert_age(&stats(f).await, LONG);
+}
+
+/// Skipped for a store without [`Admin::oldest_overdue_age`](posthaste::Admin::oldest_overdue_age).
+pub async fn lag_counts_from_when_a_message_was_first_due(f: &dyn StoreFixture) {
+    let overdue = async || ok(f.admin().oldest_overdue_age(1_000).await, "oldest_overdue_age");
+    let assert_lag = async |periods: u32, why: &str| {
+        let lag = ok(posthaste::ops::lag(&*f.admin(), &stats(f).await).await, "lag");
+        assert!(lag.abs_diff(LONG * periods) <= Duration::from_mins(1), "{why}: {lag:?}");
+    };
+    let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
+    relay.settle_now(f, "a1", retry(LONG * 2)).await;
+    f.advance(LONG).await;
+    if overdue().await.is_none() {
+        return;
+    }
+    assert_lag(1, "backing off").await;
+    f.advance(LONG * 2).await;
+    assert_lag(3, "due again").await;
+    let relay = relay.renewed().await;
+    relay.settle_now(f, "a1", dead(true)).await;
+    assert_lag(3, "behind a dead letter that parks its key").await;
+    ok(f.admin().discard(&posthaste::DeadSelection::All, posthaste::Mode::UpTo(10)).await, "discard");
+    let relay = relay.renewed().await;
+    relay.settle_now(f, "a2", Outcome::Processed).await;
+
+    let ids = enqueue(f, &[keyed("b", "b1").delay(LONG * 3), keyed("b", "b2")]).await;
+    f.advance(LONG * 2).await;
+    assert_lag(0, "a deliberate delay, and the message behind it").await;
+    let mut relay = relay;
+    for periods in [1, 3] {
+        f.advance(LONG * 2).await;
+        relay = relay.renewed().await;
+        relay.settle_now(f, "b1", retry(LONG)).await;
+        assert_lag(periods, "a delayed message that fails").await;
+    }
+    assert_eq!(show(f, ids[0]).await.info.settled_at, None);
 }
 
 pub async fn lanes_and_relays_are_shown(f: &dyn StoreFixture) {

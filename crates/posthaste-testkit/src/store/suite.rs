@@ -291,6 +291,7 @@ macro_rules! store_conformance {
                 counts_stop_at_the_cap,
                 the_age_is_that_of_the_oldest_ready_message,
                 what_waits_has_no_age,
+                lag_counts_from_when_a_message_was_first_due,
                 lanes_and_relays_are_shown,
                 lanes_of_an_expired_relay_are_not_leased,
                 a_relay_that_left_is_not_shown,

@@ -74,8 +74,7 @@ impl Member {
         let reading = bounded(async {
             let admin = self.open().await?;
             let stats = admin.stats(Some(COUNT_LIMIT)).await?;
-            let has_relay = stats.relays.iter().any(|relay| relay.lease_left.is_some());
-            let health = if has_relay { Health::load(&*admin, &stats).await } else { Health::default() };
+            let health = Health::load(&*admin, &stats).await;
             Ok(Summary::new(stats, &health))
         });
         reading.await.unwrap_or_else(|error| {

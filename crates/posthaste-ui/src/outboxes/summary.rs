@@ -1,7 +1,7 @@
 //! The health of one outbox in the list.
 
 use std::cmp::Reverse;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use posthaste::ops::{Health, ProblemKind, problems};
 use posthaste::{Clock, Error, ErrorKind, Stats, SystemClock};
@@ -22,6 +22,7 @@ pub(crate) struct Summary {
     pub(crate) at: SystemTime,
     /// `None` if the outbox could not be read.
     pub(crate) stats: Option<Stats>,
+    pub(crate) lag: Duration,
     /// Most urgent first, and one of each kind. The detail is empty if the counts explain the problem.
     pub(crate) problems: Vec<(Problem, String)>,
 }
@@ -36,7 +37,7 @@ impl Summary {
         let mut problems: Vec<_> = problems(&stats, health).into_iter().map(describe).collect();
         problems.sort_by_key(|(problem, _)| *problem);
         problems.dedup_by_key(|(problem, _)| *problem);
-        Self { at: SystemClock.now(), stats: Some(stats), problems }
+        Self { at: SystemClock.now(), stats: Some(stats), lag: health.lag, problems }
     }
 
     pub(super) fn failed(error: &Error) -> Self {
@@ -53,7 +54,7 @@ impl Summary {
     }
 
     fn unread(problem: Problem, detail: String) -> Self {
-        Self { at: SystemClock.now(), stats: None, problems: vec![(problem, detail)] }
+        Self { at: SystemClock.now(), stats: None, lag: Duration::ZERO, problems: vec![(problem, detail)] }
     }
 
     /// Empty if healthy, and greater if more urgent. A problem outweighs all less urgent ones together.

@@ -150,7 +150,7 @@ fn table(settings: &Settings, root: &str, rows: &[Row<'_>]) -> Markup {
                         td { a href={ (root) "outboxes/" (segment(name)) "/" } { (name) } }
                         @if let Some(summary) = summary {
                             td { (state(settings, name, summary)) }
-                            @if let Some(stats) = &summary.stats { (counts(stats)) } @else { td colspan="5" {} }
+                            @if let Some(stats) = &summary.stats { (counts(stats, summary.lag)) } @else { td colspan="5" {} }
                             td.muted data-label="Checked" { (format::relative(summary.at, now)) }
                         } @else {
                             td { (badge(Tone::Neutral, "checking")) }
@@ -193,12 +193,12 @@ fn problem_badge(problem: Problem) -> Markup {
     badge(tone, label)
 }
 
-fn counts(stats: &Stats) -> Markup {
+fn counts(stats: &Stats, lag: std::time::Duration) -> Markup {
     html! {
         td data-label="Ready" { (format::count(stats.ready)) }
         td data-label="Waiting" { (format::count(stats.waiting)) }
         td data-label="Dead" { (format::count(stats.dead)) }
-        td data-label="Lag" { (format::duration(stats.oldest_ready_age.unwrap_or_default())) }
+        td data-label="Lag" { (format::duration(lag)) }
         td data-label="Relays" { (stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count()) }
     }
 }

@@ -22,7 +22,7 @@ const CHARTS: [Chart; 5] = [
     },
     Chart {
         title: "Lag",
-        description: "Age of the oldest ready message",
+        description: "How long the oldest message is overdue",
         tone: Tone::Warn,
         value: |sample| sample.lag_seconds,
         label: format::seconds,

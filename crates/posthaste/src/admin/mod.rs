@@ -125,6 +125,15 @@ pub trait Admin: Send + Sync + 'static {
         Ok(())
     }
 
+    /// How long the oldest message that waits because of a failure has been overdue, counted from when it was first due.
+    ///
+    /// These are the messages that have failed, and those behind a dead letter that parks their key. Other overdue messages may
+    /// be included. A deliberate delay does not count. It examines about `rows` messages, so it can be a lower bound.
+    /// Default: `None`.
+    async fn oldest_overdue_age(&self, _rows: u32) -> Result<Option<Duration>, Error> {
+        Ok(None)
+    }
+
     /// The latest report of each live relay that has stored one. Default: none.
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
         Ok(Vec::new())

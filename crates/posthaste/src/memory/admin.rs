@@ -1,6 +1,6 @@
 //! The [`Admin`] implementation.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 
@@ -110,6 +110,13 @@ impl Admin for MemoryStore {
     async fn end_backoff(&self) -> Result<(), Error> {
         self.table().revisions.iter_mut().for_each(|revision| *revision += 1);
         Ok(())
+    }
+
+    async fn oldest_overdue_age(&self, _rows: u32) -> Result<Option<Duration>, Error> {
+        let (table, now, mut keys) = (self.table(), self.clock.now(), std::collections::BTreeSet::new());
+        let pending = table.rows.values().filter(|row| row.status == Status::Pending);
+        let first_of_key = pending.filter(|row| row.record.key().is_none_or(|key| keys.insert(key)));
+        Ok(first_of_key.filter_map(|row| now.duration_since(row.first_due()).ok()).max())
     }
 
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {

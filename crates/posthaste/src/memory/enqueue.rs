@@ -229,7 +229,14 @@ fn new_row(table: &mut Table, message: &Message, now: SystemTime) -> Row {
         Due::After(delay) => Some(deadline(now, delay)),
         Due::At(at) => (at > now).then_some(at),
     };
-    Row { record, status: Status::Pending, next_attempt_at, settled_at: None, last_error: None }
+    Row {
+        record,
+        status: Status::Pending,
+        next_attempt_at,
+        first_due: None,
+        settled_at: None,
+        last_error: None,
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ pub(super) struct Row {
     pub(super) status: Status,
     /// For a pending row, when it is due. For a dead row, since when it has parked its key.
     pub(super) next_attempt_at: Option<SystemTime>,
+    /// When a delayed or replayed row was due before its first retry.
+    pub(super) first_due: Option<SystemTime>,
     /// When it was processed or dead-lettered.
     pub(super) settled_at: Option<SystemTime>,
     pub(super) last_error: Option<String>,
@@ -52,6 +54,11 @@ impl Row {
     pub(super) fn blocked_at(&self, blockers: &Blockers) -> Option<Position> {
         let earliest = *blockers.get(self.record.key()?)?;
         (earliest < self.record.position).then_some(earliest)
+    }
+
+    pub(super) fn first_due(&self) -> SystemTime {
+        let scheduled = if self.last_error.is_some() { self.first_due } else { self.next_attempt_at };
+        scheduled.unwrap_or(self.record.enqueued_at)
     }
 
     /// Whether it was settled more than `age` ago.
@@ -94,6 +101,9 @@ impl Row {
                 self.settled_at = Some(now);
             }
             Outcome::Retry { after, attempts, error } => {
+                if self.last_error.is_none() {
+                    self.first_due = self.next_attempt_at;
+                }
                 self.record.attempts = *attempts;
                 self.last_error = Some(truncate_error(error).to_owned());
                 self.next_attempt_at = Some(deadline(now, *after));

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::command::shell_quote;
 use super::finding::{Cause, Finding};
+use super::lag::lag;
 use super::time::clamp_time;
 use crate::{
     Admin, Clock, DestinationInfo, DestinationReport, Outage, RelayInfo, RelayReport, Stats, StoredReport,
@@ -23,6 +24,8 @@ pub struct Health {
     pub reports: Vec<StoredReport>,
     /// Whether every live relay has a report. Totals are unknown otherwise.
     pub is_complete: bool,
+    /// How long the oldest undelivered message has been overdue. See [`lag`].
+    pub lag: Duration,
     /// Why the reports could not be read.
     pub error: Option<String>,
 }
@@ -116,11 +119,12 @@ impl fmt::Display for Incident {
 }
 
 impl Health {
-    /// Reads the reports of the relays in `stats`. If that fails, their state is unknown.
+    /// Reads the lag, and the reports of the relays in `stats`. If that fails, their state is unknown.
     pub async fn load(admin: &dyn Admin, stats: &Stats) -> Self {
         let result = admin.relay_reports().await;
         let error = result.as_ref().err().map(ToString::to_string);
-        Self { error, ..Self::new(stats, result.unwrap_or_default(), SystemClock.now()) }
+        let health = Self::new(stats, result.unwrap_or_default(), SystemClock.now());
+        Self { error, lag: lag(admin, stats).await.unwrap_or(health.lag), ..health }
     }
 
     /// Combines reports that were read at `now`.
@@ -134,6 +138,7 @@ impl Health {
             unsettled: reports.iter().flat_map(|stored| stored.report.unsettled.clone()).collect(),
             is_complete: relays.iter().all(|(_, report)| report.is_some()),
             reports,
+            lag: stats.oldest_ready_age.unwrap_or_default(),
             error: None,
         }
     }

@@ -33,6 +33,7 @@ mod explain;
 mod filter;
 mod finding;
 mod health;
+mod lag;
 mod operations;
 mod plan;
 mod problems;
@@ -52,6 +53,8 @@ pub use self::filter::{Filter, StateFilter};
 pub use self::finding::{Cause, Finding};
 #[doc(hidden)]
 pub use self::health::{DeliveryState, DestinationHealth, Health, Incident};
+#[doc(hidden)]
+pub use self::lag::lag;
 pub use self::operations::Operations;
 pub use self::plan::{Plan, Skipped};
 #[doc(hidden)]

@@ -100,8 +100,8 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
         let message = format!("dead letters: {}", total(stats.dead));
         add(Kind::Dead, "dead letters", Finding::warning("dead_letters", message, fix));
     }
-    if stats.oldest_ready_age.is_some_and(|age| age > MAX_LAG) {
-        let message = "the oldest ready message has waited for more than a minute";
+    if health.lag > MAX_LAG {
+        let message = "the oldest overdue message has waited for more than a minute";
         add(Kind::Lag, "old backlog", Finding::warning("lag", message, "run `posthaste explain`"));
     }
     if stats.blocked.count > 0 {

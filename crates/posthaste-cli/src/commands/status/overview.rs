@@ -44,7 +44,8 @@ pub(super) fn print(batch: &Batch<Snapshot>, json: bool, config: &Configuration)
         (name, outcome.result.as_ref().map_err(|failure| batch::explain(failure, name, config)))
     });
     let mut rows: Vec<_> = rows.collect();
-    rows.sort_by_key(|(_, state)| Reverse((state.is_err(), state.as_deref().ok().and_then(urgency))));
+    let rank = |snapshot: &Snapshot| (urgency(snapshot), snapshot.problems.len());
+    rows.sort_by_key(|(_, state)| Reverse((state.is_err(), state.as_deref().ok().map(rank))));
     if let Some(text) = batch.missing_text() {
         warn(&add_flags(&format!("{text}; run `posthaste migrate`"), &config.flags_for(None)));
     }
@@ -73,14 +74,14 @@ fn entry((name, state): Row<'_>) -> Entry<'_> {
 }
 
 fn print_rows(output: &mut Output, rows: &[Row<'_>], config: &Configuration) -> io::Result<()> {
-    let mut table = Table::with_headings(&["outbox", "ready", "waiting", "dead", "oldest", "lanes", "state"]);
+    let mut table = Table::with_headings(&["outbox", "ready", "waiting", "dead", "lag", "lanes", "state"]);
     for (name, state) in rows {
         let counts = match state {
-            Ok(Snapshot { stats, .. }) => [
+            Ok(Snapshot { stats, health, .. }) => [
                 count(stats.ready),
                 count(stats.waiting),
                 count(stats.dead),
-                stats.oldest_ready_age.map_or_else(|| "-".to_owned(), human),
+                if health.lag.is_zero() { "-".to_owned() } else { human(health.lag) },
                 format!("{}/{}", stats.lanes_leased, stats.lanes_total),
             ],
             Err(_) => ["-"; 5].map(str::to_owned),

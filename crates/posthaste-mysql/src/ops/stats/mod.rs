@@ -1,5 +1,7 @@
 //! Counts of messages, and the state of relays and destinations.
 
+use std::time::Duration;
+
 use mysql_async::Row;
 use posthaste::internal::ops::{message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
@@ -19,7 +21,7 @@ const MIN_LANE_ROWS: usize = 100;
 const COUNT_LAG_MILLIS: i64 = 1_000;
 
 statements! {
-    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, count_processed, count_enqueued }
+    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, overdue, count_processed, count_enqueued }
 }
 
 pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
@@ -44,6 +46,37 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
         Ok(Stats { relays, destinations, ..stats })
     });
     stats.map_err(error)
+}
+
+/// Examines the scheduled rows of each lane that are due soonest and, if a dead letter may park a key, its first unscheduled rows.
+pub(crate) async fn oldest_overdue_age(
+    table: &Table,
+    order: &OrderCache,
+    rows: u32,
+) -> Result<Option<Duration>, Error> {
+    let (sql, order) = (Sql::new(&table.name), order.get(OPERATION).await?);
+    let error = |failure| table.error(OPERATION, failure);
+    let lanes = query(table, &sql.lanes.text()).await?;
+    let dead = query(table, &order.bind(&sql.count_dead, &[("limit", limit(1))])).await?;
+    let mut kinds = vec!["t.next_attempt_at IS NOT NULL ORDER BY t.next_attempt_at".to_owned()];
+    if first::<u64>(&dead, "dead").map_err(error)? > 0 {
+        kinds.push(format!("t.next_attempt_at IS NULL ORDER BY t.{}, t.id", order.column()));
+    }
+    let (share, mut arms) = ((rows as usize / lanes.len().max(1)).max(MIN_LANE_ROWS), Vec::new());
+    for lane in &lanes {
+        let lane: i64 = get(lane, "lane").map_err(error)?;
+        let values = |kind: &String| {
+            [("lane", int(lane)), ("rows", Literal::raw(kind.clone())), ("limit", limit(share))]
+        };
+        arms.extend(kinds.iter().map(|kind| order.bind(&sql.overdue, &values(kind))));
+    }
+    let mut oldest: Option<i64> = None;
+    for arms in arms.chunks(MAX_ARMS) {
+        for row in query(table, &arms.join(" UNION ALL ")).await? {
+            oldest = oldest.max(get(&row, "age").map_err(error)?);
+        }
+    }
+    Ok(oldest.map(duration))
 }
 
 pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Count, Error> {

@@ -18,7 +18,7 @@ WITH lane AS MATERIALIZED (
         attempts = CASE $3 WHEN 'replay' THEN 0 ELSE t.attempts END,
         last_error = CASE $3 WHEN 'cancel' THEN $4 WHEN 'retry' THEN t.last_error END,
         next_attempt_at = CASE WHEN $3 <> 'cancel' THEN now() END,
-        processed_at = CASE WHEN $3 = 'cancel' THEN now() END
+        processed_at = CASE $3 WHEN 'cancel' THEN now() WHEN 'retry' THEN t.processed_at END
     FROM picked p WHERE t.id = ANY (ARRAY[p.id])
     RETURNING p.lane, p.may_be_buffered
 ), revised AS (

@@ -1,5 +1,7 @@
 //! Statistics: counts of messages by state, the relays and the destinations.
 
+use std::time::Duration;
+
 use posthaste::internal::ops::{message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
@@ -14,7 +16,7 @@ use crate::schema::{RowSecurity, Sequence};
 use crate::table::value::{count, duration, time};
 use crate::table::{Table, statements};
 
-statements! { stats, bitmap_ready, relays, destinations, count_processed, newest_sequence }
+statements! { stats, overdue, bitmap_ready, relays, destinations, count_processed, newest_sequence }
 
 const OPERATION: &str = "counting";
 
@@ -35,15 +37,24 @@ pub(crate) async fn stats(
     let get = |name: &str| count(row.get(name)) as u64;
     let unscheduled = ["ready_examined", "ready_blocked"].map(get);
     let scheduled = ["scheduled_examined", "scheduled_blocked"].map(get);
-    let age = |oldest| time(row.get("now")).duration_since(time(oldest)).unwrap_or_default();
     Ok(Stats {
-        oldest_ready_age: row.get::<_, Option<_>>("oldest").map(age),
+        oldest_ready_age: age_of_oldest(row),
         lanes_total: count(row.get("lanes")),
         lanes_leased: count(row.get("leased")),
         relays: relays.iter().map(to_relay).collect(),
         destinations: destinations.iter().map(to_destination).collect(),
         ..message_counts(cap, unscheduled, scheduled, get("due"), get("dead"))
     })
+}
+
+fn age_of_oldest(row: &Row) -> Option<Duration> {
+    let oldest = row.get::<_, Option<_>>("oldest")?;
+    Some(time(row.get("now")).duration_since(time(oldest)).unwrap_or_default())
+}
+
+pub(crate) async fn oldest_overdue_age(table: &Table, rows: u32) -> Result<Option<Duration>, Error> {
+    let rows = query(table, &Sql::new(table.name()).overdue, &[(&i64::from(rows), Type::INT8)]).await?;
+    Ok(rows.first().and_then(age_of_oldest))
 }
 
 pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Option<Count>, Error> {

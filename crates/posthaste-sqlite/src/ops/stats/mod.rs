@@ -1,12 +1,14 @@
 //! Counts of messages, and the state of relays and destinations.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use posthaste::internal::ops::{capped, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::Row;
 use rusqlite::types::ToSqlOutput::Borrowed;
+use rusqlite::types::ValueRef;
 
 use super::inspect::Inspector;
 use crate::connection::{Session, Statement};
@@ -17,7 +19,7 @@ const OPERATION: &str = "counting messages";
 
 statements! {
     count_unscheduled, oldest_unscheduled, unscheduled_rows, scheduled_rows, count_dead, count_processed, last_sequence,
-    relays, destinations,
+    overdue, relays, destinations,
 }
 
 pub(crate) struct Statistics {
@@ -62,6 +64,19 @@ impl Statistics {
                 relays,
                 destinations: self.destinations(tx)?,
             })
+        })
+    }
+
+    pub(crate) fn oldest_overdue_age(
+        &self,
+        session: &mut Session,
+        rows: u32,
+    ) -> Result<Option<Duration>, Error> {
+        self.table.read(session, OPERATION, |tx| {
+            let decode =
+                |row: &Row<'_>| Ok(Some(row.get_ref(0)?).filter(|it| *it != ValueRef::Null).map(integer));
+            let since = tx.first(&self.sql.overdue, [tx.now.millis, rows.into()], decode)?;
+            Ok(since.flatten().map(|since| tx.now.since(since)))
         })
     }
 
