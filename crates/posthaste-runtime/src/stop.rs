@@ -66,8 +66,8 @@ impl Shutdown {
 fn failure_line(destination: &DestinationReport) -> Option<String> {
     let (name, first_target) = (&destination.name, destination.targets.first());
     let (label, outage) = match &destination.outage {
-        Some(outage) => (format!("destination {name}"), outage),
-        None => (format!("target {} of destination {name}", first_target?.name), &first_target?.outage),
+        Some(outage) if destination.failing_targets != 1 => (format!("destination {name}"), outage),
+        _ => (format!("target {} of destination {name}", first_target?.name), &first_target?.outage),
     };
     Some(printable(&format!("messages remain pending, because {label} is failing: {}", outage.reason)))
 }

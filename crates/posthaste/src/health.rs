@@ -23,7 +23,7 @@ pub struct RelayReport {
 pub struct DestinationReport {
     /// The destination's name.
     pub name: String,
-    /// Set while the destination fails as a whole, or while several targets fail and none succeeds.
+    /// Set while the destination fails as a whole, or while its targets fail and none succeeds.
     pub outage: Option<Outage>,
     /// The number of [targets](crate::Publisher::target) that are failing.
     pub failing_targets: usize,
@@ -31,6 +31,8 @@ pub struct DestinationReport {
     pub targets: Vec<TargetReport>,
     /// Whether this relay can deliver to it.
     pub reach: Reach,
+    /// Whether it has left the destination's lanes to relays that can.
+    pub is_standby: bool,
     /// The number of publishes in flight.
     pub in_flight: usize,
     /// The current limit of concurrent publishes, which is at most `max_in_flight`.

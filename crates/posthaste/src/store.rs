@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched, Page, ReadRequest};
-use crate::health::{DEFAULT_DESTINATION, RelayReport};
+use crate::health::{DEFAULT_DESTINATION, RelayReport, StoredReport};
 use crate::id::MessageId;
 use crate::record::{Lane, Position};
 
@@ -72,6 +72,14 @@ pub trait Store: Send + Sync + 'static {
     /// forward it.
     async fn is_pending(&self, _record: &RecordRef) -> Result<bool, Error> {
         Ok(true)
+    }
+
+    /// The reports that the live relays have stored with [`renew`](Self::renew). Default: none.
+    ///
+    /// While publishes fail, the relay asks at most four times a second whether another relay could deliver instead. A store
+    /// that wraps another should forward it.
+    async fn live_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        Ok(Vec::new())
     }
 
     /// Persists publish outcomes in one transaction. Idempotent.

@@ -47,6 +47,7 @@ on_every_database! {
     enqueue::ndjson_accepts_a_file_and_empty_input,
     enqueue::many_lines_are_enqueued_in_bounded_time,
     outage_reports::an_outage_is_shown_with_its_cause_until_it_ends,
+    outage_reports::lag_grows_across_retries_and_ignores_a_delay,
     relay::drain_publishes_everything_in_order_and_ends,
     relay::once_runs_one_round_and_null_discards,
     relay::for_exits_after_its_duration,

@@ -56,6 +56,38 @@ pub(crate) fn an_outage_is_shown_with_its_cause_until_it_ends(fixture: &Fixture)
     assert!(!fixture.ok(&["status"]).contains("unavailable"));
 }
 
+pub(crate) fn lag_grows_across_retries_and_ignores_a_delay(fixture: &Fixture) {
+    let receiver = Receiver::new();
+    receiver.refuse("/e", 500, None);
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/1", "--delay", "1h"]);
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/1"]);
+    assert_eq!(fixture.status()["lag_seconds"], 0.0);
+
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/2"]);
+    let relay = start(fixture, &receiver.url("/{event_type}"), &["--retry-base=1h", "--retry-cap=1h"]);
+    fixture.wait_for_status("overdue, but not ready", |status| {
+        status["lag_seconds"].as_f64() > Some(0.0) && status["oldest_ready_age_seconds"] == 0.0
+    });
+    relay.until_metric_matches("positive", "posthaste_lag_seconds", |it| it > 0.0);
+}
+
+#[test]
+fn it_is_an_outage_if_the_only_target_fails_and_the_only_relay_is_no_standby() {
+    let (fixture, receiver) = (Fixture::new(), Receiver::new());
+    receiver.refuse("/e", 500, None);
+    fixture.enqueue_one(&["--event-type", "e"]);
+    let relay =
+        start(&fixture, &receiver.url("/{event_type}"), &["--retry-base=1ms", "--set=keep_error_body=true"]);
+    relay.until_unready("HTTP 500");
+    relay.until_metric_matches(
+        "lasting",
+        "posthaste_destination_outage_seconds{destination=\"default\"}",
+        |it| it > 4.5,
+    );
+    assert_eq!(relay.readiness().1["destinations"][0]["standby"], false);
+    assert_eq!(fixture.run(&["doctor"]).code, 1);
+}
+
 #[test]
 fn doctor_reports_a_webhook_that_returns_502_as_unavailable() {
     let (fixture, receiver) = (Fixture::new(), Receiver::new());

@@ -40,6 +40,10 @@ impl Store for MySqlStore {
         self.0.settler.is_pending(record).await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        posthaste::Admin::relay_reports(self).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.0.settler.settle(request).await.map_err(refused_outcome)
     }

@@ -42,6 +42,10 @@ impl Store for PostgresStore {
         self.jobs().await?.settler.is_pending(record).await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        posthaste::Admin::relay_reports(self).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.jobs().await?.settler.settle(request).await.map_err(refused_outcome)
     }

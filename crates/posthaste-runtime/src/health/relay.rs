@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::ops::Incident;
-use posthaste::{Clock, DestinationState, Outage, Reach, Snapshot, SystemClock};
+use posthaste::{Clock, DestinationState, Outage, Snapshot, SystemClock};
 use posthaste_connect::redact;
 use serde::Serialize;
 
@@ -104,7 +104,7 @@ impl Details {
                     .map(|it| IncidentJson::named(&it.name, &incident(&it.outage)))
                     .collect(),
                 concurrency_limit: report.concurrency,
-                standby: report.reach == Reach::Unreachable,
+                standby: report.is_standby,
             }
         });
         Self {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use posthaste::{DestinationReport, DestinationState, Reach, RelayHandle, Snapshot};
+use posthaste::{DestinationReport, DestinationState, RelayHandle, Snapshot};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -142,6 +142,6 @@ fn encode_reports(encoder: &mut Encoder<'_>, snapshot: Option<&Snapshot>) -> fmt
     gauge(
         "destination_standby",
         "Whether this relay leaves its lanes to any that can reach the destination",
-        |it| f64::from(it.reach == Reach::Unreachable),
+        |it| f64::from(it.is_standby),
     )
 }

@@ -57,6 +57,10 @@ impl Store for SqliteStore {
             .await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        posthaste::Admin::relay_reports(self).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         let request = request.clone();
         self.run(move |jobs, session| jobs.settler.settle(session, &request)).await.map_err(refused_outcome)

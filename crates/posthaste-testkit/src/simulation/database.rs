@@ -272,6 +272,10 @@ impl Store for Database {
         self.store.is_pending(&record).await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.store.live_reports().await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         // Processed rows are needed only for replays, and slow down `MemoryStore`'s scans.
         let mut request = SettleRequest { delete_processed: !self.keeps_processed, ..request.clone() };

@@ -114,6 +114,10 @@ impl Store for FaultyStore {
         self.call("is_pending", self.store.is_pending(record)).await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.call("live_reports", self.store.live_reports()).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         let settle = async {
             if request.settlements.iter().any(|settlement| self.refuses(settlement.record.id)) {

@@ -49,6 +49,10 @@ impl Store for MemoryStore {
         Ok(self.table().pending(record).is_some())
     }
 
+    async fn live_reports(&self) -> Result<Vec<crate::StoredReport>, Error> {
+        crate::Admin::relay_reports(self).await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         let (mut table, now, mut report) = (self.table(), self.clock.now(), SettleReport::default());
         for settlement in &request.settlements {

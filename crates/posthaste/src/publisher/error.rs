@@ -50,6 +50,23 @@ pub enum FailureScope {
     Unknown,
 }
 
+/// What else a publisher knows about a failure that has a [scope](FailureScope). See [`PublishError::with_hint`].
+///
+/// **Audience:** publisher authors. The relay keeps the clocks and the evidence, so a publisher need not remember anything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum FailureHint {
+    /// The destination denied the request or does not know its address, as with HTTP 403 or 404. What other targets accept
+    /// is no evidence against the record. If its own target accepts other records, even `Unavailable` counts an attempt.
+    Denied,
+    /// The credentials were refused, and new ones may be about to arrive. The error is an outage for at most this long, or
+    /// until the target accepts another record. It is then treated as [`PublishError::failed`] with an unknown scope.
+    Rotating(Duration),
+    /// No attempt counts until the target has failed like this for this long, even if it accepts other records. After that,
+    /// every attempt counts. An explicit `max_attempts` disables the period.
+    GracePeriod(Duration),
+}
+
 /// A failed publish.
 ///
 /// **Audience:** publisher authors, and applications that write a handler or classify failures.
@@ -71,6 +88,14 @@ pub struct PublishError {
     exemption: Option<Exemption>,
     scope: Option<FailureScope>,
     retry_after: Option<Duration>,
+    /// Boxed, because every publish returns a `Result` of this size.
+    details: Option<Box<Details>>,
+}
+
+#[derive(Debug, Default)]
+struct Details {
+    hint: Option<FailureHint>,
+    key_target: Option<String>,
 }
 
 /// Why a failure costs no attempt, and the delay before the next try.
@@ -83,7 +108,8 @@ enum Exemption {
 impl PublishError {
     /// Creates an error. The reason must not contain a payload or a secret.
     pub fn new(class: FailureClass, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { class, reason: reason.into(), source: None, exemption: None, scope: None, retry_after: None }
+        let (source, exemption, scope, retry_after, details) = Default::default();
+        Self { class, reason: reason.into(), source, exemption, scope, retry_after, details }
     }
 
     /// The destination is down.
@@ -157,6 +183,39 @@ impl PublishError {
         self
     }
 
+    /// Adds what else is known about the failure. It has no effect without a scope.
+    #[must_use]
+    pub fn with_hint(mut self, hint: FailureHint) -> Self {
+        self.details.get_or_insert_default().hint = Some(hint);
+        self
+    }
+
+    /// Names the part of the record's [target](crate::Publisher::target) that only its key uses, such as a URL with the key
+    /// in it. The scope then refers to that part, so other keys do not wait. The name must not contain a secret.
+    #[must_use]
+    pub fn with_key_target(mut self, name: impl Into<String>) -> Self {
+        self.details.get_or_insert_default().key_target = Some(name.into());
+        self
+    }
+
+    /// The hint, if the publisher gave one.
+    pub fn hint(&self) -> Option<FailureHint> {
+        self.details.as_ref()?.hint
+    }
+
+    /// The name from [`with_key_target`](Self::with_key_target).
+    pub fn key_target(&self) -> Option<&str> {
+        self.details.as_ref()?.key_target.as_deref()
+    }
+
+    /// Appends text to the reason.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_detail(mut self, detail: &str) -> Self {
+        self.reason = format!("{}: {detail}", self.reason).into();
+        self
+    }
+
     /// The extent of the failure, if the publisher set one.
     pub fn scope(&self) -> Option<FailureScope> {
         self.scope
@@ -183,7 +242,7 @@ impl PublishError {
     /// Applies the user's classification, which replaces the publisher's scope if it differs.
     pub(crate) fn set_class(&mut self, class: FailureClass) {
         if std::mem::replace(&mut self.class, class) != class {
-            self.scope = None;
+            (self.scope, self.details) = (None, None);
         }
     }
 }

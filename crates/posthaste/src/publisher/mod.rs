@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 
 pub(crate) use self::batch::no_results;
 pub use self::batch::{BatchKeys, BatchOutcome, Batching};
-pub use self::error::{FailureClass, FailureScope, PublishError};
+pub use self::error::{FailureClass, FailureHint, FailureScope, PublishError};
 pub(crate) use self::handler::{HANDLER_PANICKED, HANDLER_TIMED_OUT};
 pub use self::handler::{PublishBatchFn, PublishFn, publish_batch_fn, publish_fn};
 use crate::record::Record;
@@ -66,6 +66,9 @@ pub trait Publisher: Send + Sync + 'static {
     /// The relay backs off and limits concurrency for each target separately, as [`FailureScope`] describes. It calls
     /// this for every record that it reads, so it must be cheap and must not block. The name is logged and shown to
     /// operators, so it must not contain a secret.
+    ///
+    /// Leave the record's key and id out of the name, and put them in [`PublishError::with_key_target`]. The relay can then
+    /// tell a path that fails for all its keys from many bad records.
     fn target(&self, _record: &Record) -> Option<String> {
         None
     }

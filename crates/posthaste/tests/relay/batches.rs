@@ -219,8 +219,9 @@ async fn a_batch_that_the_window_cannot_hold_does_not_linger() {
 
 #[tokio::test(start_paused = true)]
 async fn a_destination_that_cannot_handle_full_batches_gets_smaller_ones() {
-    let errors: [fn() -> PublishError; 2] = [
+    let errors: [fn() -> PublishError; 3] = [
         || PublishError::failed("400"),
+        || PublishError::rejected("413"),
         || PublishError::throttled(None, "429").with_scope(FailureScope::Target),
     ];
     for error in errors {
@@ -230,6 +231,42 @@ async fn a_destination_that_cannot_handle_full_batches_gets_smaller_ones() {
         assert!(f.sizes().iter().filter(|size| **size > 20).count() <= 6, "{}: {:?}", error(), f.sizes());
         f.assert_others_unharmed();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_target_that_rejects_large_requests_gets_fewer_bytes_and_no_other_does() {
+    let bytes = |batch: &[Arc<Record>]| batch.iter().map(|record| record.size()).sum::<usize>();
+    let is_refused =
+        move |batch: &[Arc<Record>]| batch[0].headers["target"] == "small" && bytes(batch) > 20_000;
+    let answer =
+        move |batch: &[_]| if is_refused(batch) { Err(PublishError::rejected("413")) } else { Ok(()) }.into();
+    let message = |n: usize| {
+        let target = ["small", "large"][n % 2];
+        keyed(target).header("target", target).payload(vec![0; [100, 3_000][n / 200 % 2]])
+    };
+    let f = Fixture::answering(RUNS, many(2_000, message), answer);
+    drain(f.relay()).await;
+    let count =
+        |matches: &dyn Fn(&Batch) -> bool| f.requests().iter().filter(|(batch, _)| matches(batch)).count();
+    let (refused, large) = (count(&|it| is_refused(it)), count(&|it| it[0].headers["target"] == "large"));
+    assert!(refused <= 12 && large <= 12, "{refused} refused, {large} to the other: {:?}", f.sizes());
+    f.assert_others_unharmed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_that_are_denied_while_their_request_is_accepted_are_dead_lettered() {
+    let denied = || {
+        PublishError::unavailable("denied")
+            .with_scope(FailureScope::Unknown)
+            .with_hint(posthaste::FailureHint::Denied)
+    };
+    let result = move |record: &Arc<Record>| if record.event_type == "bad" { Err(denied()) } else { Ok(()) };
+    let answer = move |batch: &[_]| BatchOutcome::Each(batch.iter().map(result).collect());
+    let f = Fixture::answering(RUNS, with_odd(20, 20, "bad", &[3, 7, 8, 19]), answer);
+    let running = start(f.relay());
+    pass(secs(40)).await;
+    assert_eq!(running.stop().await.dead, 4);
+    f.assert_others_unharmed();
 }
 
 #[tokio::test(start_paused = true)]

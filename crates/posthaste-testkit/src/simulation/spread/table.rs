@@ -71,6 +71,10 @@ impl Store for Connection {
         self.table().await?.is_pending(record).await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.table().await?.live_reports().await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.writable().await?.settle(request).await
     }

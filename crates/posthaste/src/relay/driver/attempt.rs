@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::shared::Shared;
 use super::tasks::store_call;
 use crate::failpoint;
-use crate::publisher::{BatchOutcome, HANDLER_PANICKED, PublishError, Publisher, no_results};
+use crate::publisher::{BatchOutcome, FailureClass, HANDLER_PANICKED, PublishError, Publisher, no_results};
 use crate::record::Record;
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
 use crate::relay::group::PATIENCE;
@@ -21,6 +21,8 @@ pub(super) struct Attempted {
     pub(super) attempt: Attempt,
     pub(super) result: AttemptResult,
     pub(super) took: Duration,
+    /// After a failure that may count as an attempt: whether another relay can deliver to the destination.
+    pub(super) has_able_peer: Option<bool>,
 }
 
 /// Publishes a record or a batch within the publish timeout. A panic of the publisher becomes a failure.
@@ -29,11 +31,11 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     let prepared = match shared.freshness.known(&attempt, began) {
         _ if attempt.suspect => persist(&shared, relay, &attempt).await,
         Some(true) => Ok(()),
-        None if Box::pin(shared.freshness.check(&shared.store, &attempt)).await => Ok(()),
+        None if Box::pin(shared.freshness.check(&shared, &attempt)).await => Ok(()),
         _ => Err(AttemptResult::Gone),
     };
     if let Err(result) = prepared {
-        return Attempted { attempt, result, took: began.elapsed() };
+        return Attempted { attempt, result, took: began.elapsed(), has_able_peer: None };
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
     let restore = |it: &Attempt| it.record.restored().map_or_else(|| it.record.clone(), Arc::new);
@@ -64,7 +66,23 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     let result =
         result.unwrap_or_else(|_panic| AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)));
     failpoint::hit(failpoint::AFTER_PUBLISH);
-    Attempted { attempt, result, took: began.elapsed() }
+    let (took, mut has_able_peer) = (began.elapsed(), None);
+    if may_count_in_outage(&result) {
+        has_able_peer =
+            Some(Box::pin(shared.peers.can_deliver(&shared.store, relay, &destination.name)).await);
+    }
+    Attempted { attempt, result, took, has_able_peer }
+}
+
+fn may_count_in_outage(result: &AttemptResult) -> bool {
+    let may_count = |error: &PublishError| {
+        error.scope().is_some() && (error.class() == FailureClass::Failed || error.hint().is_some())
+    };
+    match result {
+        AttemptResult::Failed(error) => may_count(error),
+        AttemptResult::Each(results) => results.iter().any(|result| result.as_ref().is_err_and(may_count)),
+        _ => false,
+    }
 }
 
 /// A slow suspect cannot continue beside others: their crash would cost it an attempt. It is rescheduled instead. If it

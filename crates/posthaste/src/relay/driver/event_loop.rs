@@ -238,6 +238,9 @@ impl EventLoop {
         let now = Instant::now().into_std();
         for mut attempted in ended {
             report_results(&self.shared, &mut attempted);
+            if let Some(exists) = attempted.has_able_peer {
+                self.engine.handle(now, Input::AblePeer(attempted.attempt.dest, exists));
+            }
             self.engine.handle(now, Input::Attempted(attempted.attempt, attempted.result));
         }
     }

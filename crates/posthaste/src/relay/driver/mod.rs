@@ -7,6 +7,7 @@ mod heartbeat;
 mod maintenance;
 mod pause_polling;
 mod pauses;
+mod peers;
 mod publish;
 mod report;
 mod sampling;

@@ -154,7 +154,12 @@ async fn run_burst(
     let mut spare = None;
     for attempt in attempts {
         if Instant::now() >= deadline {
-            ended.push(Attempted { attempt, result: AttemptResult::NotStarted, took: Duration::ZERO });
+            ended.push(Attempted {
+                attempt,
+                result: AttemptResult::NotStarted,
+                took: Duration::ZERO,
+                has_able_peer: None,
+            });
             continue;
         }
         let (ticket, future) = (attempt.ticket, attempt::run(shared.clone(), relay, attempt));

@@ -30,7 +30,7 @@ enum Condition {
 
 /// Also applies the user's classifier. A batch that fails as a whole counts as one failure, of its first record.
 pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
-    let Attempted { ref attempt, ref mut result, took } = *attempted;
+    let Attempted { ref attempt, ref mut result, took, .. } = *attempted;
     let (counters, destination) =
         (&shared.counters.by_dest[attempt.dest], &shared.config.destinations[attempt.dest].name);
     let published = |record: &Record| {

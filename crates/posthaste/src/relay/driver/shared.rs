@@ -11,6 +11,7 @@ use tracing::Span;
 
 use super::freshness::{Freshness, is_missing};
 use super::pauses::Pauses;
+use super::peers::Peers;
 use crate::error::Error;
 use crate::health::{DestinationReport, Outage, RelayReport};
 use crate::publisher::Publisher;
@@ -85,6 +86,7 @@ pub(crate) struct Shared {
     pub(super) counters: Counters,
     pub(super) pauses: Pauses,
     pub(super) freshness: Arc<Freshness>,
+    pub(super) peers: Peers,
     /// Locked during a settle, even if the loop that started it has panicked.
     pub(super) settling: Arc<tokio::sync::Mutex<()>>,
     health: Mutex<Health>,
@@ -102,7 +104,8 @@ impl Shared {
         let counters = Counters { by_dest, ..Counters::default() };
         let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
         let (config, pauses, freshness) = (Arc::new(config), Pauses::default(), Arc::default());
-        Self { config, store, publishers, hooks, counters, pauses, freshness, settling, health, stop }
+        let peers = Peers::default();
+        Self { config, store, publishers, hooks, counters, pauses, freshness, peers, settling, health, stop }
     }
 
     #[cfg(test)]

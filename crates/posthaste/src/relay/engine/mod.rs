@@ -129,6 +129,7 @@ impl Engine {
                     self.fetcher.poll_soon(now);
                 }
             }
+            Input::AblePeer(dest, exists) => self.dispatcher.health_mut(dest).has_able_peer = exists,
             Input::Reconfigured(dest) => self.dispatcher.health_mut(dest).end_pauses(now),
             Input::Notified => self.fetcher.notify(now),
             Input::Stop => self.stop(now + self.config.settings.drain_timeout),
@@ -292,8 +293,9 @@ impl Engine {
                 health.end_pauses(now);
             }
             let reach = health.reach();
-            self.actions
-                .extend(health.tick(|| self.ownership.serves(dest), now).then_some(Action::Probe(dest)));
+            // Without a lease, it has not left its lanes to anyone.
+            let has_lanes = || self.ownership.serves(dest) || self.ownership.deadline().is_none();
+            self.actions.extend(health.tick(has_lanes, now).then_some(Action::Probe(dest)));
             self.actions.extend(health.take_notices().map(Action::Report));
             // The renewal reports the change to the other relays.
             self.actions.extend((health.reach() != reach).then_some(Action::RenewLease));
@@ -606,13 +608,13 @@ impl Engine {
     }
 
     fn on_failure(&mut self, mut attempt: Attempt, error: PublishError, now: Instant) {
-        let (dest, record) = (attempt.dest, &attempt.record);
+        let dest = attempt.dest;
         // The publisher may know the target better by now, for example its partition.
-        attempt.group.target = self.dispatcher.group(dest, record).target;
-        let policy = *self.config.retry_policy(dest, record);
-        let target = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
+        let target = self.config.destinations[dest].targets.of(&attempt.record);
+        let policy = *self.config.retry_policy(dest, &attempt.record);
         let health = self.dispatcher.health_mut(dest);
-        let verdict = health.failed(&attempt, &error, &policy, target, (now, &mut self.random));
+        let verdict = health.failed(&mut attempt, &error, &policy, target, (now, &mut self.random));
+        let record = &attempt.record;
         if !attempt.followers.is_empty() {
             return self.on_batch_failure(attempt, &error, verdict, now);
         }
@@ -699,6 +701,7 @@ impl Engine {
         }
         // Such a record blocks its key, or the release of its lane, until the outcome is persisted.
         let is_urgent = outcome != Outcome::Processed
+            || self.fetcher.are_keys_hopping(now)
             || self.buffer.get(attempt.ticket).is_some_and(|record| record.scheduled || record.outdated);
         let settlement = Settlement { record: attempt.record_ref(), outcome };
         self.settler.push(

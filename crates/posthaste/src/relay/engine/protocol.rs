@@ -35,6 +35,8 @@ pub(crate) enum Input {
     IdleSet(bool),
     /// Whether [`Action::Probe`] of this destination succeeded.
     Probed(usize, bool),
+    /// Whether another relay reports that it can deliver to this destination.
+    AblePeer(usize, bool),
     /// The publisher of this destination has new settings.
     Reconfigured(usize),
     /// The store hinted that there may be new records.
@@ -76,6 +78,13 @@ impl TargetId {
     pub(crate) fn of(name: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
+        Self(hasher.finish().max(1))
+    }
+
+    /// The part of this target that only a record's key uses, or only the record if it has no key.
+    pub(crate) fn of_key(self, record: &Record) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (self.0, record.key().ok_or(record.id)).hash(&mut hasher);
         Self(hasher.finish().max(1))
     }
 

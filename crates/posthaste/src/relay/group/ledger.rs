@@ -1,15 +1,18 @@
-//! What the targets of one publisher have told any relay of a group: that they accept records, or that it must wait.
+//! What the targets of one publisher have told any relay of a group: what they accept and refuse, and that it must wait.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 
+use super::evidence::Evidence;
 use crate::publisher::FailureClass;
 
-/// With more targets than this, the acceptances are forgotten and further pauses are not shared.
+/// With more targets than this, the evidence is forgotten and further pauses are not shared.
 const MAX_TARGETS: usize = 16_384;
+/// While others fail, a target that gets no records is assumed to work for this long.
+const IDLE_TRUST: Duration = Duration::from_mins(1);
 
 /// Targets are identified by the hash of their name.
 #[derive(Debug, Default)]
@@ -22,9 +25,20 @@ pub(crate) struct Ledger {
 
 #[derive(Debug, Default)]
 struct Targets {
-    /// The latest start of an attempt that was accepted, and the latest acceptance.
-    accepted: HashMap<u64, (u64, u64)>,
+    evidence: HashMap<u64, Evidence>,
     pauses: HashMap<u64, Pause>,
+    /// The latest acceptance of any target.
+    accepted_at: Option<Instant>,
+}
+
+impl Targets {
+    fn evidence(&mut self, target: u64, now: Instant) -> &mut Evidence {
+        if self.evidence.len() >= MAX_TARGETS {
+            self.evidence.clear();
+            self.pauses.retain(|_, pause| now < pause.until);
+        }
+        self.evidence.entry(target).or_default()
+    }
 }
 
 /// A target's request to send it nothing for a while.
@@ -49,17 +63,27 @@ impl Ledger {
         self.events.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Records an acceptance. It ends a pause that was requested before the attempt `began`.
     pub(crate) fn add_acceptance(&self, target: u64, (began, ended): (u64, u64), now: Instant) {
         let mut targets = self.targets();
-        if targets.accepted.len() >= MAX_TARGETS {
-            targets.accepted.clear();
-            targets.pauses.retain(|_, pause| now < pause.until);
-        }
-        let known = targets.accepted.entry(target).or_default();
-        *known = (known.0.max(began), known.1.max(ended));
-        drop(targets);
-        self.lift(target, began, now);
+        targets.evidence(target, now).accepted(began, ended);
+        targets.accepted_at = Some(now);
+    }
+
+    pub(crate) fn with_evidence<T>(
+        &self,
+        target: u64,
+        now: Instant,
+        f: impl FnOnce(&mut Evidence) -> T,
+    ) -> T {
+        f(self.targets().evidence(target, now))
+    }
+
+    /// Whether every target that was tried fails, or none has accepted anything for long since a failure.
+    pub(crate) fn is_down(&self, since: Instant, now: Instant) -> bool {
+        let targets = self.targets();
+        let works = |it: &Evidence| it.has_accepted() && it.failing_since(now).is_none();
+        targets.accepted_at <= Some(since) && now >= since + IDLE_TRUST
+            || !targets.evidence.values().any(works)
     }
 
     /// Ends a pause that was requested before an attempt `began`.
@@ -70,10 +94,6 @@ impl Ledger {
         {
             self.lifted.fetch_add(1, Ordering::Relaxed);
         }
-    }
-
-    pub(crate) fn acceptance(&self, target: u64) -> Option<(u64, u64)> {
-        self.targets().accepted.get(&target).copied()
     }
 
     pub(crate) fn add_pause(&self, target: u64, pause: Pause) {

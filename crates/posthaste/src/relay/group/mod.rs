@@ -1,6 +1,7 @@
 //! The limits and the knowledge that the relays of a process share. A relay without a group is a group of one.
 
 mod budget;
+mod evidence;
 mod isolation;
 mod ledger;
 mod turns;
@@ -12,6 +13,7 @@ use tokio::sync::Notify;
 
 use self::budget::Budget;
 pub(super) use self::budget::Claim;
+pub(super) use self::evidence::{Blame, Evidence, Failure};
 use self::isolation::Isolation;
 pub(super) use self::isolation::{Order, PATIENCE, Participant, Want};
 pub(super) use self::ledger::{Ledger, Pause};

@@ -3,6 +3,7 @@
 mod clock;
 mod counting_publisher;
 mod messages;
+mod outboxes;
 mod receiver;
 mod routes;
 mod store;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 pub(crate) use self::clock::{JumpingClock, outbox_on_jumping_clock};
 pub(crate) use self::counting_publisher::CountingPublisher;
 pub(crate) use self::messages::*;
+pub(crate) use self::outboxes::Outboxes;
 pub(crate) use self::receiver::{OK, Receiver, Reply};
 pub(crate) use self::routes::*;
 pub(crate) use self::store::{Fault, Op, TestStore};

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use posthaste::{FailureScope, MessageId, PublishError, Publisher, Record, async_trait};
+use posthaste::{
+    FailureClass, FailureHint, FailureScope, MessageId, PublishError, Publisher, Record, async_trait,
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{millis, secs};
@@ -46,6 +48,8 @@ struct State {
 pub(crate) struct Receiver {
     state: Arc<Mutex<State>>,
     path: fn(&Record) -> Option<String>,
+    /// Whether the URL also has the key, as with `/{event_type}/{aggregate_id}`.
+    has_key: bool,
 }
 
 impl Receiver {
@@ -61,7 +65,7 @@ impl Receiver {
             delivered_at,
             is_refusing: false,
         };
-        Self { state: Arc::new(Mutex::new(state)), path: |_| None }
+        Self { state: Arc::new(Mutex::new(state)), path: |_| None, has_key: false }
     }
 
     /// Answers messages of the event type `bad` with `reply`.
@@ -81,9 +85,14 @@ impl Receiver {
         Self { path: |record| Some(record.aggregate.aggregate_id().to_owned()), ..self }
     }
 
-    /// The same receiver with one URL, one for each event type, and one for each key.
-    pub(crate) fn layouts(make: impl Fn() -> Self) -> [Self; 3] {
-        [make(), make().by_event_type(), make().by_key()]
+    /// The key is a part of each target, as with the built-in publishers.
+    pub(crate) fn with_key(self) -> Self {
+        Self { has_key: true, ..self }
+    }
+
+    /// The same receiver with one URL, one for each event type, one for each key, and one for each of both.
+    pub(crate) fn layouts(make: impl Fn() -> Self) -> [Self; 4] {
+        [make(), make().by_event_type(), make().by_key(), make().by_event_type().with_key()]
     }
 
     /// Requests queue for a worker, and are handled even if the relay has timed out.
@@ -127,9 +136,8 @@ impl Receiver {
     }
 }
 
-#[async_trait]
-impl Publisher for Receiver {
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+impl Receiver {
+    async fn post(&self, record: &Record) -> Result<(), PublishError> {
         let (reply, done) = {
             let (mut state, now) = (self.state(), Instant::now());
             state.requests.push((record.id, now));
@@ -144,7 +152,7 @@ impl Publisher for Receiver {
                     *free
                 },
             );
-            (busy.map_or_else(|| (state.script)(&record), Reply::Status), done)
+            (busy.map_or_else(|| (state.script)(record), Reply::Status), done)
         };
         if timeout(TIMEOUT, sleep_until(done)).await.is_err() {
             return Err(self.timeout_error());
@@ -152,6 +160,9 @@ impl Publisher for Receiver {
         let failure = |status| match status {
             429 => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
             503 => PublishError::throttled(None, "HTTP 503").with_scope(FailureScope::Unknown),
+            401 | 404 => PublishError::failed(format!("HTTP {status}"))
+                .with_scope(FailureScope::Unknown)
+                .with_hint(FailureHint::Denied),
             _ => PublishError::failed(format!("HTTP {status}")).with_scope(FailureScope::Unknown),
         };
         match reply {
@@ -170,6 +181,16 @@ impl Publisher for Receiver {
         state.delivered.push(record.id);
         state.delivered_at.insert(record.id, Instant::now());
         Ok(())
+    }
+}
+
+#[async_trait]
+impl Publisher for Receiver {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        self.post(&record).await.map_err(|error| {
+            let is_of_key = self.has_key && error.class() != FailureClass::Unavailable;
+            if is_of_key { error.with_key_target(record.aggregate.aggregate_id()) } else { error }
+        })
     }
 
     fn timeout_error(&self) -> PublishError {

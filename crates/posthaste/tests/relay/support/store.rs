@@ -328,6 +328,10 @@ impl Store for TestStore {
         self.call(Op::BeginAttempt, self.memory.begin_attempt(attempt)).await
     }
 
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.memory().live_reports().await
+    }
+
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.call(Op::Settle, async {
             if request.settlements.iter().any(|one| self.shared.borrow().refused.contains(&one.record.id)) {

@@ -1,6 +1,7 @@
 //! The records in memory, in one sorted queue per key. Only the first record of a key can be dispatched, and
 //! those behind it can join its batch.
 
+mod held;
 mod quota;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -9,11 +10,14 @@ use std::time::Instant;
 
 use hashbrown::{HashMap, HashSet};
 
+pub(super) use self::held::Allowance;
+use self::held::Held;
 pub(super) use self::quota::Quota;
 use super::invariant::ensure;
 use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
+use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
 use crate::relay::group::Order;
 
@@ -72,6 +76,8 @@ pub(super) struct Metadata {
 struct Entry {
     metadata: Metadata,
     record: Option<Arc<Record>>,
+    /// The size of the record, even after it is dropped.
+    bytes: usize,
     serial: u64,
     token: i64,
     admitted_at: Instant,
@@ -122,7 +128,7 @@ struct Share {
     /// Suspects come first.
     ready: VecDeque<MessageId>,
     /// No queue is empty.
-    held: BTreeMap<Group, VecDeque<MessageId>>,
+    held: BTreeMap<Group, Held>,
     /// The requests in flight, and the records in them besides the first.
     in_flight: usize,
     batched: usize,
@@ -130,13 +136,14 @@ struct Share {
 }
 
 impl Share {
-    fn leave(&mut self, stage: Stage, id: MessageId, group: Group) {
-        let remove = |queue: &mut VecDeque<_>| {
-            remove_id(queue, id);
-            queue.is_empty()
+    fn leave(&mut self, stage: Stage, id: MessageId, group: Group, bytes: usize) {
+        let remove = |held: &mut Held| {
+            remove_id(&mut held.ids, id);
+            held.bytes -= bytes;
+            held.ids.is_empty()
         };
         match stage {
-            Stage::Ready => drop(remove(&mut self.ready)),
+            Stage::Ready => remove_id(&mut self.ready, id),
             Stage::Held if self.held.get_mut(&group).is_some_and(remove) => drop(self.held.remove(&group)),
             Stage::InFlight => {
                 self.in_flight -= 1;
@@ -293,7 +300,12 @@ impl Buffer {
     /// The other held and ready records of a record's group, among the oldest `limit` of each queue.
     pub(super) fn peers(&self, id: MessageId, limit: usize) -> impl Iterator<Item = Waiting<'_>> {
         let Metadata { dest, group, .. } = self.entries[&id].metadata;
-        let queues = self.shares[dest].held.get(&group).into_iter().chain([&self.shares[dest].ready]);
+        let queues = self.shares[dest]
+            .held
+            .get(&group)
+            .map(|held| &held.ids)
+            .into_iter()
+            .chain([&self.shares[dest].ready]);
         let others =
             queues.flat_map(move |queue| queue.iter().take(limit)).filter(move |other| **other != id);
         others.filter_map(|other| self.waiting(*other)).filter(move |other| other.group == group)
@@ -301,11 +313,31 @@ impl Buffer {
 
     /// The held records of each group, oldest first.
     pub(super) fn held(&self, dest: usize) -> impl ExactSizeIterator<Item = (Group, &VecDeque<MessageId>)> {
-        self.shares[dest].held.iter().map(|(group, queue)| (*group, queue))
+        self.shares[dest].held.iter().map(|(group, held)| (*group, &held.ids))
     }
 
-    pub(super) fn held_len(&self, dest: usize, group: Group) -> usize {
-        self.shares[dest].held.get(&group).map_or(0, VecDeque::len)
+    pub(super) fn held_size(&self, dest: usize, group: Group) -> Capacity {
+        self.shares[dest].held.get(&group).map_or(Capacity { rows: 0, bytes: 0 }, Held::size)
+    }
+
+    /// Whether a group may hold another record, if necessary in place of older ones.
+    pub(super) fn may_hold(&self, dest: usize, group: Group, record: &Record, allowance: Allowance) -> bool {
+        let (held, bytes) = (self.held_size(dest, group), record.size());
+        let oldest = || self.shares[dest].held.get(&group)?.ids.front().map(|id| self.position(*id));
+        allowance.covers(Capacity { rows: held.rows + 1, bytes: held.bytes + bytes })
+            || allowance.keeps_newest
+                && allowance.covers(Capacity { rows: 1, bytes })
+                && oldest() < Some(record.position)
+    }
+
+    pub(super) fn position(&self, id: MessageId) -> Position {
+        self.entries[&id].metadata.position
+    }
+
+    pub(super) fn hold_ready(&mut self, dest: usize) {
+        while let Some(id) = self.shares[dest].ready.front().copied() {
+            self.hold(id);
+        }
     }
 
     /// Moves a record from the ready queue, if it is there, to the queue of its group.
@@ -315,15 +347,37 @@ impl Buffer {
         }
     }
 
-    /// The held records beyond the allowance of their group, newest first.
+    /// The held records beyond the allowance of their group.
     pub(super) fn overflow(
-        &self,
-        allowance: impl Fn(usize, Group) -> Option<usize>,
+        &mut self,
+        allowance: impl Fn(&Self, usize, Group) -> Option<Allowance>,
     ) -> Vec<(MessageId, Metadata)> {
-        let groups = (0..self.shares.len()).flat_map(|dest| self.held(dest).map(move |group| (dest, group)));
-        let excess = groups
-            .filter_map(|(dest, (group, queue))| Some(queue.iter().skip(allowance(dest, group)?).rev()));
-        excess.flatten().map(|id| (*id, self.entries[id].metadata.clone())).collect()
+        let groups =
+            (0..self.shares.len()).flat_map(|dest| self.held(dest).map(move |(group, _)| (dest, group)));
+        let exceeded = |(dest, group)| {
+            Some((
+                dest,
+                group,
+                allowance(self, dest, group).filter(|it| !it.covers(self.held_size(dest, group)))?,
+            ))
+        };
+        let mut excess = Vec::new();
+        for (dest, group, allowance) in groups.filter_map(exceeded).collect::<Vec<_>>() {
+            let Some(held) = self.shares[dest].held.get_mut(&group) else { continue };
+            let (mut size, mut ids) = (held.size(), held.ids.make_contiguous());
+            if allowance.keeps_newest {
+                ids.sort_by_cached_key(|id| self.entries[id].metadata.position);
+            }
+            while !allowance.covers(size)
+                && let Some(id) =
+                    if allowance.keeps_newest { ids.split_off_first_mut() } else { ids.split_off_last_mut() }
+            {
+                let entry = &self.entries[&*id];
+                size = Capacity { rows: size.rows - 1, bytes: size.bytes - entry.bytes };
+                excess.push((*id, entry.metadata.clone()));
+            }
+        }
+        excess
     }
 
     /// The record that was admitted first.
@@ -402,7 +456,8 @@ impl Buffer {
         let Record { id, lane, position, held_back: scheduled, .. } = record;
         let metadata =
             Metadata { lane, position, key: record.key().cloned(), dest, group, scheduled, outdated: false };
-        self.shares[dest].quota.add(record.size());
+        let bytes = record.size();
+        self.shares[dest].quota.add(bytes);
         self.serial += 1;
         let (record, serial) = (Some(Arc::new(record)), self.serial);
         let (admitted_at, request, stage) = (now, 0, Stage::Queued);
@@ -411,6 +466,7 @@ impl Buffer {
             Entry {
                 metadata,
                 record,
+                bytes,
                 serial,
                 token,
                 admitted_at,
@@ -455,13 +511,18 @@ impl Buffer {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.stage != stage) else { return };
         let (share, suspect, group) =
             (&mut self.shares[entry.metadata.dest], entry.suspect, entry.metadata.group);
-        share.leave(std::mem::replace(&mut entry.stage, stage), id, group);
+        let bytes = entry.bytes;
+        share.leave(std::mem::replace(&mut entry.stage, stage), id, group, bytes);
         match stage {
             Stage::Ready if suspect => {
                 share.ready.insert(share.ready.partition_point(|other| self.entries[other].suspect), id);
             }
             Stage::Ready => share.ready.push_back(id),
-            Stage::Held => share.held.entry(group).or_default().push_back(id),
+            Stage::Held => {
+                let held = share.held.entry(group).or_default();
+                held.ids.push_back(id);
+                held.bytes += bytes;
+            }
             Stage::InFlight => {
                 share.in_flight += 1;
                 if group.target != TargetId::NONE {
@@ -680,7 +741,7 @@ impl Buffer {
                 entries().filter(|entry| entry.is_counted).count(),
                 entries().filter_map(|entry| entry.record.as_deref()).map(Record::size).sum(),
             );
-            let held = share.held.values().map(VecDeque::len).sum();
+            let held = share.held.values().map(|held| held.ids.len()).sum();
             let lengths = [share.ready.len(), held, share.in_flight, share.batched];
             ensure(
                 lengths == [Stage::Ready, Stage::Held, Stage::InFlight, Stage::Batched].map(count),

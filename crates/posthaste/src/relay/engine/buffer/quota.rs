@@ -119,9 +119,8 @@ impl Quota {
         self.keys -= 1;
     }
 
-    /// The size of the share.
-    pub(crate) fn rows(&self) -> usize {
-        self.share.rows
+    pub(crate) fn share(&self) -> Capacity {
+        self.share
     }
 
     /// Whether one more record fits. The last one may exceed the share of bytes.

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::relay::engine::buffer::Buffer;
+use crate::relay::capacity::Capacity;
+use crate::relay::engine::buffer::{Allowance, Buffer};
 use crate::relay::engine::health::Health;
 use crate::relay::engine::protocol::{Group, TargetId};
 
@@ -11,7 +12,7 @@ pub(crate) const TARGET_CURSORS: usize = 4;
 /// A target that has accepted nothing for this long loses its cursor to one that needs it.
 const CURSOR_IDLE: Duration = Duration::from_secs(30);
 
-/// How many records of a group may be held in memory. `None`: only the share limits them.
+/// What a group may hold in memory. `None`: only the share limits it.
 ///
 /// The groups that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
 pub(super) fn allowance(
@@ -20,20 +21,22 @@ pub(super) fn allowance(
     dest: usize,
     group: Group,
     now: Instant,
-) -> Option<usize> {
-    if group == Group::default() {
+) -> Option<Allowance> {
+    // The oldest records say nothing about the rest, so they must not keep the newest from being read.
+    let keeps_newest = health.needs_newest(group);
+    if group == Group::default() && !keeps_newest {
         return None;
     }
-    let part = || {
-        let groups = buffer.held(dest).len().max(health.failing_targets()).max(2);
-        buffer.quota(dest).rows() / (4 * groups)
-    };
+    let groups = buffer.held(dest).len().max(health.failing_targets()).max(2);
     let may_delay_others = || buffer.quota(dest).is_congested() || health.is_failing(group.target);
-    match health.probe_at(group) {
-        Some(probe_at) => Some(part().max(usize::from(now >= probe_at))),
-        None if may_delay_others() && buffer.held_len(dest, group) > 0 => Some(part().max(1)),
-        None => None,
-    }
+    let takes_one = match health.probe_at(group) {
+        Some(probe_at) => now >= probe_at || keeps_newest && groups == 2,
+        None if keeps_newest || may_delay_others() && buffer.held_size(dest, group).rows > 0 => true,
+        None => return None,
+    };
+    let share = buffer.quota(dest).share();
+    let size = Capacity { rows: share.rows / (4 * groups), bytes: share.bytes / (4 * groups) };
+    Some(Allowance { size, takes_one, keeps_newest })
 }
 
 /// The targets that have a cursor, and when each last accepted a record.

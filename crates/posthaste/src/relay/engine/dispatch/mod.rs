@@ -11,10 +11,11 @@ pub(super) use self::allowance::TARGET_CURSORS;
 use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
 use self::recovery::Recovery;
-use super::buffer::{Buffer, Pick, Waiting};
+use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
 use super::health::Health;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
 use crate::id::MessageId;
+use crate::publisher::Batching;
 use crate::record::Record;
 use crate::relay::config::Config;
 use crate::relay::group::Place;
@@ -155,12 +156,21 @@ impl Dispatcher {
         let health = &self.gates[dest].health;
         let limit_of = |it: Waiting<'_>| {
             let is_alone = it.record.attempts > 0 || it.group.is_repeat || it.is_suspect;
-            if is_alone { 1 } else { health.batch_limit(it.record.id) }
+            if is_alone { 1 } else { health.message_limit(it.record.id) }
         };
         let batching = self.config.destinations[dest].batching.as_ref();
-        let fill = |batching| {
+        let fill = |batching: &Batching| {
             let first = buffer.waiting(first).filter(|it| !health.is_blocked(it.group))?;
-            Some(Batch::fill(first, batching, (buffer, dest), limit_of, limiter, now))
+            let limit = health.batch_limit(first.group.target);
+            let batching = batching.max_bytes(batching.max_bytes.min(limit.bytes));
+            Some(Batch::fill(
+                first,
+                &batching,
+                (buffer, dest),
+                |it| limit_of(it).min(limit.rows),
+                limiter,
+                now,
+            ))
         };
         let batch = batching.filter(|_| self.recovery.allows_batches()).and_then(fill);
         batch.unwrap_or_else(|| Batch::single(first, limiter, now))
@@ -193,7 +203,7 @@ impl Dispatcher {
         let held =
             buffer.held(dest).filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
                 Pick::Oldest => queue.front().copied(),
-                Pick::Newest => queue.back().copied(),
+                Pick::Newest => queue.iter().copied().max_by_key(|id| buffer.position(*id)),
             });
         held.chain(ready).reduce(|first, second| buffer.earlier(first, second))
     }
@@ -211,17 +221,27 @@ impl Dispatcher {
             .targets
             .of(record)
             .map_or(TargetId::NONE, |name| TargetId::of(&name));
-        Group { target, is_repeat: self.gates[dest].health.has_failed(record.id) }
+        self.gates[dest].health.group(target, record)
     }
 
-    /// How many records of a group may be held in memory, if that is limited.
+    /// The held records that must return to the table.
+    pub(super) fn overflow(&self, buffer: &mut Buffer, now: Instant) -> Vec<(MessageId, Metadata)> {
+        for (dest, gate) in self.gates.iter().enumerate() {
+            if gate.health.needs_newest(Group::default()) {
+                buffer.hold_ready(dest);
+            }
+        }
+        buffer.overflow(|buffer, dest, group| self.allowance(dest, group, buffer, now))
+    }
+
+    /// What a group may hold in memory, if that is limited.
     pub(super) fn allowance(
         &self,
         dest: usize,
         group: Group,
         buffer: &Buffer,
         now: Instant,
-    ) -> Option<usize> {
+    ) -> Option<Allowance> {
         allowance(&self.gates[dest].health, buffer, dest, group, now)
     }
 
@@ -246,10 +266,8 @@ impl Dispatcher {
         let dest = cursor / TARGET_CURSORS;
         let Some(target) = self.gates[dest].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
         let group = Group { target, is_repeat: false };
-        self.allowance(dest, group, buffer, now).map_or(usize::MAX, |allowance| {
-            let free = allowance.saturating_sub(buffer.held_len(dest, group));
-            if free * 2 >= allowance { free } else { 0 }
-        })
+        self.allowance(dest, group, buffer, now)
+            .map_or(usize::MAX, |it| it.demand(buffer.held_size(dest, group)))
     }
 
     /// Returns whether the destination was paused or resumed by this call.

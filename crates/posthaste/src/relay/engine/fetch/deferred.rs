@@ -123,6 +123,13 @@ impl Deferred {
         shared
     }
 
+    /// Makes a key that has its own cursor wait for a sweep.
+    pub(super) fn block(&mut self, key: &Key) {
+        if let Some((Cursor::Key(_), span)) = self.find(key) {
+            self.assign(key, Cursor::NextSweep, span);
+        }
+    }
+
     /// Gives a key that waits for a sweep its own cursor, because the row that blocked it is buffered or settled.
     pub(super) fn unblock(&mut self, key: &Key) {
         if let Some((Cursor::Sweep | Cursor::NextSweep, span)) = self.find(key) {

@@ -53,6 +53,8 @@ pub(super) struct PageContext<'a> {
     pub(super) now: Instant,
     /// The records admitted, by destination.
     pub(super) admitted: Vec<usize>,
+    /// Whether a sweep admitted a key of a lane that is shared with another relay.
+    pub(super) has_hopped: bool,
 }
 
 /// The part of a lane that a page accounts for.
@@ -89,6 +91,8 @@ struct Placement {
 /// Why a record is not admitted.
 enum Refusal {
     Unrouted,
+    /// Another relay serves its destination in this lane.
+    Elsewhere,
     Deferred(Cursor),
     /// Its target has used up its allowance.
     Target(Cursor),
@@ -99,6 +103,8 @@ pub(super) struct LaneReader {
     lane: Lane,
     /// The lease token for each destination that this relay serves in the lane.
     tokens: Vec<Option<i64>>,
+    /// Whether it has had rows for another relay.
+    is_shared: bool,
     revision: Option<i64>,
     tail: Tail,
     due: DueSearch,
@@ -117,6 +123,7 @@ impl LaneReader {
         Self {
             lane,
             tokens,
+            is_shared: false,
             revision: None,
             tail,
             due,
@@ -433,6 +440,8 @@ impl LaneReader {
                     if let Some(key) = record.key().filter(|_| record.held_back) {
                         self.deferred.unblock(key);
                     }
+                    context.has_hopped |=
+                        context.job == Job::Sweep && record.key().is_some() && self.is_shared && !is_held;
                     let id = record.id;
                     context.buffer.insert(record, dest, group, token, context.now);
                     if is_held {
@@ -443,6 +452,10 @@ impl LaneReader {
                 }
                 Err(Refusal::Unrouted) => {
                     self.count_unrouted(&record, known, context);
+                    Cursor::NextSweep
+                }
+                Err(Refusal::Elsewhere) => {
+                    self.is_shared = true;
                     Cursor::NextSweep
                 }
                 Err(Refusal::Target(cursor)) if record.key().is_none() && !record.held_back => {
@@ -505,10 +518,10 @@ impl LaneReader {
         }
         let dest = match context.routing.of(record) {
             Routed::To(dest) => dest,
-            Routed::Elsewhere => return Err(Refusal::Deferred(Cursor::NextSweep)),
+            Routed::Elsewhere => return Err(Refusal::Elsewhere),
             Routed::Unrouted => return Err(Refusal::Unrouted),
         };
-        let token = self.tokens[dest].ok_or(Refusal::Deferred(Cursor::NextSweep))?;
+        let token = self.tokens[dest].ok_or(Refusal::Elsewhere)?;
         if record.key().is_some_and(|key| context.buffer.key_capacity(key, dest) == 0) {
             return Err(Refusal::Deferred(Cursor::Key(Some(dest))));
         }
@@ -524,7 +537,7 @@ impl LaneReader {
         }
         let group = context.dispatcher.group(dest, record);
         let allowance = context.dispatcher.allowance(dest, group, context.buffer, context.now);
-        if allowance.is_some_and(|allowance| context.buffer.held_len(dest, group) >= allowance) {
+        if allowance.is_some_and(|allowance| !context.buffer.may_hold(dest, group, record, allowance)) {
             let cursor = context.dispatcher.defer(dest, group, record.held_back, context.now);
             return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
         }
@@ -601,6 +614,13 @@ impl LaneReader {
             }
             None => self.deferred.defer_unkeyed(Cursor::Destination(record.dest), record.position),
         }
+    }
+
+    /// Leaves a key to the search for due rows, because this row now blocks it. The key's own cursor would wait for capacity
+    /// for its later rows, and the search skips keys that have one.
+    pub(super) fn block(&mut self, buffer: &mut Buffer, key: &Key, position: Position) {
+        self.evict(buffer, key, position, Cursor::NextSweep);
+        self.deferred.block(key);
     }
 
     /// Resumes a key after a scheduled row was settled, which may make its later rows deliverable.

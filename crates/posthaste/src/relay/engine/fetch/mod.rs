@@ -225,6 +225,11 @@ impl Fetcher {
         self.poll.soon(now);
     }
 
+    /// Whether keys are passing between this relay and others, which then wait for its outcomes.
+    pub(super) fn are_keys_hopping(&self, now: Instant) -> bool {
+        self.sweep.are_keys_hopping(now)
+    }
+
     /// Whether an operator has changed the revision of a lane since the last call.
     pub(super) fn take_revised(&mut self) -> bool {
         std::mem::take(&mut self.is_revised)
@@ -246,9 +251,7 @@ impl Fetcher {
                     state == RowState::Unknown || record.outdated && state != RowState::Processed;
                 match &record.key {
                     _ if is_unknown => lane.reread(buffer, &record),
-                    Some(key) if state == RowState::Blocking => {
-                        lane.evict(buffer, key, record.position, Cursor::NextSweep);
-                    }
+                    Some(key) if state == RowState::Blocking => lane.block(buffer, key, record.position),
                     Some(key) if record.scheduled => lane.unblock(key),
                     _ => {}
                 }
@@ -278,7 +281,7 @@ impl Fetcher {
                 }
             }
         }
-        for (id, record) in buffer.overflow(|dest, group| dispatcher.allowance(dest, group, buffer, now)) {
+        for (id, record) in dispatcher.overflow(buffer, now) {
             let cursor = dispatcher.defer(record.dest, record.group, record.scheduled, now);
             if let Some(lane) = self.lanes.get_mut(&record.lane) {
                 lane.evict_waiting(buffer, id, &record, cursor.map_or(Cursor::NextSweep, Cursor::Target));
@@ -556,6 +559,7 @@ impl Fetcher {
             took: took.clamp(MIN_FETCH_COST, MAX_FETCH_COST),
             now,
             admitted: vec![0; plan.capacities.len()],
+            has_hopped: false,
         };
         for part in &plan.lanes {
             if let Some((lane, page)) = self.lanes.get_mut(&part.scan.lane).zip(pages.remove(&part.scan.lane))
@@ -563,10 +567,16 @@ impl Fetcher {
                 lane.receive(part, page, &mut context);
             }
         }
-        let admitted = context.admitted;
+        let PageContext { admitted, has_hopped, .. } = context;
+        if has_hopped {
+            self.sweep.hopped(now);
+        }
         self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), total_lanes, now);
         if plan.is_poll {
             self.begin_sweep(buffer, dispatcher, now);
+        }
+        if self.sweep.are_keys_hopping(now) {
+            self.poll.not_after(self.sweep.due_at(now).max(now + MIN_FETCH_COST));
         }
         Some(Received { admitted, took, is_saturated })
     }
@@ -611,7 +621,7 @@ impl Fetcher {
     }
 
     fn begin_sweep(&mut self, buffer: &Buffer, dispatcher: &Dispatcher, now: Instant) {
-        if self.sweep.is_due(now)
+        if now >= self.sweep.due_at(now)
             && self.lanes.values().all(|lane| lane.deferred().remaining(Cursor::Sweep).is_none())
         {
             let is_stuck = |cursor| match cursor {

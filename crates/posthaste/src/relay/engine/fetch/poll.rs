@@ -81,6 +81,10 @@ impl Poll {
         (self.at, self.active_at) = (self.at.min(now + IMMEDIATE), now);
     }
 
+    pub(super) fn not_after(&mut self, at: Instant) {
+        self.at = self.at.min(at);
+    }
+
     /// Records that another kind of fetch found work, which indicates a backlog.
     pub(super) fn found_backlog(&mut self, now: Instant) {
         (self.at, self.active_at) = (self.at.min(now + self.interval), now);

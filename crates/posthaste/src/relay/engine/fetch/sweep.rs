@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between sweeps is at least this many times the cost of the last one.
 const COOLDOWN_FACTOR: u32 = 20;
-/// The same two limits for a sweep that a target is waiting for.
+/// The same two limits for a sweep that a target is waiting for, and while keys pass between relays.
 const HURRIED: (Duration, u32) = (Duration::from_millis(50), 2);
+/// After a key has come back from another relay, the interval is the time since then divided by this.
+const HOP_BACKOFF: u32 = 4;
 /// The minimum assumed cost of loading a row again.
 const ROW_COST: Duration = Duration::from_micros(10);
 /// A fetch of a sweep should take no longer than this, or than four other fetches. An old snapshot can keep many settled
@@ -19,17 +21,38 @@ pub(super) struct SweepPacer {
     last_active: Option<Instant>,
     cost: Duration,
     is_hurried: bool,
+    /// When a key last came back from another relay.
+    hopped_at: Option<Instant>,
     max_lanes: usize,
 }
 
 impl SweepPacer {
     pub(super) fn new(now: Instant) -> Self {
-        Self { last_active: Some(now), cost: Duration::ZERO, is_hurried: false, max_lanes: usize::MAX }
+        Self {
+            last_active: Some(now),
+            cost: Duration::ZERO,
+            is_hurried: false,
+            hopped_at: None,
+            max_lanes: usize::MAX,
+        }
     }
 
-    pub(super) fn is_due(&self, now: Instant) -> bool {
-        let (interval, factor) = if self.is_hurried { HURRIED } else { (MIN_INTERVAL, COOLDOWN_FACTOR) };
-        self.last_active.is_none_or(|at| now >= at + interval.max(self.cost * factor))
+    pub(super) fn due_at(&self, now: Instant) -> Instant {
+        let (interval, factor) = match self.hopped_at.filter(|_| self.are_keys_hopping(now)) {
+            _ if self.is_hurried => HURRIED,
+            Some(at) => (HURRIED.0.max((now - at) / HOP_BACKOFF), HURRIED.1),
+            None => (MIN_INTERVAL, COOLDOWN_FACTOR),
+        };
+        self.last_active.map_or(now, |at| at + interval.max(self.cost * factor))
+    }
+
+    pub(super) fn hopped(&mut self, now: Instant) {
+        self.hopped_at = Some(now);
+    }
+
+    /// A key that has just come back from another relay is likely to do so again.
+    pub(super) fn are_keys_hopping(&self, now: Instant) -> bool {
+        self.hopped_at.is_some_and(|at| now < at + MIN_INTERVAL * HOP_BACKOFF)
     }
 
     /// Shortens the interval before the next sweep.

@@ -58,6 +58,7 @@ impl Harness {
             took: MIN_FETCH_COST,
             now: self.now,
             admitted: vec![0],
+            has_hopped: false,
         };
         self.lane.receive(&plan, page, &mut context);
         self.lane.check();

@@ -45,6 +45,7 @@ pub(super) enum Basis {
 pub(super) struct Trip<'a> {
     pub(super) attempt: &'a Attempt,
     pub(super) error: &'a PublishError,
+    pub(super) class: FailureClass,
     pub(super) basis: Basis,
     pub(super) blocks: Blocks,
     /// The shortest pause, which rations probes while many targets fail.
@@ -204,7 +205,7 @@ impl Breaker {
         let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
         if is_new_evidence || trip.basis >= self.basis {
             trip.error.reason().clone_into(&mut self.reason);
-            (self.class, self.basis) = (trip.error.class(), trip.basis);
+            (self.class, self.basis) = (trip.class, trip.basis);
         }
         self.blocks = if is_new_evidence { trip.blocks } else { self.blocks.max(trip.blocks) };
         // An attempt that was accepted just before the destination declared an outage does not end it.
@@ -253,7 +254,15 @@ mod tests {
     ) -> Option<Duration> {
         let basis = if error.scope().is_some() { Basis::Target } else { Basis::Destination };
         let attempt = &Attempt::numbered(began);
-        let trip = Trip { attempt, error, basis, blocks: Blocks::All, min_pause: Duration::ZERO, number };
+        let trip = Trip {
+            attempt,
+            error,
+            class: error.class(),
+            basis,
+            blocks: Blocks::All,
+            min_pause: Duration::ZERO,
+            number,
+        };
         breaker.trip(&trip, now, &mut fastrand::Rng::with_seed(number))
     }
 

@@ -4,14 +4,19 @@ use std::time::Instant;
 
 use super::breaker::{Basis, Breaker};
 use super::concurrency::{Bounds, Concurrency};
-use super::evidence::Evidence;
+use super::decision::FAILURES_FOR_OUTAGE;
 use crate::relay::engine::buffer::Pick;
-use crate::relay::engine::protocol::{Attempt, Ticket};
+use crate::relay::engine::protocol::{Attempt, TargetId, Ticket};
 
 #[derive(Debug)]
 pub(super) struct Circuit {
     pub(super) concurrency: Concurrency,
-    pub(super) evidence: Evidence,
+    /// The latest start of an attempt that was accepted.
+    newest_accepted: u64,
+    /// The timeouts since it accepted a record that was not chosen for being the newest.
+    pub(super) timeouts: usize,
+    /// The target that it is a part of, if only one key uses it.
+    pub(super) parent: Option<TargetId>,
     /// Set during an outage.
     pub(super) breaker: Option<Breaker>,
     /// Whether rows were left to the next sweep since a record was accepted.
@@ -20,8 +25,15 @@ pub(super) struct Circuit {
 
 impl Circuit {
     pub(super) fn new(bounds: Bounds, now: Instant) -> Self {
-        let (concurrency, evidence) = (Concurrency::new(bounds, now), Evidence::default());
-        Self { concurrency, evidence, breaker: None, has_swept_rows: false }
+        let concurrency = Concurrency::new(bounds, now);
+        Self {
+            concurrency,
+            newest_accepted: 0,
+            timeouts: 0,
+            parent: None,
+            breaker: None,
+            has_swept_rows: false,
+        }
     }
 
     /// The breaker, if it makes such records wait.
@@ -42,9 +54,33 @@ impl Circuit {
         if !breaker.blocks(false) && in_flight >= self.concurrency.limit() {
             return None;
         }
-        // The newest record is the least likely to resemble those that failed.
-        let pick = if is_repeat || breaker.basis() > Basis::Inferred { Pick::Oldest } else { Pick::Newest };
+        let pick = if !is_repeat && self.probes_newest() { Pick::Newest } else { Pick::Oldest };
         breaker.may_probe(is_repeat, is_in_flight, now).then_some(pick)
+    }
+
+    /// Whether an outage is only inferred. The newest record is then the least likely to resemble those that failed.
+    fn probes_newest(&self) -> bool {
+        self.blocker(false).is_some_and(|breaker| breaker.basis() == Basis::Inferred)
+    }
+
+    /// Whether only the newest records may succeed.
+    pub(super) fn needs_newest(&self) -> bool {
+        self.probes_newest() || self.timeouts >= FAILURES_FOR_OUTAGE
+    }
+
+    /// Whether an attempt that began after this one was accepted.
+    pub(super) fn has_overtaken(&self, attempt: &Attempt) -> bool {
+        self.newest_accepted > attempt.start.number
+    }
+
+    /// Records a success. Returns the breaker of the outage that it ends.
+    pub(super) fn accepted(&mut self, attempt: &Attempt, bounds: Bounds, now: Instant) -> Option<Breaker> {
+        self.newest_accepted = self.newest_accepted.max(attempt.start.number);
+        if !self.probes_newest() && !self.concurrency.is_extra(attempt.start) {
+            self.timeouts = 0;
+        }
+        self.concurrency.accepted(attempt.start, bounds, now);
+        self.close(attempt, bounds)
     }
 
     /// When `permit` may change without any input.
@@ -62,7 +98,7 @@ impl Circuit {
 
     /// Records a failure. It ends a silence, unless later attempts have shown that there is no queue.
     pub(super) fn failed(&mut self, attempt: &Attempt, now: Instant) {
-        if !self.evidence.has_overtaken(attempt.start.number) {
+        if !self.has_overtaken(attempt) {
             self.concurrency.end_silence(now);
         }
     }

@@ -82,6 +82,11 @@ impl Concurrency {
         self.silent_since.checked_add(exponential(self.silence(), extras, Duration::MAX))
     }
 
+    /// Whether this is the latest attempt beyond the limit.
+    pub(super) fn is_extra(&self, start: Start) -> bool {
+        start.number == self.latest_extra
+    }
+
     fn silence(&self) -> Duration {
         MIN_SILENCE.max(self.fastest.unwrap_or_default() * 2)
     }
@@ -109,7 +114,7 @@ impl Concurrency {
                 .timeout
                 .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
         };
-        if start.number == self.latest_extra && is_within(1) {
+        if self.is_extra(start) && is_within(1) {
             self.may_start_extra = true;
             if has_overtaken {
                 // The slots are taken by slow records, not by a queue.
@@ -146,16 +151,18 @@ impl Concurrency {
         (self.silent_since, self.extras) = (now, 0);
     }
 
+    /// Whether the limit can be lower than when an attempt started.
+    pub(super) fn can_reduce(&self, start: Start) -> bool {
+        start.number <= self.reduced_at || self.limit > 1
+    }
+
     /// Divides the limit, once for all attempts that were in flight together. `latest` is the number of the latest event.
-    /// Returns `false` if the attempt started at the lowest limit.
-    pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) -> bool {
-        let is_lower = start.number <= self.reduced_at || self.limit > 1;
+    pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) {
         if start.number > self.reduced_at {
             self.limit = (self.limit / divisor).max(1);
             (self.slow_growth, self.accepts, self.reduced_at) =
                 (Some((self.limit, now + SLOW_GROWTH_PERIOD)), 0, latest);
         }
-        is_lower
     }
 
     /// Ramps up again after an outage.
@@ -199,7 +206,7 @@ mod tests {
     fn one_overload_cuts_the_limit_once_and_growth_is_then_slow() {
         let at = crate::clock::test_instant();
         let mut concurrency = Concurrency::new(Bounds { initial: 64, ..BOUNDS }, at);
-        assert!((1..=64).all(|number| concurrency.reduce(Start { number, at }, 4, 64, at)));
+        (1..=64).for_each(|number| concurrency.reduce(Start { number, at }, 4, 64, at));
         assert_eq!(rounds(&mut concurrency, 1_000, &[10; 3]), [17, 18, 19]);
     }
 

@@ -4,20 +4,23 @@ use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 
-use super::evidence::Failure;
+use super::decision::Charge;
 use crate::id::MessageId;
+use crate::relay::engine::protocol::TargetId;
+use crate::relay::group::Failure;
 
 const MAX_MESSAGES: usize = 65_536;
 const POISON_MEMORY: Duration = Duration::from_secs(30);
+/// A grace period of the publisher begins again if no message has needed it for this long.
+const REFUSAL_MEMORY: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct History {
-    pub(super) since: Instant,
+    pub(super) target: TargetId,
     pub(super) failures: u32,
     /// The latest failure as the destination and as the target judged it.
     pub(super) latest: [Failure; 2],
-    /// That was its first failure, which went uncounted for lack of evidence.
-    pub(super) is_uncounted: bool,
+    pub(super) charge: Charge,
 }
 
 #[derive(Debug, Default)]
@@ -25,6 +28,8 @@ pub(super) struct Histories {
     messages: HashMap<MessageId, History>,
     /// How many messages were blamed for their second failure, and when the last one was.
     poison: Option<(usize, Instant)>,
+    /// The first and the latest failure of each target that had a grace period of the publisher.
+    refusals: HashMap<TargetId, (Instant, Instant)>,
 }
 
 impl Histories {
@@ -39,19 +44,30 @@ impl Histories {
         self.messages.insert(id, history);
     }
 
-    /// Ensures that the latest failure of a message is not counted later.
-    pub(super) fn excuse(&mut self, id: MessageId) {
-        self.messages.entry(id).and_modify(|history| history.is_uncounted = false);
-    }
-
-    pub(super) fn dead_lettered(&mut self, id: MessageId) {
-        self.messages.remove(&id);
+    /// Returns whether it had a history.
+    pub(super) fn dead_lettered(&mut self, id: MessageId) -> bool {
+        self.messages.remove(&id).is_some()
     }
 
     pub(super) fn accepted(&mut self, id: MessageId) {
-        if !self.messages.is_empty() && self.messages.remove(&id).is_some() {
+        if !self.messages.is_empty()
+            && let Some(history) = self.messages.remove(&id)
+        {
             self.poison = None;
+            // Only a message that had failed ends the period, because a target may accept some and never others.
+            self.refusals.remove(&history.target);
         }
+    }
+
+    /// Records a failure with a grace period of the publisher. Returns how long the target has had those.
+    pub(super) fn refused(&mut self, target: TargetId, now: Instant) -> Duration {
+        if self.refusals.len() >= MAX_MESSAGES {
+            self.refusals.clear();
+        }
+        let known = self.refusals.get(&target).filter(|(_, latest)| now < *latest + REFUSAL_MEMORY);
+        let since = known.map_or(now, |(first, _)| *first);
+        self.refusals.insert(target, (since, now));
+        now - since
     }
 
     pub(super) fn add_poison(&mut self, now: Instant) {

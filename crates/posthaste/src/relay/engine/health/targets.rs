@@ -63,6 +63,12 @@ impl Targets {
         self.failing.contains_key(&target)
     }
 
+    /// Whether any target has shown more than a single error.
+    pub(super) fn is_confirmed(&self) -> bool {
+        let breaker = |target: &TargetId| self.get(*target)?.breaker.as_ref();
+        self.failing.keys().filter_map(breaker).any(Breaker::is_confirmed)
+    }
+
     /// The shortest pause of a failing target.
     pub(super) fn shared_pause(&self) -> Duration {
         let others = u32::try_from(self.failing.len().saturating_sub(1)).unwrap_or(u32::MAX);

@@ -1,0 +1,45 @@
+//! Finds out whether another relay can deliver where this one fails. The fault may then be this relay's, such as a wrong token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::tasks::store_call;
+use crate::health::{Reach, StoredReport};
+use crate::store::{RelayId, Store};
+
+/// How long the reports serve further failures.
+const VALIDITY: Duration = Duration::from_millis(250);
+/// A database that does not answer delays a failure by this long.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Peers(Mutex<(Option<Instant>, Vec<StoredReport>)>);
+
+impl Peers {
+    /// If the store does not answer, the previous reports apply.
+    pub(super) async fn can_deliver(
+        &self,
+        store: &Arc<dyn Store>,
+        relay: RelayId,
+        destination: &str,
+    ) -> bool {
+        let (read_at, reports) = &mut *self.0.lock().await;
+        if read_at.is_none_or(|at| at.elapsed() >= VALIDITY) {
+            let store = store.clone();
+            if let Ok(Ok(current)) =
+                timeout(TIMEOUT, store_call(async move { store.live_reports().await })).await
+            {
+                *reports = current;
+                reports.retain(|stored| stored.relay != relay.to_string());
+            }
+            *read_at = Some(Instant::now());
+        }
+        reports
+            .iter()
+            .filter_map(|stored| stored.report.destination(destination))
+            .any(|it| it.reach == Reach::Reachable)
+    }
+}

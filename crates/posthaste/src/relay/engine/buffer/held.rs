@@ -1,0 +1,41 @@
+//! The first records of the keys that wait for one target, and how many of them may stay in memory.
+
+use std::collections::VecDeque;
+
+use crate::id::MessageId;
+use crate::relay::capacity::Capacity;
+
+#[derive(Debug, Default)]
+pub(super) struct Held {
+    pub(super) ids: VecDeque<MessageId>,
+    pub(super) bytes: usize,
+}
+
+impl Held {
+    pub(super) fn size(&self) -> Capacity {
+        Capacity { rows: self.ids.len(), bytes: self.bytes }
+    }
+}
+
+/// The part of a destination's share that the held records of one group may fill.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Allowance {
+    pub(crate) size: Capacity,
+    /// One record may stay, whatever its size.
+    pub(crate) takes_one: bool,
+    /// Newer records replace older ones, which wait in the table.
+    pub(crate) keeps_newest: bool,
+}
+
+impl Allowance {
+    pub(crate) fn covers(&self, held: Capacity) -> bool {
+        held.rows <= usize::from(self.takes_one)
+            || held.rows <= self.size.rows && held.bytes <= self.size.bytes
+    }
+
+    /// How many more records are worth reading: none unless half of the allowance is free.
+    pub(crate) fn demand(&self, held: Capacity) -> usize {
+        let rows = self.size.rows.max(self.takes_one.into());
+        if held.rows * 2 <= rows && held.bytes * 2 <= self.size.bytes { rows - held.rows } else { 0 }
+    }
+}

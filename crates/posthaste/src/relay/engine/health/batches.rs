@@ -1,0 +1,195 @@
+//! The size of batches. A batch that fails is halved.
+//!
+//! The half applies to its own messages, which finds a bad one. It also applies to its target until a single message explains
+//! the failure, or a target that cannot handle full batches would receive every message twice.
+
+use hashbrown::HashMap;
+
+use crate::id::MessageId;
+use crate::publisher::{FailureClass, PublishError};
+use crate::record::{Key, Record};
+use crate::relay::capacity::Capacity;
+use crate::relay::engine::protocol::{Attempt, TargetId};
+
+const MAX_ACCEPTS_TO_GROW: u32 = 1_024;
+const MAX_TARGETS: usize = 4_096;
+
+#[derive(Debug)]
+pub(super) struct Batches {
+    /// The messages that were in a failed batch. They are remembered even if they leave the buffer, so that the search ends.
+    messages: HashMap<MessageId, Split>,
+    /// Bounds what remains of messages that were cancelled, or delivered by another relay.
+    capacity: usize,
+    /// In rows and in bytes.
+    targets: HashMap<TargetId, [Ceiling; 2]>,
+}
+
+#[derive(Debug)]
+struct Split {
+    limit: usize,
+    key: Option<Key>,
+    /// The start of the first failed batch that no message of the key has explained yet, if that failure had a scope.
+    unexplained: Option<u64>,
+}
+
+fn size(request: &Attempt) -> [usize; 2] {
+    [request.members().count(), request.members().map(|member| member.record.size()).sum()]
+}
+
+impl Batches {
+    pub(super) fn new(window_rows: usize) -> Self {
+        let capacity = window_rows.saturating_mul(4).max(65_536);
+        Self { messages: HashMap::new(), capacity, targets: HashMap::new() }
+    }
+
+    /// The rows of the largest batch that a message may join.
+    pub(super) fn message_limit(&self, id: MessageId) -> usize {
+        self.messages.get(&id).map_or(usize::MAX, |split| split.limit)
+    }
+
+    pub(super) fn target_limit(&self, target: TargetId) -> Capacity {
+        let limit = |index: usize| self.targets.get(&target).map_or(usize::MAX, |it| it[index].limit);
+        Capacity { rows: limit(0), bytes: limit(1) }
+    }
+
+    fn ceilings(&mut self, target: TargetId) -> &mut [Ceiling; 2] {
+        if self.targets.len() >= MAX_TARGETS {
+            self.targets.clear();
+        }
+        self.targets.entry(target).or_default()
+    }
+
+    pub(super) fn accepted(&mut self, target: TargetId, request: &Attempt) {
+        if !request.followers.is_empty() || !self.targets.is_empty() && self.targets.contains_key(&target) {
+            self.ceilings(target).iter_mut().zip(size(request)).for_each(|(it, size)| it.accepted(size));
+        }
+    }
+
+    /// After a slow failure the messages go alone, because each halving would cost them another timeout.
+    pub(super) fn split(&mut self, target: TargetId, batch: &Attempt, error: &PublishError, is_slow: bool) {
+        let size = size(batch);
+        let [rows, bytes] = self.ceilings(target);
+        if error.class() == FailureClass::Rejected {
+            // A request is rejected for its bytes, as with HTTP 413. Such a limit rarely changes.
+            bytes.needed = MAX_ACCEPTS_TO_GROW;
+            bytes.failed(size[1]);
+        } else {
+            rows.failed(size[0]);
+        }
+        if self.messages.len() >= self.capacity {
+            self.messages.clear();
+        }
+        let limit = if is_slow { 1 } else { size[0].div_ceil(2) };
+        let began = error.scope().map(|_| batch.start.number);
+        for record in batch.members().map(|member| &member.record) {
+            let unexplained = self.messages.get(&record.id).and_then(|split| split.unexplained).or(began);
+            self.messages.insert(record.id, Split { limit, key: record.key().cloned(), unexplained });
+        }
+    }
+
+    /// Notes that a message failed alone, and returns the start of the failed batch that this explains.
+    ///
+    /// The rest of its key then has no earlier failure. Otherwise an outage would be blamed on each of them in turn.
+    pub(super) fn explain(&mut self, target: TargetId, record: &Record) -> Option<u64> {
+        self.targets.remove(&target);
+        let began = self.messages.get_mut(&record.id)?.unexplained.take()?;
+        let of_key = |split: &&mut Split| split.key.is_some() && split.key.as_ref() == record.key();
+        self.messages.values_mut().filter(of_key).for_each(|split| split.unexplained = None);
+        Some(began)
+    }
+
+    pub(super) fn remove(&mut self, id: MessageId) {
+        if !self.messages.is_empty() {
+            self.messages.remove(&id);
+        }
+    }
+}
+
+/// The limit of a target. It grows again like a congestion window.
+#[derive(Debug)]
+struct Ceiling {
+    limit: usize,
+    /// The size of the batch that last lowered the limit.
+    refused: usize,
+    /// The largest request that was accepted since the last failure.
+    largest: usize,
+    /// The limit doubles after `needed` full batches. That number doubles whenever the limit is lowered.
+    accepts: u32,
+    needed: u32,
+}
+
+impl Default for Ceiling {
+    fn default() -> Self {
+        Self { limit: usize::MAX, refused: 0, largest: 0, accepts: 0, needed: 4 }
+    }
+}
+
+impl Ceiling {
+    fn accepted(&mut self, size: usize) {
+        self.largest = self.largest.max(size);
+        self.accepts += u32::from(size > self.limit / 2);
+        if size >= self.refused {
+            *self = Self { largest: self.largest, ..Self::default() };
+        } else if self.accepts >= self.needed {
+            (self.limit, self.accepts) = (self.limit.saturating_mul(2), 0);
+        }
+    }
+
+    /// The size is not the cause if as much was just accepted.
+    fn failed(&mut self, size: usize) {
+        if std::mem::take(&mut self.largest) < size && size.div_ceil(2) < self.limit {
+            (self.limit, self.refused) = (size.div_ceil(2), size);
+            (self.accepts, self.needed) = (0, (self.needed * 2).min(MAX_ACCEPTS_TO_GROW));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::publisher::FailureScope;
+    use crate::relay::engine::notation::record;
+
+    fn batch(number: u64, rows: &[&str]) -> Attempt {
+        let member = |row: &&str| Attempt { record: record(row).into(), ..Attempt::numbered(number) };
+        Attempt { followers: rows[1..].iter().map(member).collect(), ..member(&rows[0]) }
+    }
+
+    #[test]
+    fn the_first_failure_of_a_batch_is_explained_once_for_each_key() {
+        let (mut batches, target, rows) = (Batches::new(16), TargetId::of("a"), ["a1", "a2", "b3", "b4"]);
+        let (records, error) =
+            (rows.map(record), PublishError::failed("500").with_scope(FailureScope::Unknown));
+        batches.split(target, &batch(7, &rows), &error, false);
+        batches.split(target, &batch(9, &rows[..2]), &error, false);
+        assert_eq!(records.each_ref().map(|record| batches.message_limit(record.id)), [1, 1, 2, 2]);
+        assert_eq!([target, TargetId::NONE].map(|it| batches.target_limit(it).rows), [1, usize::MAX]);
+        assert_eq!(records.each_ref().map(|it| batches.explain(target, it)), [Some(7), None, Some(7), None]);
+        batches.remove(records[0].id);
+        assert_eq!(
+            [batches.message_limit(records[0].id), batches.target_limit(target).rows],
+            [usize::MAX; 2]
+        );
+    }
+
+    #[test]
+    fn the_limit_falls_only_for_unexplained_failures_and_is_tested_ever_less_often() {
+        let mut ceiling = Ceiling::default();
+        // Requests of one size that are accepted, the size of one that then fails, and the limit.
+        for (accepted, size, failed, expected) in [
+            (1, 100, Some(100), usize::MAX),
+            (2, 50, Some(100), 50),
+            (7, 50, None, 50),
+            (1, 50, None, 100),
+            (0, 0, Some(100), 50),
+            (15, 50, None, 50),
+            (1, 50, None, 100),
+            (1, 100, None, usize::MAX),
+            (0, 0, Some(200), 100),
+        ] {
+            (0..accepted).for_each(|_| ceiling.accepted(size));
+            failed.into_iter().for_each(|size| ceiling.failed(size));
+            assert_eq!(ceiling.limit, expected, "{accepted} of {size}, then {failed:?}");
+        }
+    }
+}

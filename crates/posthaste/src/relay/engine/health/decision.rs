@@ -1,0 +1,237 @@
+//! What a failure means: who waits, what it costs, and for how long. `docs/outages.md` has the table.
+
+use std::time::Duration;
+
+use super::breaker::{Basis, Blocks};
+use crate::publisher::{FailureClass, FailureHint, FailureScope, PublishError};
+use crate::relay::group::Blame;
+use crate::retry::RetryPolicy;
+
+/// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
+pub(super) const FAILURES_FOR_OUTAGE: usize = 3;
+/// The same for errors of the class `Failed`, which are cheap and often concern one kind of message. Trying each key once
+/// lets the other kinds through.
+const ERRORS_FOR_OUTAGE: usize = 16_384;
+/// A drain waits for a message that timed out or was throttled until it has failed this often.
+const AWAITED_FAILURES: u32 = 6;
+/// The shortest and longest delay within a publisher's own grace period.
+const GRACE_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+
+/// The settings that apply to a record.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Policy<'a> {
+    pub(super) retry: &'a RetryPolicy,
+    pub(super) grace_period: Duration,
+    /// Whether the concurrency follows the load.
+    pub(super) is_adaptive: bool,
+}
+
+/// What is known about a message that has failed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct MessageFacts {
+    /// What its own target has accepted.
+    pub(super) blame: Blame,
+    /// Other targets accept records, and it is the only one of its target that fails.
+    pub(super) is_lone: bool,
+    /// The number of its earlier failures, and of its counted attempts.
+    pub(super) failures: u32,
+    pub(super) attempts: u32,
+    pub(super) previous: Charge,
+}
+
+/// How a message's failure was charged.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Charge {
+    #[default]
+    Target,
+    /// It was the first, and counts if the next is the message's own.
+    Deferred,
+    Message,
+}
+
+/// What is known about the target of a message that has failed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct TargetFacts {
+    /// The messages that have failed since it accepted one, other than those that were blamed.
+    pub(super) unexplained: usize,
+    /// How many recent failures have turned out to be the messages' own.
+    pub(super) poison: usize,
+    /// How long it has accepted nothing, and how long it has failed with a grace period of the publisher.
+    pub(super) outage: Duration,
+    pub(super) refused: Duration,
+    /// Only the message's key uses it.
+    pub(super) is_of_key: bool,
+    /// It can get fewer requests than when this one started.
+    pub(super) can_shed: bool,
+    /// Another relay may succeed, and is about to get the lanes.
+    pub(super) awaits_peer: bool,
+}
+
+/// What waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Key,
+    Target(Basis, Blocks),
+    Destination,
+}
+
+/// When the message is tried again. A longer delay that the destination asked for always applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pause {
+    /// It waits in memory, for a probe to succeed.
+    Outage,
+    /// The others wait in the table.
+    Policy,
+    Fixed(Duration),
+    /// A delay that grows with its failures.
+    Backoff {
+        is_awaited: bool,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Decision {
+    pub(super) scope: Scope,
+    /// The attempts to count.
+    pub(super) cost: u32,
+    pub(super) pause: Pause,
+    pub(super) charge: Charge,
+    /// The class that the error is treated as.
+    pub(super) class: FailureClass,
+    /// What the target's concurrency is divided by.
+    pub(super) divisor: usize,
+}
+
+/// Whether an error may only mean that there are too many requests at once.
+pub(super) fn may_be_busy(error: &PublishError, policy: Policy<'_>) -> bool {
+    let is_throttled = matches!(error.class(), FailureClass::Throttled { .. });
+    policy.is_adaptive && is_throttled && error.scope().is_some() && error.retry_after().is_none()
+}
+
+/// An error, with its hint applied.
+struct Symptom {
+    class: FailureClass,
+    scope: Option<FailureScope>,
+    is_denied: bool,
+    /// The delay of an error that never counts.
+    exempt: Option<Duration>,
+}
+
+impl Symptom {
+    fn of(error: &PublishError, message: MessageFacts, target: TargetFacts, retry: &RetryPolicy) -> Self {
+        let class = error.class();
+        let scope = error.scope().filter(|_| class != FailureClass::Rejected);
+        let plain = Self { class, scope, is_denied: false, exempt: error.uncounted_retry(retry) };
+        let is_guilty = message.blame == Blame::Proven
+            || message.blame > Blame::None && message.previous == Charge::Message;
+        match error.hint().filter(|_| scope.is_some()) {
+            Some(FailureHint::Denied) => Self { is_denied: true, ..plain },
+            Some(FailureHint::Rotating(period)) if is_guilty || target.outage >= period => Self {
+                class: FailureClass::Failed,
+                scope: Some(FailureScope::Unknown),
+                is_denied: true,
+                ..plain
+            },
+            Some(FailureHint::GracePeriod(period)) if !retry.has_explicit_limit() => {
+                let applies = plain.exempt.is_some() || target.refused < period;
+                let delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
+                Self { scope: scope.filter(|_| applies), exempt: applies.then_some(delay), ..plain }
+            }
+            _ => plain,
+        }
+    }
+
+    fn is_outage(&self) -> bool {
+        matches!(self.class, FailureClass::Unavailable | FailureClass::Throttled { .. })
+    }
+
+    fn counts_if_blamed(&self, retry: &RetryPolicy) -> bool {
+        match self.class {
+            FailureClass::Failed | FailureClass::Rejected => self.exempt.is_none(),
+            FailureClass::Unavailable => self.is_denied || retry.has_explicit_limit(),
+            FailureClass::Throttled { .. } => false,
+        }
+    }
+
+    fn is_blamed(&self, message: MessageFacts, target: TargetFacts) -> bool {
+        let is_throttled = matches!(self.class, FailureClass::Throttled { .. });
+        match self.scope {
+            None => !self.is_outage(),
+            // Probes resume such a key sooner than a backoff would.
+            _ if is_throttled && target.is_of_key => false,
+            // A receiver can also rate-limit a single message, again and again.
+            Some(FailureScope::Target) => {
+                is_throttled && message.failures > 0 && message.blame >= Blame::Overtaken
+            }
+            Some(FailureScope::Unknown) => {
+                message.blame > Blame::None || message.is_lone && !is_throttled && !self.is_denied
+            }
+        }
+    }
+}
+
+/// Charges a failure to the smallest scope that explains it.
+pub(super) fn decide(
+    error: &PublishError,
+    message: MessageFacts,
+    target: TargetFacts,
+    policy: Policy<'_>,
+) -> Decision {
+    let symptom = Symptom::of(error, message, target, policy.retry);
+    let (class, is_outage, is_first) = (symptom.class, symptom.is_outage(), message.failures == 0);
+    let could_count = symptom.counts_if_blamed(policy.retry);
+    let pause = symptom.exempt.map_or(Pause::Policy, Pause::Fixed);
+    let free = Decision { scope: Scope::Key, cost: 0, pause, charge: Charge::Message, class, divisor: 1 };
+
+    if symptom.is_blamed(message, target) {
+        let is_awaited = message.failures + 1 < AWAITED_FAILURES;
+        let is_owed = message.previous == Charge::Deferred
+            && symptom.scope.is_some()
+            && !policy.retry.is_exhausted(message.attempts.saturating_add(1));
+        return match (could_count, is_outage) {
+            // A restart of the server also loses requests that later ones overtake, so one such failure is not enough.
+            (true, true) if is_first => {
+                Decision { pause: Pause::Backoff { is_awaited }, charge: Charge::Deferred, ..free }
+            }
+            (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
+            (false, true) => Decision { pause: Pause::Backoff { is_awaited }, ..free },
+            (false, false) => free,
+        };
+    }
+    let Some(scope) = symptom.scope else {
+        return Decision { scope: Scope::Destination, pause: Pause::Outage, charge: Charge::Target, ..free };
+    };
+
+    let is_overdue = policy.retry.has_explicit_limit() || target.outage >= policy.grace_period;
+    let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
+    let is_deferred = is_first && scope == FailureScope::Unknown && could_count && !counts;
+    let is_cheap = class == FailureClass::Failed && error.retry_after().is_none();
+    // The more failures have turned out to be the messages' own, the more it takes to suggest an outage.
+    let needed = if is_cheap { usize::MAX } else { FAILURES_FOR_OUTAGE + 8 * target.poison };
+    let (basis, blocks) = match scope {
+        _ if counts => (Basis::Inferred, Blocks::Nothing),
+        // Fewer simultaneous requests may be all that the target asks for.
+        FailureScope::Target if !(target.can_shed && may_be_busy(error, policy)) => {
+            (Basis::Target, Blocks::All)
+        }
+        _ if target.unexplained >= needed.min(ERRORS_FOR_OUTAGE) => (Basis::Inferred, Blocks::All),
+        _ => (Basis::Inferred, Blocks::Repeats),
+    };
+    let is_overload =
+        policy.is_adaptive && is_outage && !symptom.is_denied && target.poison < FAILURES_FOR_OUTAGE;
+    Decision {
+        scope: Scope::Target(basis, blocks),
+        cost: counts.into(),
+        pause: if is_outage { Pause::Outage } else { pause },
+        charge: if is_deferred { Charge::Deferred } else { Charge::Target },
+        class,
+        divisor: match scope {
+            FailureScope::Unknown if is_overload && class == FailureClass::Unavailable => 4,
+            FailureScope::Unknown if !is_overload => 1,
+            _ => 2,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests;

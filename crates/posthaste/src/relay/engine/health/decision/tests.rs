@@ -1,0 +1,156 @@
+//! The rows of the table in `docs/outages.md`, and the exceptions below it.
+
+use super::Blocks::{All, Nothing, Repeats};
+use super::Scope::{Destination, Key};
+use super::*;
+use crate::publisher::FailureScope::{Target, Unknown};
+
+const DAY: Duration = Duration::from_hours(24);
+const MINUTES: Duration = Duration::from_mins(5);
+const BACKOFF: Pause = Pause::Backoff { is_awaited: true };
+const REFUSED: Scope = Scope::Target(Basis::Target, All);
+
+fn inferred(blocks: Blocks) -> Scope {
+    Scope::Target(Basis::Inferred, blocks)
+}
+
+fn unclear() -> PublishError {
+    PublishError::failed("500").with_scope(Unknown)
+}
+
+fn timeout() -> PublishError {
+    PublishError::unavailable("timed out").with_scope(Unknown)
+}
+
+fn throttled(scope: FailureScope) -> PublishError {
+    PublishError::throttled(None, "busy").with_scope(scope)
+}
+
+#[derive(Clone, Copy, Default)]
+struct Case {
+    message: MessageFacts,
+    target: TargetFacts,
+    retry: RetryPolicy,
+}
+
+impl Case {
+    /// The target accepts other messages.
+    fn overtaken() -> Self {
+        Self {
+            message: MessageFacts { blame: Blame::Overtaken, ..MessageFacts::default() },
+            ..Self::default()
+        }
+    }
+
+    /// The target accepts nothing.
+    fn outage(outage: Duration) -> Self {
+        Self { target: TargetFacts { unexplained: 100, outage, ..TargetFacts::default() }, ..Self::default() }
+    }
+
+    fn after(self, previous: Charge) -> Self {
+        Self { message: MessageFacts { failures: 1, previous, ..self.message }, ..self }
+    }
+
+    fn limited(self) -> Self {
+        Self { retry: self.retry.max_attempts(5), ..self }
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut MessageFacts, &mut TargetFacts)) -> Self {
+        change(&mut self.message, &mut self.target);
+        self
+    }
+
+    fn decide(self, error: &PublishError) -> Decision {
+        decide(
+            error,
+            self.message,
+            self.target,
+            Policy { retry: &self.retry, grace_period: DAY, is_adaptive: true },
+        )
+    }
+}
+
+#[track_caller]
+fn check<const N: usize>(rows: [(PublishError, Case, (Scope, u32, Pause)); N]) {
+    for (row, (error, case, expected)) in rows.into_iter().enumerate() {
+        let Decision { scope, cost, pause, .. } = case.decide(&error);
+        assert_eq!((scope, cost, pause), expected, "row {row}: {error}");
+    }
+}
+
+#[test]
+fn the_documented_table_holds() {
+    let (none, new) = (Case::default(), Case::outage(Duration::ZERO));
+    let (full, missing) = (PublishError::backpressure(MINUTES, "full"), || PublishError::failed("missing"));
+    check([
+        (PublishError::failed("400"), new, (Key, 1, Pause::Policy)),
+        (unclear(), Case::overtaken(), (Key, 1, Pause::Policy)),
+        (timeout(), Case::overtaken().after(Charge::Message), (Key, 0, BACKOFF)),
+        (timeout(), Case::overtaken().limited(), (Key, 0, BACKOFF)),
+        (timeout(), Case::overtaken().limited().after(Charge::Deferred), (Key, 2, Pause::Policy)),
+        (throttled(Unknown), Case::overtaken().limited(), (Key, 0, BACKOFF)),
+        (unclear(), new, (inferred(Repeats), 0, Pause::Policy)),
+        (unclear(), Case::outage(DAY), (inferred(Nothing), 1, Pause::Policy)),
+        (timeout(), Case::outage(DAY).limited(), (inferred(All), 0, Pause::Outage)),
+        (throttled(Unknown), Case::outage(DAY).limited(), (inferred(All), 0, Pause::Outage)),
+        (throttled(Target), none.with(|_, it| it.can_shed = true), (inferred(Repeats), 0, Pause::Outage)),
+        (throttled(Target), none, (REFUSED, 0, Pause::Outage)),
+        (full.with_scope(Target), Case::outage(DAY).limited(), (REFUSED, 0, Pause::Fixed(MINUTES))),
+        (missing().with_scope(Target), Case::overtaken(), (REFUSED, 0, Pause::Policy)),
+        (missing().with_scope(Target), Case::outage(DAY), (inferred(Nothing), 1, Pause::Policy)),
+        (PublishError::unavailable("refused"), Case::overtaken().limited(), (Destination, 0, Pause::Outage)),
+    ]);
+}
+
+#[test]
+fn overload_divides_the_concurrency() {
+    let divisors = [timeout(), throttled(Unknown), throttled(Target), unclear()];
+    assert_eq!(divisors.map(|error| Case::default().decide(&error).divisor), [4, 2, 2, 1]);
+}
+
+#[test]
+fn an_explicit_limit_counts_at_once_unless_another_relay_may_succeed() {
+    let limited = Case::outage(Duration::ZERO).limited();
+    check([
+        (unclear(), limited, (inferred(Nothing), 1, Pause::Policy)),
+        (unclear(), limited.with(|_, it| it.awaits_peer = true), (inferred(Repeats), 0, Pause::Policy)),
+    ]);
+}
+
+#[test]
+fn a_denial_is_charged_only_if_its_own_target_accepts_others() {
+    let lone = Case::default().with(|it, _| it.is_lone = true);
+    let denied = |error: PublishError| error.with_hint(FailureHint::Denied);
+    check([
+        (unclear(), lone, (Key, 1, Pause::Policy)),
+        (denied(unclear()), lone, (inferred(Repeats), 0, Pause::Policy)),
+        (denied(timeout()), Case::overtaken().after(Charge::Message), (Key, 1, Pause::Policy)),
+        (denied(timeout()), Case::outage(DAY).limited(), (inferred(All), 0, Pause::Outage)),
+    ]);
+}
+
+#[test]
+fn refused_credentials_are_an_outage_until_the_rotation_is_overdue_or_disproved() {
+    let error =
+        || PublishError::unavailable("401").with_scope(Target).with_hint(FailureHint::Rotating(MINUTES));
+    let again = Case::overtaken().limited().after(Charge::Target);
+    check([
+        (error(), again, (REFUSED, 0, Pause::Outage)),
+        (error(), again.with(|it, _| it.blame = Blame::Proven), (Key, 1, Pause::Policy)),
+        (error(), Case::outage(MINUTES).limited(), (inferred(Nothing), 1, Pause::Policy)),
+        (error(), Case::outage(MINUTES), (inferred(Repeats), 0, Pause::Policy)),
+    ]);
+}
+
+#[test]
+fn a_grace_period_of_the_publisher_replaces_that_of_the_relay() {
+    let hint = |error: PublishError| error.with_scope(Unknown).with_hint(FailureHint::GracePeriod(MINUTES));
+    let over = Case::outage(MINUTES).with(|_, it| it.refused = MINUTES);
+    let young = PublishError::within_grace_period(Duration::ZERO, "unroutable");
+    check([
+        (hint(unclear()), Case::overtaken(), (Key, 0, Pause::Fixed(GRACE_DELAYS.0))),
+        (hint(unclear()), Case::overtaken().limited(), (Key, 1, Pause::Policy)),
+        (hint(unclear()), over, (Key, 1, Pause::Policy)),
+        (hint(young), over, (inferred(Repeats), 0, Pause::Fixed(GRACE_DELAYS.1))),
+    ]);
+}
