@@ -16,6 +16,8 @@ const MAX_KEYS: usize = 65_536;
 const EXPIRY: Duration = Duration::from_mins(10);
 
 /// Tracks for how long each routing key, topic or subject has been unroutable. They are identified by a hash.
+///
+/// Kept for compatibility. With [`FailureHint::GracePeriod`](posthaste::FailureHint::GracePeriod), the relay keeps the period.
 pub struct GracePeriods {
     length: Duration,
     /// By the hash of the routing key. Keys beyond `MAX_KEYS` share the entry `None`.

@@ -26,6 +26,7 @@ mod proxy;
 mod redact;
 mod reload;
 mod secret;
+mod target_names;
 mod template;
 mod text_file;
 mod tls;
@@ -52,6 +53,7 @@ pub use reload::{ReloadingPublisher, Unauthorized};
 pub use secret::Secret;
 #[doc(hidden)]
 pub use secret::watch_variable_or_home;
+pub use target_names::TargetNames;
 pub use template::Template;
 pub use text_file::read_text_file;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};

@@ -102,7 +102,7 @@ impl<P: Publisher> ReloadingPublisher<P> {
     }
 
     async fn send(&self, request: Request<'_>) -> BatchOutcome {
-        let (mut generation, ticket) = self.generations.begin();
+        let mut generation = self.generations.begin();
         let mut failures: Vec<(u64, BatchOutcome)> = Vec::new();
         loop {
             let mut outcome = match request {
@@ -113,7 +113,7 @@ impl<P: Publisher> ReloadingPublisher<P> {
             let Some(error) = total_failure(&mut outcome) else {
                 let newest = failures.iter_mut().max_by_key(|(number, _)| *number);
                 let refusal = newest.and_then(|(number, outcome)| Some((*number, &*total_failure(outcome)?)));
-                self.generations.accepted(generation.number, ticket, refusal);
+                self.generations.accepted(generation.number, refusal);
                 return outcome;
             };
             if failures.is_empty() {

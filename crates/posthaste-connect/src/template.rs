@@ -109,6 +109,25 @@ impl Template {
         if self.as_literal().is_some() { None } else { self.render(record).ok() }
     }
 
+    /// The template with the placeholders of the key and the id turned into text, if it has any.
+    #[doc(hidden)]
+    pub fn without_key(&self) -> Option<Self> {
+        let part = |part: &Part| match part {
+            Part::AggregateId => Part::Text("{aggregate_id}".to_owned()),
+            Part::Id => Part::Text("{id}".to_owned()),
+            Part::MessageId => Part::Text("{message_id}".to_owned()),
+            other => other.clone(),
+        };
+        Some(Self { setting: self.setting, parts: self.parts.iter().map(part).collect() })
+            .filter(|it| it != self)
+    }
+
+    /// Whether the messages of one key get different results because of their ids.
+    #[doc(hidden)]
+    pub fn has_id(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Id | Part::MessageId))
+    }
+
     /// Fills in the placeholders.
     ///
     /// # Errors

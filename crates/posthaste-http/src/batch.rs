@@ -9,9 +9,7 @@ use posthaste::{BatchKeys, Batching, Error, MessageId, PublishError, Record};
 use posthaste_connect::{CloudEvents, invalid};
 use reqwest::Url;
 use sha2::{Digest, Sha256};
-use tokio::time::Instant;
 
-use crate::body_limit::BodyLimit;
 use crate::event;
 use crate::options::HttpOptions;
 use crate::target::Target;
@@ -24,7 +22,6 @@ const DEFAULT_SOURCE: &str = "/posthaste";
 
 pub(crate) struct Batcher {
     pub(crate) batching: Batching,
-    pub(crate) limit: BodyLimit,
     cloud_events: CloudEvents,
 }
 
@@ -39,7 +36,7 @@ pub(crate) struct Batch {
 
 impl Batcher {
     /// Returns `None` unless `batch_size` is set.
-    pub(crate) fn new(options: &HttpOptions) -> Result<Option<Self>, Error> {
+    pub(crate) fn new(options: &HttpOptions, target: &Target) -> Result<Option<Self>, Error> {
         let Some(size) = options.batch_size else {
             if options.batch_bytes.is_some() || options.batch_linger.is_some() {
                 return Err(invalid("batch_bytes and batch_linger require batch_size"));
@@ -57,9 +54,11 @@ impl Batcher {
         } else if options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type")) {
             "header content-type cannot be set with batch_size; use default_content_type for the payloads"
         } else {
+            // A request has one URL.
+            let keys = if target.names.has_key() { BatchKeys::OneRun } else { BatchKeys::Runs };
+            let size = if target.has_id() { 1 } else { size };
             return Ok(Some(Self {
-                batching: Batching::new(size, BatchKeys::Runs).max_bytes(bytes).linger(linger),
-                limit: BodyLimit::new(bytes),
+                batching: Batching::new(size, keys).max_bytes(bytes).linger(linger),
                 cloud_events: options
                     .cloud_events
                     .clone()
@@ -83,7 +82,7 @@ impl Batcher {
         };
         let (url, event) = encode(first)?;
         let mut batch = Batch { url, body: format!("[{event}"), messages: vec![first.id], invalid: None };
-        let limit = self.limit.get(&batch.url, Instant::now());
+        let limit = self.batching.max_bytes;
         for record in rest {
             match encode(record) {
                 // A target's name has only a short hash of a header, so two URLs can share it.

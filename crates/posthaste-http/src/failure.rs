@@ -1,9 +1,10 @@
-//! Maps responses and transport errors to failure classes. A reason never contains the URL or a response body.
+//! Maps responses and transport errors to failure classes. A reason never contains the URL.
 
 use std::error::Error;
 use std::io;
 use std::time::{Duration, SystemTime};
 
+use posthaste::FailureHint::Denied;
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::PublishError;
 use posthaste_connect::{ProxyServer, Unauthorized, is_tls_error};
@@ -29,6 +30,7 @@ pub(crate) fn check_status(
     let code = status.as_u16();
     let reason = forwarder.map_or_else(|| status_text(status), |proxy| proxy.annotate(&status_text(status)));
     let delay = retry_after(response.headers(), now);
+    let denied = |reason: String| PublishError::failed(reason).with_scope(Unknown).with_hint(Denied);
     let error = match code {
         407 if forwarder.is_some() => PublishError::unavailable(reason),
         429 => PublishError::throttled(delay, reason).with_scope(Target),
@@ -39,13 +41,12 @@ pub(crate) fn check_status(
             PublishError::throttled(delay, reason).with_scope(Unknown)
         }
         _ if unavailable.contains(&code) => PublishError::unavailable(reason).with_scope(Unknown),
-        401 => PublishError::failed(reason).with_scope(Unknown).with_source(Unauthorized::default()),
+        401 => denied(reason).with_source(Unauthorized::default()),
+        403..=405 | 410 | 501 => denied(reason),
         413 | 414 | 431 if delay.is_none() => PublishError::rejected(reason),
         // These are about the message. A bad deployment, a proxy or a revoked token can cause any of the others.
         400 | 409 | 412 | 422 => PublishError::failed(reason),
-        300..=399 => {
-            PublishError::failed(format!("{reason}; redirects are not followed")).with_scope(Unknown)
-        }
+        300..=399 => denied(format!("{reason}; redirects are not followed")),
         _ => PublishError::failed(reason).with_scope(Unknown),
     };
     Err(delay.into_iter().fold(error, PublishError::with_retry_after))

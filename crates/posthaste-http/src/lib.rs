@@ -17,7 +17,7 @@
 //! ```
 
 mod batch;
-mod body_limit;
+mod body;
 mod event;
 mod failure;
 mod handshake;

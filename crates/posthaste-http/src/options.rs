@@ -19,6 +19,7 @@ pub struct HttpOptions {
     pub(crate) cloud_events: Option<CloudEvents>,
     pub(crate) tls: TlsOptions,
     pub(crate) unavailable_statuses: Vec<u16>,
+    pub(crate) keep_error_body: bool,
     pub(crate) max_message_bytes: usize,
     pub(crate) connect_timeout: Option<Duration>,
     pub(crate) default_content_type: DefaultContentType,
@@ -41,6 +42,7 @@ impl HttpOptions {
             cloud_events: None,
             tls: TlsOptions::default(),
             unavailable_statuses: Vec::new(),
+            keep_error_body: false,
             max_message_bytes: usize::MAX,
             connect_timeout: None,
             default_content_type: DefaultContentType::default(),
@@ -78,6 +80,7 @@ impl HttpOptions {
             statuses.split_terminator(',').map(|status| status.trim().parse()).collect();
         options.unavailable_statuses =
             statuses.map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
+        options.keep_error_body = settings.take_bool("keep_error_body")?.unwrap_or(false);
         options.default_content_type = DefaultContentType::take_from(&mut settings)?;
         options.batch_size = settings.take_integer("batch_size")?;
         options.batch_bytes = settings.take_integer("batch_bytes")?;
@@ -149,6 +152,13 @@ impl HttpOptions {
     /// Treats another status from 300 to 599 as an outage, which pauses the destination and counts no attempt.
     pub fn unavailable_status(mut self, status: u16) -> Self {
         self.unavailable_statuses.push(status);
+        self
+    }
+
+    /// Adds the first 300 bytes of an error response to the reason, which is stored and logged. A response can quote the
+    /// payload. Default: `false`.
+    pub fn keep_error_body(mut self, keep: bool) -> Self {
+        self.keep_error_body = keep;
         self
     }
 

@@ -11,24 +11,19 @@ use posthaste::{
 use posthaste_connect::{Proxy, TlsOptions, invalid};
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Body, RequestBuilder, Response, StatusCode, Url};
-use tokio::time::{Instant, timeout};
 
 use crate::batch::{self, Batch, Batcher};
-use crate::failure;
 use crate::headers::Headers;
 use crate::oauth::{Token, TokenCache, TokenEndpoint};
 use crate::options::HttpOptions;
 use crate::target::Target;
 use crate::transport::{Network, Transport};
-
-/// A response body is read, within these limits, only so that its connection can be reused.
-const MAX_BODY_BYTES: usize = 64 * 1024;
-const BODY_TIMEOUT: Duration = Duration::from_millis(250);
+use crate::{body, failure};
 
 /// Posts each record's payload, or [batches](HttpOptions::batch_size) of records, to a URL.
 /// A record counts as published on a 2xx response.
 ///
-/// Each URL is a [target](Publisher::target) that can fail alone. `docs/webhooks.md` lists the failure classes. Redirects
+/// Each URL can fail alone. `docs/webhooks.md` lists the failure classes. Redirects
 /// are not followed. Clones share one pool of HTTP/1.1 connections, and one OAuth token.
 ///
 /// # Cancel safety
@@ -80,7 +75,7 @@ impl HttpPublisher {
             return Err(invalid("ca_file, cert_file and key_file need an https:// URL"));
         }
         let headers = Headers::new(&options, transport.forwarder().is_some())?;
-        let (batcher, tokens) = (Batcher::new(&options)?, endpoint.map(TokenCache::new));
+        let (batcher, tokens) = (Batcher::new(&options, &target)?, endpoint.map(TokenCache::new));
         Ok(Self(Arc::new(Inner { options, target, headers, batcher, transport, tokens })))
     }
 
@@ -102,7 +97,7 @@ impl HttpPublisher {
         options.check_size(record)?;
         let (url, headers) = (target.url_for(record)?, headers.for_record(record, SystemClock.now())?);
         let response = self.post(url, headers, record.payload.clone().unwrap_or_default().into()).await?;
-        self.check(response).await
+        self.check(response, record).await
     }
 
     /// Posts as many of the first records as one request can hold.
@@ -113,14 +108,10 @@ impl HttpPublisher {
             Ok(batch) => batch,
             Err(error) => return BatchOutcome::prefix(0, Some(error)),
         };
-        let (sent, bytes) = (messages.len(), body.len());
+        let sent = messages.len();
         let post = async {
             let headers = headers.for_batch(&batch::id(&messages), body.as_bytes(), SystemClock.now())?;
-            let response = self.post(url.clone(), headers, body.into()).await?;
-            if response.status() == StatusCode::PAYLOAD_TOO_LARGE {
-                batcher.limit.refused(url, messages, bytes, Instant::now());
-            }
-            self.check(response).await
+            self.check(self.post(url, headers, body.into()).await?, first).await
         };
         match post.await {
             Ok(()) if sent == records.len() => BatchOutcome::Accepted,
@@ -166,8 +157,8 @@ impl HttpPublisher {
         self.0.transport.send(request).await.map_err(|error| self.0.transport.classify(error))
     }
 
-    async fn check(&self, response: Response) -> Result<(), PublishError> {
-        let Inner { options, transport, .. } = &*self.0;
+    async fn check(&self, response: Response, first: &Record) -> Result<(), PublishError> {
+        let Inner { options, transport, target, .. } = &*self.0;
         let result = failure::check_status(
             &response,
             &options.unavailable_statuses,
@@ -177,9 +168,10 @@ impl HttpPublisher {
         if result.as_ref().is_err_and(|error| error.scope().is_some()) {
             transport.reconnect_soon();
         }
-        // The status has decided. A slow or broken body only costs the connection.
-        let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
-        result
+        let excerpt = body::read(response, options.keep_error_body && result.is_err()).await;
+        result.map_err(|error| {
+            target.names.confine(excerpt.as_deref().into_iter().fold(error, PublishError::with_detail), first)
+        })
     }
 }
 
@@ -209,7 +201,7 @@ impl Publisher for HttpPublisher {
     }
 
     fn target(&self, record: &Record) -> Option<String> {
-        self.0.target.name_for(record)
+        self.0.target.names.target(record)
     }
 
     fn latency_limit(&self) -> Option<Duration> {
@@ -245,13 +237,4 @@ fn check_limits(options: &HttpOptions) -> Result<(), Error> {
     } else {
         return Ok(());
     }))
-}
-
-async fn discard_body(mut response: Response) {
-    let mut bytes = 0;
-    while bytes <= MAX_BODY_BYTES
-        && let Ok(Some(chunk)) = response.chunk().await
-    {
-        bytes += chunk.len();
-    }
 }

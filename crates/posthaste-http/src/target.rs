@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use posthaste::{Error, PublishError, Record};
-use posthaste_connect::{Secret, Template, invalid, redact_url};
+use posthaste_connect::{Secret, TargetNames, Template, invalid, redact_url};
 use reqwest::Url;
 
 use crate::signature::SECRET_PREFIX;
@@ -19,8 +19,8 @@ pub(crate) struct Target {
     /// The `Authorization` value for the URL's credentials.
     pub(crate) authorization: Option<Secret>,
     path_and_query: Template,
-    /// The same without secrets.
-    name: Template,
+    /// They contain no secrets.
+    pub(crate) names: TargetNames,
 }
 
 impl Target {
@@ -55,7 +55,12 @@ impl Target {
         url.set_password(None).and_then(|()| url.set_username("")).map_err(|()| error("it has no host"))?;
         let path_and_query = Template::parse("webhook URL", rest)?;
         let url = with_path_and_query(url, &path_and_query.sample()).map_err(error)?;
-        Ok(Self { url, authorization, name: redact(&path_and_query), path_and_query })
+        Ok(Self {
+            url,
+            authorization,
+            names: TargetNames::new(redact(&path_and_query), encode),
+            path_and_query,
+        })
     }
 
     /// Whether every record goes to the same URL.
@@ -63,9 +68,9 @@ impl Target {
         self.path_and_query.as_literal().is_some()
     }
 
-    /// A name for the record's URL that may be shown, or `None` if there is only one URL.
-    pub(crate) fn name_for(&self, record: &Record) -> Option<String> {
-        if self.is_fixed() { None } else { self.name.render_with(record, encode).ok() }
+    /// Whether each message has its own URL.
+    pub(crate) fn has_id(&self) -> bool {
+        self.path_and_query.has_id()
     }
 
     pub(crate) fn url_for(&self, record: &Record) -> Result<Url, PublishError> {

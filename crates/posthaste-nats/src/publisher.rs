@@ -10,7 +10,7 @@ use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, async_trait};
-use posthaste_connect::{LazyConnection, UnroutablePolicy};
+use posthaste_connect::{LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::connection::{Connection, NoReply};
@@ -36,13 +36,15 @@ struct Shared {
     connection: LazyConnection<Connection>,
     lookup: Lookup,
     unroutable: UnroutablePolicy,
+    targets: TargetNames,
 }
 
 impl NatsPublisher {
     /// Creates a publisher, which connects on first use. It does not create streams.
     pub fn new(options: NatsOptions) -> Self {
         let (lookup, unroutable) = (Lookup::new(&options), UnroutablePolicy::new(&options.subject));
-        Self(Arc::new(Shared { options, connection: LazyConnection::default(), lookup, unroutable }))
+        let targets = TargetNames::new(options.subject.clone(), String::push_str);
+        Self(Arc::new(Shared { options, connection: LazyConnection::default(), lookup, unroutable, targets }))
     }
 
     /// Checks the connection and the login. If the user may list streams, it also checks that JetStream is running
@@ -158,11 +160,11 @@ impl Publisher for NatsPublisher {
         if result.as_ref().is_err_and(|error| error.class() == FailureClass::Unavailable) {
             connection.discard_if_old();
         }
-        result
+        result.map_err(|error| self.0.targets.confine(error, &record))
     }
 
     fn target(&self, record: &Record) -> Option<String> {
-        self.0.options.subject.target(record)
+        self.0.targets.target(record)
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::{Error, PublishError, Publisher, Record};
+use posthaste_connect::TargetNames;
 use posthaste_connect::invalid;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
@@ -16,7 +17,7 @@ use crate::failure::Fault;
 use crate::in_flight::Request;
 use crate::link::Link;
 use crate::options::RabbitOptions;
-use crate::refusals::Refusals;
+use crate::refusals::classify;
 use crate::settings::Settings;
 use crate::supervisor::{self, State};
 
@@ -57,7 +58,8 @@ pub struct RabbitPublisher(Arc<Inner>);
 
 struct Inner {
     settings: Arc<Settings>,
-    refusals: Refusals,
+    targets: TargetNames,
+    unroutable_grace: Duration,
     state: watch::Receiver<State>,
     stop: watch::Sender<bool>,
 }
@@ -73,12 +75,13 @@ impl RabbitPublisher {
         let runtime = Handle::try_current().map_err(|source| {
             invalid("a RabbitMQ publisher must be started inside a Tokio runtime").with_source(source)
         })?;
-        let refusals = Refusals::new(options.unroutable_grace);
+        let unroutable_grace = options.unroutable_grace;
         let settings = Arc::new(options.into_settings()?);
         let (state_sender, state) = watch::channel(State::Connecting);
         let (stop, stop_receiver) = watch::channel(false);
         runtime.spawn(supervisor::run(settings.clone(), state_sender, stop_receiver));
-        Ok(Self(Arc::new(Inner { settings, refusals, state, stop })))
+        let targets = TargetNames::new(settings.routing_key.clone(), String::push_str);
+        Ok(Self(Arc::new(Inner { settings, targets, unroutable_grace, state, stop })))
     }
 
     /// Waits until the publisher is connected or a connection attempt has failed.
@@ -160,15 +163,16 @@ impl Publisher for RabbitPublisher {
         let record = settings.default_content_type.apply(record);
         let content = Content::new(&record, &settings.routing_key, settings.persistent)?;
         let deadline = Instant::now() + settings.publish_timeout;
-        let routing_key = content.routing_key.clone();
         match timeout_at(deadline + TIMEOUT_MARGIN, self.send(content, deadline)).await {
-            Ok(result) => self.0.refusals.classify(&record, routing_key.as_str(), result),
+            Ok(result) => result.map_err(|error| {
+                self.0.targets.confine(classify(error, &record, self.0.unroutable_grace), &record)
+            }),
             Err(_elapsed) => Err(self.timeout_error()),
         }
     }
 
     fn target(&self, record: &Record) -> Option<String> {
-        self.0.settings.routing_key.target(record)
+        self.0.targets.target(record)
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -1,61 +1,35 @@
 //! Classifies the broker's refusals for the relay: their scope, and whether they count as attempts.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::{Clock, FailureClass, FailureScope, PublishError, Record, SystemClock};
-use posthaste_connect::GracePeriods;
-use tokio::time::Instant;
+use posthaste::{Clock, FailureClass, FailureHint, FailureScope, PublishError, Record, SystemClock};
 
 use crate::failure::{NACKED, NOT_CONFIRMED, UNROUTABLE};
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
+const UNROUTABLE_DELAY: Duration = Duration::from_millis(500);
 
-pub(crate) struct Refusals {
-    hasher: RandomState,
-    unroutable: Mutex<GracePeriods>,
-}
-
-impl Refusals {
-    pub(crate) fn new(unroutable_grace: Duration) -> Self {
-        Self {
-            hasher: RandomState::new(),
-            unroutable: Mutex::new(GracePeriods::new(unroutable_grace, Instant::now())),
+/// Converts the error of a publish into the error for the relay.
+pub(crate) fn classify(error: PublishError, record: &Record, unroutable_grace: Duration) -> PublishError {
+    match error.reason() {
+        // The routing key's other queues get a copy at every attempt, so the relay must probe sparingly.
+        reason @ (NACKED | NOT_CONFIRMED) => {
+            PublishError::backpressure(MIN_RETRY_DELAY, reason.to_owned()).with_scope(FailureScope::Target)
         }
-    }
-
-    /// Converts the result of a publish into the result for the relay.
-    pub(crate) fn classify(
-        &self,
-        record: &Record,
-        routing_key: &str,
-        result: Result<(), PublishError>,
-    ) -> Result<(), PublishError> {
-        let key = self.hasher.hash_one(routing_key);
-        let Err(error) = result else {
-            self.unroutable().routed(key, record.id);
-            return Ok(());
-        };
-        Err(match error.reason() {
-            // The routing key's other queues get a copy at every attempt, so the relay must probe sparingly.
-            reason @ (NACKED | NOT_CONFIRMED) => {
-                PublishError::backpressure(MIN_RETRY_DELAY, reason.to_owned())
-                    .with_scope(FailureScope::Target)
-            }
-            UNROUTABLE => {
-                let age = SystemClock.now().duration_since(record.enqueued_at).ok();
-                let delay = self.unroutable().returned(key, record.id, age, Instant::now()).ok_or(error)?;
-                PublishError::within_grace_period(delay, UNROUTABLE).with_scope(FailureScope::Unknown)
-            }
-            // A missing permission or an internal error can affect every message alike.
-            _ if error.class() == FailureClass::Failed => error.with_scope(FailureScope::Unknown),
-            _ => error,
-        })
-    }
-
-    fn unroutable(&self) -> MutexGuard<'_, GracePeriods> {
-        self.unroutable.lock().unwrap_or_else(PoisonError::into_inner)
+        UNROUTABLE if unroutable_grace.is_zero() => error,
+        // The period starts with the later of the message and the routing key's first failure.
+        UNROUTABLE => {
+            let age = SystemClock.now().duration_since(record.enqueued_at).unwrap_or(Duration::MAX);
+            let error = if age < unroutable_grace {
+                PublishError::within_grace_period(UNROUTABLE_DELAY, UNROUTABLE)
+            } else {
+                error
+            };
+            error.with_scope(FailureScope::Unknown).with_hint(FailureHint::GracePeriod(unroutable_grace))
+        }
+        // A missing permission or an internal error can affect every message alike.
+        _ if error.class() == FailureClass::Failed => error.with_scope(FailureScope::Unknown),
+        _ => error,
     }
 }
 
@@ -66,13 +40,12 @@ mod tests {
 
     use posthaste::{MemoryStore, Message, Publisher, Relay, RetryPolicy, async_trait};
     use posthaste_testkit::VirtualClock;
-    use tokio::time::sleep;
+    use tokio::time::{Instant, sleep};
 
     use super::*;
 
     /// A queue that accepts at most `capacity(seconds)` messages in total.
     struct Queue {
-        refusals: Refusals,
         capacity: fn(u64) -> u64,
         start: Instant,
         acks: AtomicU64,
@@ -86,7 +59,7 @@ mod tests {
             let has_capacity = self.acks.load(Relaxed) < (self.capacity)(self.start.elapsed().as_secs());
             if has_capacity { &self.acks } else { &self.nacks }.fetch_add(1, Relaxed);
             let result = if has_capacity { Ok(()) } else { Err(PublishError::failed(NACKED)) };
-            self.refusals.classify(&record, &record.event_type, result)
+            result.map_err(|error| classify(error, &record, Duration::ZERO))
         }
 
         fn target(&self, record: &Record) -> Option<String> {
@@ -106,8 +79,8 @@ mod tests {
             transaction.enqueue(&Message::new((n % routing_keys).to_string()).aggregate("thing", n)).unwrap();
         }
         transaction.commit();
-        let (refusals, start) = (Refusals::new(Duration::ZERO), Instant::now());
-        let queue = Arc::new(Queue { refusals, capacity, start, acks: 0.into(), nacks: 0.into() });
+        let start = Instant::now();
+        let queue = Arc::new(Queue { capacity, start, acks: 0.into(), nacks: 0.into() });
         let relay = Relay::builder(Arc::new(store))
             .publisher(queue.clone())
             .retry(RetryPolicy::default().max_attempts(1));

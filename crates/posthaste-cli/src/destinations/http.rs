@@ -23,6 +23,7 @@ const SETTINGS: &[Setting] = &[
     ("headers", Type::Headers),
     ("headers_file", Type::Text),
     ("unavailable_statuses", Type::List),
+    ("keep_error_body", Type::Bool),
     ("max_message_bytes", Type::Integer),
     ("batch_bytes", Type::Integer),
     ("connect_timeout", Type::Duration),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use posthaste::PublishError;
 use tokio::time::Instant;
 
-use super::refusals::{Refusals, Ticket};
+use super::refusals::expect_rotation;
 use crate::secret::Secret;
 use crate::url::{Parts, split_scheme};
 
@@ -39,7 +39,8 @@ struct State<P> {
     changed_files: String,
     /// Set while the oldest publisher is the fallback for a newest one that fails.
     next_trial: Option<Instant>,
-    refusals: Refusals,
+    /// Something was accepted or a file has changed. Until then, a refusal suggests a wrong configuration.
+    may_rotate: bool,
 }
 
 impl<P> Generation<P> {
@@ -70,7 +71,7 @@ impl<P> Generations<P> {
             retired: Vec::new(),
             changed_files: String::new(),
             next_trial: None,
-            refusals: Refusals::default(),
+            may_rotate: false,
         }))
     }
 
@@ -117,7 +118,7 @@ impl<P> Generations<P> {
 
     /// Notes that the files have changed, whether or not they are valid.
     pub(super) fn files_changed(&self) {
-        self.lock().refusals.expect_rotation();
+        self.lock().may_rotate = true;
     }
 
     pub(super) fn add(&self, created: Created<P>, changed_files: String) {
@@ -131,24 +132,21 @@ impl<P> Generations<P> {
     }
 
     /// The publisher that a publish tries first.
-    pub(super) fn begin(&self) -> (Arc<Generation<P>>, Ticket) {
+    pub(super) fn begin(&self) -> Arc<Generation<P>> {
         let mut state = self.lock();
         let is_trial = state.next_trial.is_some_and(|at| at <= Instant::now());
         if is_trial {
             state.next_trial = Some(Instant::now() + TRIAL_INTERVAL);
         }
-        (if is_trial { state.newest() } else { state.preferred() }.clone(), state.refusals.ticket())
+        if is_trial { state.newest() } else { state.preferred() }.clone()
     }
 
     /// Records a success of generation `number`. `refusal` is the newest generation that the same publish failed with.
-    pub(super) fn accepted(&self, number: u64, ticket: Ticket, refusal: Option<(u64, &PublishError)>) {
+    pub(super) fn accepted(&self, number: u64, refusal: Option<(u64, &PublishError)>) {
         let state = &mut *self.lock();
-        state.refusals.accepted(ticket);
+        state.may_rotate = true;
         let Some(index) = state.in_use.iter().position(|it| it.number == number) else { return };
-        if index > 0 {
-            state.retired.extend(state.in_use.drain(..index));
-            state.refusals.rotated();
-        }
+        state.retired.extend(state.in_use.drain(..index));
         let files = &state.changed_files;
         if state.in_use.len() == 1 {
             if state.next_trial.take().is_some() {
@@ -165,6 +163,8 @@ impl<P> Generations<P> {
 
     /// Records that a publish failed with every publisher, and may reclassify its error.
     pub(super) fn failed(&self, error: &mut PublishError) {
-        self.lock().refusals.failed(error, Instant::now());
+        if self.lock().may_rotate {
+            expect_rotation(error);
+        }
     }
 }

@@ -216,19 +216,12 @@ async fn the_previous_value_is_the_fallback_until_the_new_one_is_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_revoked_credentials_are_an_outage_and_only_for_a_while() {
+async fn only_credentials_that_have_worked_can_be_rotating() {
     let fixture = Fixture::new(&[]);
     assert_eq!(fixture.failure("r").await, Failed, "they have never worked");
     fixture.accept(&["one"]);
     fixture.publish().await;
     assert_eq!(fixture.failure("forbidden").await, Unavailable);
-    fixture.publish().await;
-    assert_eq!(fixture.failure("forbidden").await, Failed, "they still work");
-    fixture.accept(&[]);
-    for class in [Unavailable, Failed] {
-        sleep(Duration::from_mins(5)).await;
-        assert_eq!(fixture.failure("r").await, class);
-    }
 }
 
 #[tokio::test(start_paused = true)]

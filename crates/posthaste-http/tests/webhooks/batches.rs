@@ -134,19 +134,11 @@ async fn batch_bytes_limits_the_body_exactly() {
 }
 
 #[tokio::test]
-async fn a_413_lowers_the_limit_unless_one_message_caused_it() {
+async fn a_413_rejects_the_whole_batch() {
     let receiver = Receiver::new();
-    let publisher = publisher(options(&receiver));
-    let batch = [10; 100].map(sized);
-    let poison = Arc::new(with_headers(&[("reply-status", "413")]));
-    assert!(matches!(publisher.publish_batch(&[sized(1), poison.clone()]).await, BatchOutcome::Failed(_)));
-    assert_eq!(publisher.publish(poison).await.unwrap_err().class(), FailureClass::Rejected);
-    assert!(matches!(publisher.publish_batch(&batch).await, BatchOutcome::Accepted));
-
-    receiver.limit_bodies(receiver.requests()[0].body.len() - 1);
-    assert!(matches!(publisher.publish_batch(&batch).await, BatchOutcome::Failed(_)));
-    assert_eq!(prefix(publisher.publish_batch(&batch).await), (49, None));
-    assert_eq!(receiver.received(), 5);
+    receiver.limit_bodies(100);
+    let outcome = publisher(options(&receiver)).publish_batch(&[10; 100].map(sized)).await;
+    assert!(matches!(outcome, BatchOutcome::Failed(error) if error.class() == FailureClass::Rejected));
 }
 
 #[test]

@@ -33,12 +33,12 @@ fn a_target_names_the_url_without_its_secrets() {
     for (url, expected) in [
         ("/hook?code=s3cret", None),
         ("/hooks/{event_type}", Some("/hooks/thing.happened")),
-        ("/s3crets3crets3cret/{aggregate_id}/s3crets3crets3cret", Some("/***/a%0A/***")),
+        ("/s3crets3crets3cret/{aggregate_id}/s3crets3crets3cret", Some("/***/{aggregate_id}/***")),
         (
             "/in?code=s3cret&id={aggregate_id}s3cret&type={event_type}&s3cret",
-            Some("/in?id=a%0A&type=thing.happened&"),
+            Some("/in?id={aggregate_id}&type=thing.happened&"),
         ),
-        ("/{aggregate_id}?code=s3cret={aggregate_type}", Some("/a%0A?order")),
+        ("/{aggregate_id}?code=s3cret={aggregate_type}", Some("/{aggregate_id}?order")),
     ] {
         assert_eq!(target(url, &with_id("a\n")).as_deref(), expected);
     }

@@ -16,8 +16,16 @@ use crate::{publish, publisher, with_headers};
 
 /// Publishes to a server that answers with `head`, and then repeats `filler` until the client hangs up.
 async fn answer(head: &str, filler: &str) -> Result<(), PublishError> {
+    answer_with(|options| options, head, filler).await
+}
+
+async fn answer_with(
+    configure: fn(HttpOptions) -> HttpOptions,
+    head: &str,
+    filler: &str,
+) -> Result<(), PublishError> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let options = HttpOptions::new(format!("http://{}", listener.local_addr().unwrap()));
+    let options = configure(HttpOptions::new(format!("http://{}", listener.local_addr().unwrap())));
     let server = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut request = Vec::new();
@@ -145,4 +153,36 @@ async fn an_informational_response_confirms_nothing() {
         answer(&head("200 OK"), "").await.unwrap();
     }
     assert_eq!(answer("101 Switching Protocols\n\n", "").await.unwrap_err().class(), Failed);
+}
+
+#[tokio::test]
+async fn an_error_quotes_the_start_of_its_body_only_on_request() {
+    let head = |body: &str| format!("500 X\nconnection: close\ncontent-length: {}\n\n{body}", body.len());
+    let reason = async |head: &str, filler| {
+        let error = answer_with(|options| options.keep_error_body(true), head, filler).await.unwrap_err();
+        error.reason().strip_prefix("HTTP 500 Internal Server Error").unwrap().to_owned()
+    };
+    assert_eq!(answer(&head("secret"), "").await.unwrap_err().reason(), "HTTP 500 Internal Server Error");
+    assert_eq!(reason(&head(" no\tsuch \u{1b}[31m order\0"), "").await, ": no such [31m order");
+    assert_eq!(reason(&head(" "), "").await, "");
+    assert_eq!(reason(&head(&format!("x{}", "é".repeat(200))), "").await, format!(": x{}…", "é".repeat(149)));
+    assert_eq!(reason("500 X\n\n", "y").await, format!(": {}…", "y".repeat(300)), "an endless body");
+}
+
+#[tokio::test]
+async fn a_target_leaves_out_the_key_and_a_refusal_names_it() {
+    let receiver = Receiver::new();
+    let mut record = with_headers(&[("reply-status", "404")]);
+    (record.event_type, record.aggregate) = ("paid".into(), posthaste::Key::new("order", "7\n"));
+    let options = HttpOptions::new(receiver.url("/{event_type}/{aggregate_id}"));
+    assert_eq!(publisher(options.clone()).target(&record).unwrap(), "/paid/{aggregate_id}");
+    let error = publish(options.clone(), record).await.unwrap_err();
+    assert_eq!(
+        (error.key_target(), error.hint()),
+        (Some("/paid/7%0A"), Some(posthaste::FailureHint::Denied))
+    );
+
+    // A request has one URL.
+    assert_eq!(publisher(options.batch_size(9)).batching().unwrap().keys, posthaste::BatchKeys::OneRun);
+    assert_eq!(publisher(HttpOptions::new(receiver.url("/{id}")).batch_size(9)).batching(), None);
 }

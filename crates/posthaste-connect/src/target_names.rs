@@ -1,0 +1,43 @@
+//! Names the targets of a template. A target does not include a record's key, so that a path which fails for all its keys
+//! is one failing target.
+
+use posthaste::{FailureClass, FailureScope, PublishError, Record};
+
+use crate::Template;
+
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct TargetNames {
+    template: Template,
+    without_key: Option<Template>,
+    escape: fn(&mut String, &str),
+}
+
+impl TargetNames {
+    /// `escape` writes each field's value.
+    pub fn new(template: Template, escape: fn(&mut String, &str)) -> Self {
+        Self { without_key: template.without_key(), template, escape }
+    }
+
+    /// Whether each key has its own part of a target.
+    pub fn has_key(&self) -> bool {
+        self.without_key.is_some()
+    }
+
+    /// For [`Publisher::target`](posthaste::Publisher::target).
+    pub fn target(&self, record: &Record) -> Option<String> {
+        let template = self.without_key.as_ref().unwrap_or(&self.template);
+        self.template.as_literal().is_none().then(|| template.render_with(record, self.escape).ok())?
+    }
+
+    /// Confines an error to the part of the target that the record's key has. A timeout stays with the whole target: it holds
+    /// a slot for too long to try every key.
+    pub fn confine(&self, error: PublishError, record: &Record) -> PublishError {
+        let is_timeout =
+            (error.class(), error.scope()) == (FailureClass::Unavailable, Some(FailureScope::Unknown));
+        if !self.has_key() || is_timeout || error.scope().is_none() {
+            return error;
+        }
+        self.template.render_with(record, self.escape).into_iter().fold(error, PublishError::with_key_target)
+    }
+}
