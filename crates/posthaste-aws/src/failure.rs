@@ -8,7 +8,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use aws_smithy_types::error::operation::BuildError;
-use posthaste::{FailureScope, PublishError};
+use posthaste::{FailureHint, FailureScope, PublishError};
 use posthaste_connect::cloud::{is_word, network_cause};
 
 use crate::http::ProxyFailure;
@@ -113,7 +113,13 @@ impl Refusal {
                 PublishError::throttled(None, reason("throttled")).with_scope(scope)
             }
             _ if self.code.to_ascii_lowercase().contains("kms") => outage("its KMS key cannot be used"),
-            "AccessDenied" | "AuthorizationError" => outage("access is denied"),
+            // A data protection policy of SNS denies single messages, and may fail their whole request.
+            name @ ("AccessDenied" | "AuthorizationError")
+                if name != "AccessDenied" || self.status.is_none() =>
+            {
+                outage("access is denied").with_scope(FailureScope::Unknown).with_hint(FailureHint::Denied)
+            }
+            "AccessDenied" => outage("access is denied"),
             "QueueDoesNotExist" | "NonExistentQueue" | "NotFound" => {
                 outage("it does not exist in this account and region, or is not accessible")
             }

@@ -108,6 +108,21 @@ async fn each_entry_has_its_own_result() {
 }
 
 #[tokio::test]
+async fn a_denial_of_sns_may_concern_a_single_message() {
+    let entry = "<PublishBatchResponse><PublishBatchResult><Failed><member><Id>0</Id><Code>AuthorizationError</Code>\
+                 <SenderFault>true</SenderFault></member></Failed></PublishBatchResult></PublishBatchResponse>";
+    for (_stub, publisher) in
+        [answering(TOPIC, 200, entry.into()).await, refusing(TOPIC, 403, "AuthorizationError", "").await]
+    {
+        let error = assert_fails(&publisher, record("r"), Unavailable, "access is denied").await;
+        assert_eq!(
+            (error.scope(), error.hint()),
+            (Some(FailureScope::Unknown), Some(posthaste::FailureHint::Denied))
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_check_passes_for_a_role_that_may_only_send_but_not_with_expired_credentials() {
     for (url, code) in
         [(QUEUE, "AccessDenied"), ("sqs://q.fifo", "AccessDeniedException"), (TOPIC, "AuthorizationError")]
