@@ -44,7 +44,13 @@ impl FaultyStore {
         let result = match roll {
             Some(10..35) => Err(failure("before")),
             Some(35..55) => call.await.and_then(|_| Err(failure("after"))),
-            Some(55..58) => std::panic::resume_unwind(Box::new(failure("with a panic before"))),
+            Some(55..58) => {
+                if name == "settle" {
+                    // The relay cannot tell this from a refused row, which it does not wait for when it releases the lane.
+                    self.oracle.lock().disrupted(format!("relay {} takes a panic for a refusal", self.relay));
+                }
+                std::panic::resume_unwind(Box::new(failure("with a panic before")))
+            }
             _ => call.await,
         };
         sleep(latency(matches!(roll, Some(4..8)))).await;
