@@ -70,6 +70,14 @@ async fn large_messages_of_failing_targets_leave_room_for_others() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_message_that_waits_does_not_keep_the_space_of_a_large_one_that_has_left() {
+    let (outboxes, receiver) = (Outboxes::new(1), Receiver::failing(Reply::Status(429)).by_event_type());
+    outboxes.enqueue(0, &[message("bad", 0), message("good", "large").payload(vec![0; 20_000])]);
+    let _relays = outboxes.start(&receiver, |relay| relay.window_bytes(12_000));
+    assert_flows(&outboxes, &receiver, secs(1), "a small message waits").await;
+}
+
 fn keyed_bad(n: usize) -> Message {
     message("good", format!("bad {n}"))
 }

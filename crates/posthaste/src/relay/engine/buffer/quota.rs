@@ -24,7 +24,7 @@ pub(crate) struct Quota {
     /// The rows whose payload is in memory.
     loaded: usize,
     bytes: usize,
-    /// The largest record since no payload was in memory.
+    /// An upper bound on the largest record in memory.
     largest: usize,
     keys: usize,
     full_since: Option<Instant>,
@@ -102,9 +102,7 @@ impl Quota {
     pub(super) fn remove_payload(&mut self, bytes: usize) {
         self.loaded -= 1;
         self.bytes -= bytes;
-        if self.loaded == 0 {
-            self.largest = 0;
-        }
+        self.largest = self.largest.min(self.bytes);
     }
 
     pub(super) fn remove_row(&mut self) {

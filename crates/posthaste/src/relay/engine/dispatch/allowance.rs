@@ -30,12 +30,13 @@ pub(super) fn allowance(
     let groups = buffer.held(dest).len().max(health.failing_targets()).max(2);
     let may_delay_others = || buffer.quota(dest).is_congested() || health.is_failing(group.target);
     let takes_one = match health.probe_at(group) {
-        Some(probe_at) => now >= probe_at || keeps_newest && groups == 2,
+        Some(probe_at) => now >= probe_at,
         None if keeps_newest || may_delay_others() && buffer.held_size(dest, group).rows > 0 => true,
         None => return None,
     };
     let share = buffer.quota(dest).share();
-    let size = Capacity { rows: share.rows / (4 * groups), bytes: share.bytes / (4 * groups) };
+    let rows = (share.rows / (4 * groups)).max(usize::from(keeps_newest && groups == 2));
+    let size = Capacity { rows, bytes: share.bytes / (4 * groups) };
     Some(Allowance { size, takes_one, keeps_newest })
 }
 
