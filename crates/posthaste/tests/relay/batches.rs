@@ -270,6 +270,18 @@ async fn entries_that_are_denied_while_their_request_is_accepted_are_dead_letter
 }
 
 #[tokio::test(start_paused = true)]
+async fn occasional_failures_do_not_shrink_batches() {
+    let requests = std::sync::atomic::AtomicUsize::new(0);
+    let answer = move |_: &[_]| {
+        let fails = requests.fetch_add(1, std::sync::atomic::Ordering::Relaxed) % 10 == 9;
+        if fails { Err(PublishError::unavailable("reset")) } else { Ok(()) }.into()
+    };
+    let f = Fixture::answering(RUNS, many(4_000, |_| keyed("a")), answer);
+    drain(f.relay()).await;
+    assert!(f.sizes().len() <= 70, "{:?}", f.sizes());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rate_limit_counts_messages_and_one_key_reaches_it() {
     for (keys, rate, linger, max_requests) in [(1, 2_000, 0, 120), (50, 200, 0, 400), (50, 200, 1_000, 6)] {
         let count = rate as usize * 2;

@@ -24,6 +24,7 @@ mod leases;
 mod load;
 mod logging;
 mod maintenance;
+mod pacing;
 mod partial_failures;
 mod pausing;
 mod peers;

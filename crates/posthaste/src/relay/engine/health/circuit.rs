@@ -96,13 +96,6 @@ impl Circuit {
         }
     }
 
-    /// Records a failure. It ends a silence, unless later attempts have shown that there is no queue.
-    pub(super) fn failed(&mut self, attempt: &Attempt, now: Instant) {
-        if !self.has_overtaken(attempt) {
-            self.concurrency.end_silence(now);
-        }
-    }
-
     /// Ends the outage if this attempt is recent enough, and returns its breaker.
     pub(super) fn close(&mut self, attempt: &Attempt, bounds: Bounds) -> Option<Breaker> {
         let breaker = self.breaker.take_if(|breaker| breaker.is_closed_by(attempt))?;

@@ -123,9 +123,6 @@ impl Concurrency {
             }
             return;
         }
-        if !is_within(3) && self.limit > bounds.initial {
-            self.limit -= 1;
-        }
         if !is_within(2) || self.exhausted_by < start.number {
             return;
         }
@@ -198,7 +195,7 @@ mod tests {
         let new = || Concurrency::new(BOUNDS, crate::clock::test_instant());
         assert_eq!(rounds(&mut new(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
         assert_eq!(rounds(&mut new(), 20, &[10; 4]), [16, 32, 32, 32]);
-        assert_eq!(rounds(&mut new(), 1_000, &[500, 2_000, 4_000, 6_000, 9_000]), [16, 32, 36, 36, 8]);
+        assert_eq!(rounds(&mut new(), 1_000, &[500, 2_000, 4_000, 6_000, 9_000]), [16, 32, 36, 36, 36]);
         assert_eq!(rounds(&mut new(), 1_000, &[6_000; 2]), [16, 32], "slow, but not because of a queue");
     }
 

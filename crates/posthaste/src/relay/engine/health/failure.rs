@@ -85,7 +85,7 @@ impl Health {
             );
         }
         if may_be_busy(error, policy) {
-            self.shed_load(incident, decision.scope == Scope::Key);
+            self.shed_load(attempt, now);
         }
         if is_scoped && decision.scope == Scope::Key {
             self.explain_outage(incident.attempt, usize::from(message.blame == Blame::None), now);
@@ -164,9 +164,9 @@ impl Health {
     ) {
         let Incident { attempt, target, error, now } = incident;
         let (part, number, Decision { class, divisor, .. }) = (attempt.group.target, self.events, decision);
-        self.whole.failed(attempt, now);
+        self.whole.concurrency.end_silence(now);
         let circuit = self.circuit_mut(part, now);
-        circuit.failed(attempt, now);
+        circuit.concurrency.end_silence(now);
         circuit.timeouts +=
             usize::from(class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown));
         let trip =
@@ -206,21 +206,16 @@ impl Health {
         }
     }
 
-    /// Reduces the concurrency where a throttled request shows overload that its own target's circuit does not see.
-    fn shed_load(&mut self, Incident { attempt, now, .. }: Incident<'_>, is_blamed: bool) {
-        let (target, latest) = (attempt.group.target, self.events);
-        let concurrency = match self.shedding.throttled(attempt) {
-            Hint::TargetIsBusy if is_blamed => &mut self.circuit_mut(target, now).concurrency,
-            Hint::DestinationIsBusy => &mut self.whole.concurrency,
-            Hint::NotBusy if target != TargetId::NONE => {
-                return self
-                    .whole
-                    .concurrency
-                    .restart(self.whole.concurrency.limit().max(self.bounds.initial));
+    /// Adapts the destination's concurrency to overload that no single target shows.
+    fn shed_load(&mut self, attempt: &Attempt, now: Instant) {
+        let concurrency = &mut self.whole.concurrency;
+        match self.shedding.throttled(attempt) {
+            Hint::Busy => concurrency.reduce(attempt.start, 2, self.events, now),
+            Hint::NotBusy if attempt.group.target != TargetId::NONE => {
+                concurrency.restart(concurrency.limit().max(self.bounds.initial));
             }
-            _ => return,
-        };
-        concurrency.reduce(attempt.start, 2, latest, now);
+            _ => {}
+        }
     }
 
     fn trip(&mut self, target: TargetId, trip: &Trip<'_>, now: Instant, random: &mut fastrand::Rng) {

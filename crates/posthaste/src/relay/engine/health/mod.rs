@@ -194,12 +194,7 @@ impl Health {
         let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
         let mut own = Pick::Oldest;
         if let Some(target) = self.targets.get(group.target).filter(|_| has_target) {
-            let in_flight = buffer.in_flight_at(dest, group.target);
-            own = target.permit(is_repeat, in_flight, is_in_flight, now)?;
-            // What the destination allows beyond its limit is for targets that are within theirs, or need a new record.
-            if whole == Pick::Newest && in_flight >= target.concurrency.limit() && !target.needs_newest() {
-                return None;
-            }
+            own = target.permit(is_repeat, buffer.in_flight_at(dest, group.target), is_in_flight, now)?;
         }
         // A repeat is likely to be slow again, so it gets no slot beyond a limit. During an outage of the destination,
         // the repeat of a target may still serve as the probe.
@@ -287,7 +282,7 @@ impl Health {
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         self.events = self.ledger.next_event();
-        let (target, was_down) = (attempt.group.target, self.are_targets_down());
+        let target = attempt.group.target;
         let (began, ended) = (attempt.start.number, self.events);
         let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
         self.ledger.add_acceptance(parent.get(), (began, ended), now);
@@ -312,8 +307,7 @@ impl Health {
             has_rows |= has_own_rows;
             if closed.is_some() {
                 // The targets may have failed for one reason, and would otherwise recover one probe at a time.
-                has_rows |=
-                    self.targets.end_pauses(if was_down { usize::MAX } else { PROBES_PER_RECOVERY }, now);
+                has_rows |= self.targets.end_pauses(PROBES_PER_RECOVERY, now);
             }
             self.report_closed(target, closed);
         }

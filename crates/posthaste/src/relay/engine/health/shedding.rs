@@ -1,9 +1,8 @@
-//! Distinguishes a receiver that refuses requests because it is busy from one that refuses certain messages or targets.
+//! Distinguishes a server that refuses requests because it is busy from one that refuses certain targets.
 //!
 //! Both throttle some requests and accept others, but only a busy receiver accepts the retries.
 
-use crate::id::MessageId;
-use crate::relay::engine::protocol::{Attempt, TargetId};
+use crate::relay::engine::protocol::{Attempt, Group, TargetId};
 
 /// After this many throttled retries in a row, the refusals are not attributed to load.
 const MAX_FAILED_RETRIES: usize = 3;
@@ -12,16 +11,15 @@ const MAX_FAILED_RETRIES: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hint {
     None,
-    TargetIsBusy,
     /// Its targets share the capacity.
-    DestinationIsBusy,
+    Busy,
     /// The earlier hints were wrong.
     NotBusy,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Shedding {
-    last: Option<(MessageId, TargetId)>,
+    last: Option<TargetId>,
     failed_retries: usize,
 }
 
@@ -33,17 +31,11 @@ impl Shedding {
     }
 
     pub(super) fn throttled(&mut self, attempt: &Attempt) -> Hint {
-        let (id, target, is_repeat) = (attempt.record.id, attempt.group.target, attempt.group.is_repeat);
+        let Group { target, is_repeat } = attempt.group;
         self.failed_retries = self.failed_retries.saturating_add(usize::from(is_repeat));
-        match self.last.replace((id, target)) {
+        match self.last.replace(target) {
             _ if is_repeat && self.failed_retries == MAX_FAILED_RETRIES => Hint::NotBusy,
-            Some((last_id, last_target)) if last_id != id && self.failed_retries < MAX_FAILED_RETRIES => {
-                if last_target == target {
-                    Hint::TargetIsBusy
-                } else {
-                    Hint::DestinationIsBusy
-                }
-            }
+            Some(last) if last != target && self.failed_retries < MAX_FAILED_RETRIES => Hint::Busy,
             _ => Hint::None,
         }
     }
@@ -52,7 +44,6 @@ impl Shedding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::relay::engine::protocol::Group;
 
     #[test]
     fn refusals_suggest_load_until_retries_keep_failing() {
@@ -65,9 +56,9 @@ mod tests {
         let (second, other) = (attempt(3, "a", false), attempt(4, "b", false));
         let hints =
             [&first, &second, &other, &retry, &retry, &retry, &first].map(|it| shedding.throttled(it));
-        let (none, target) = (Hint::None, Hint::TargetIsBusy);
-        assert_eq!(hints, [none, target, Hint::DestinationIsBusy, target, none, Hint::NotBusy, none]);
+        let none = Hint::None;
+        assert_eq!(hints, [none, none, Hint::Busy, none, none, Hint::NotBusy, none]);
         shedding.accepted(&retry);
-        assert_eq!(shedding.throttled(&second), target);
+        assert_eq!(shedding.throttled(&other), Hint::Busy);
     }
 }
