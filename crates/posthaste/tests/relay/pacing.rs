@@ -20,7 +20,10 @@ async fn longest_wait(store: &TestStore, receiver: &Receiver, per_step: usize, s
         sent.extend(ids.into_iter().map(|id| (id, Instant::now())));
         pass(millis(100)).await;
     }
-    sent.iter().map(|(id, at)| receiver.delivered_at(*id).unwrap_or_else(Instant::now) - *at).max().unwrap()
+    sent.iter()
+        .map(|(id, at)| receiver.delivered_at(*id).unwrap_or_else(Instant::now) - *at)
+        .max()
+        .unwrap_or_default()
 }
 
 #[tokio::test(start_paused = true)]

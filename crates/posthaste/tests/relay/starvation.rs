@@ -75,7 +75,7 @@ async fn a_message_that_waits_does_not_keep_the_space_of_a_large_one_that_has_le
     let (outboxes, receiver) = (Outboxes::new(1), Receiver::failing(Reply::Status(429)).by_event_type());
     outboxes.enqueue(0, &[message("bad", 0), message("good", "large").payload(vec![0; 20_000])]);
     let _relays = outboxes.start(&receiver, |relay| relay.window_bytes(12_000));
-    assert_flows(&outboxes, &receiver, secs(1), "a small message waits").await;
+    assert_flows(&outboxes, &receiver, secs(2), "a small message waits").await;
 }
 
 fn keyed_bad(n: usize) -> Message {

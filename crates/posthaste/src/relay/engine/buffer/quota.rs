@@ -10,6 +10,8 @@ use crate::relay::group::Claim;
 /// A full share that drains more slowly than one record in this time is congested.
 const SLOW_RECORD: Duration = Duration::from_micros(200);
 const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
+/// The size of a record that has left counts for this long. Otherwise one that was evicted would be read again at once.
+const SIZE_MEMORY: Duration = Duration::from_millis(500);
 
 /// A record counts against its own destination: its row until it is settled, its bytes until it is published.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(crate) struct Quota {
     bytes: usize,
     /// An upper bound on the largest record in memory.
     largest: usize,
+    /// When that bound is next lowered.
+    forgets_at: Option<Instant>,
     keys: usize,
     full_since: Option<Instant>,
     congested_until: Option<Instant>,
@@ -47,6 +51,7 @@ impl Quota {
             loaded: 0,
             bytes: 0,
             largest: 0,
+            forgets_at: None,
             keys: 0,
             full_since: None,
             congested_until: None,
@@ -102,7 +107,9 @@ impl Quota {
     pub(super) fn remove_payload(&mut self, bytes: usize) {
         self.loaded -= 1;
         self.bytes -= bytes;
-        self.largest = self.largest.min(self.bytes);
+        if self.loaded == 0 {
+            self.largest = 0;
+        }
     }
 
     pub(super) fn remove_row(&mut self) {
@@ -166,6 +173,9 @@ impl Quota {
 
     /// Updates the congestion state. Returns whether long queues should be trimmed now.
     pub(super) fn tick(&mut self, now: Instant) -> bool {
+        if self.forgets_at.is_none_or(|at| now >= at) {
+            (self.largest, self.forgets_at) = (self.largest.min(self.bytes), Some(now + SIZE_MEMORY));
+        }
         self.full_since = self.is_full().then(|| self.full_since.unwrap_or(now));
         if self.timeout().is_some_and(|at| now >= at) {
             self.congested_until = Some(now + CONGESTION_PERIOD);
