@@ -7,6 +7,7 @@
 pub(crate) mod batch;
 mod discovery;
 mod location;
+mod lock;
 mod named;
 mod outbox;
 pub(crate) mod select;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{Extensions, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
@@ -186,5 +186,21 @@ fn is_same_origin(request: &Request, authority: &str) -> bool {
                     .any(|host| origin.eq_ignore_ascii_case(host))
             },
         ),
+    }
+}
+
+/// Who sent a request.
+#[derive(Clone)]
+pub(crate) struct Actor {
+    pub(crate) user: String,
+    pub(crate) peer: Option<SocketAddr>,
+}
+
+impl Actor {
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        Self {
+            user: extensions.get::<User>().map_or("anonymous", |user| &user.0).to_owned(),
+            peer: extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0),
+        }
     }
 }

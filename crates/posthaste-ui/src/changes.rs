@@ -1,15 +1,11 @@
 //! Runs and logs changes. Each has its own task, so closing the tab neither interrupts it nor loses its log line.
 
-use std::net::SocketAddr;
-
-use axum::extract::ConnectInfo;
-use axum::http::Extensions;
 use posthaste::Error;
 use posthaste::ops::{Action, Repair, shell_quote};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::access::User;
+use crate::access::Actor;
 use crate::context::{Context, Settings};
 use crate::history::Progress;
 use crate::view::format::counted;
@@ -118,21 +114,7 @@ impl Change {
     }
 }
 
-/// Who sent a request.
-#[derive(Clone)]
-pub(crate) struct Actor {
-    pub(crate) user: String,
-    peer: Option<SocketAddr>,
-}
-
 impl Actor {
-    pub(crate) fn of(extensions: &Extensions) -> Self {
-        Self {
-            user: extensions.get::<User>().map_or("anonymous", |user| &user.0).to_owned(),
-            peer: extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0),
-        }
-    }
-
     pub(crate) fn log_result(
         &self,
         settings: &Settings,

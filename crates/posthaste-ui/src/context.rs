@@ -11,7 +11,7 @@ use axum::http::{Extensions, Uri};
 use posthaste::ops::{Operations, format_aggregate, shell_quote};
 use posthaste::{Admin, Clock, Key, MessageId, Route, SystemClock};
 
-use crate::changes::Actor;
+use crate::access::Actor;
 use crate::history::Changes;
 use crate::query::Query;
 use crate::sampler::Sampler;

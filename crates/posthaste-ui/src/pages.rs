@@ -10,6 +10,7 @@ mod overview;
 mod pause_all;
 mod relays;
 mod search;
+mod site;
 mod timeline;
 
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
 
-use self::outboxes::Site;
+use self::site::Site;
 use crate::context::{App, Context, Settings};
 use crate::outboxes::check::Checker;
 use crate::outboxes::set::Outboxes;

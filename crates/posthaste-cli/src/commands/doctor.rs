@@ -1,13 +1,13 @@
 //! `posthaste doctor`: check the database and the destinations of a relay.
 
+mod findings;
 mod overview;
 
 use std::time::Duration;
 
 use posthaste::{DiagnoseOptions, Finding, Severity};
-use posthaste_connect::redact;
-use serde_json::{Value, json};
 
+use self::findings::{count, finding_json, reconcile, summary, table, totals};
 use self::overview::Report;
 use super::CommandFuture;
 use super::relay::{Plan, RelayArgs};
@@ -17,7 +17,7 @@ use crate::durations;
 use crate::failure::Failure;
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes};
-use crate::output::{Output, Style, Table, counted};
+use crate::output::Output;
 use crate::scope;
 
 #[derive(Debug, clap::Args)]
@@ -82,30 +82,6 @@ pub(crate) fn run<'a>(
     })
 }
 
-/// Qualifies the result for a destination that accepts connections and still fails every publish.
-fn reconcile<'a>(
-    mut destinations: Vec<Finding>,
-    database: impl IntoIterator<Item = &'a Finding>,
-) -> Vec<Finding> {
-    // Both messages start with the destination's name.
-    let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
-    let failing: Vec<_> =
-        database.into_iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
-    for finding in &mut destinations {
-        if finding.severity == Severity::Ok && failing.contains(&name(finding)) {
-            finding.severity = Severity::Info;
-            finding.message =
-                finding.message.replace("is available", "accepts connections, but relays report failures");
-        }
-    }
-    destinations
-}
-
-fn redact_finding(finding: &mut Finding) {
-    finding.message = redact(&finding.message);
-    finding.fix = finding.fix.as_deref().map(redact);
-}
-
 async fn database(target: &Target, args: &Args) -> Vec<Finding> {
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
@@ -141,25 +117,6 @@ async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> V
     plan.diagnose().await
 }
 
-fn count<'a>(findings: impl IntoIterator<Item = &'a Finding>, severity: Severity) -> u64 {
-    findings.into_iter().filter(|finding| finding.severity == severity).count() as u64
-}
-
-/// The JSON fields that count findings.
-fn totals<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> Value {
-    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
-    json!({ "ok": errors == 0, "errors": errors, "warnings": warnings })
-}
-
-fn summary<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> String {
-    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
-    format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))
-}
-
-fn finding_json(Finding { check, severity, message, fix, .. }: &Finding) -> Value {
-    json!({ "check": check, "severity": severity.as_str(), "message": message, "fix": fix })
-}
-
 /// Prints the findings of a single outbox.
 fn print(report: &Report, json: bool) -> std::io::Result<()> {
     let mut findings: Vec<_> = report.findings().cloned().collect();
@@ -176,28 +133,4 @@ fn print(report: &Report, json: bool) -> std::io::Result<()> {
         output.line(format_args!("\n{}", summary(findings.iter())))?;
     }
     output.finish()
-}
-
-fn table(findings: &[Finding]) -> Table {
-    let mut table = Table::new();
-    for finding in findings {
-        let style = match finding.severity {
-            Severity::Ok => Style::Good,
-            Severity::Warning => Style::Warning,
-            Severity::Error => Style::Bad,
-            _ => Style::Plain,
-        };
-        let mut row = |severity: &str, check: &str, text: &str| {
-            table.row(vec![
-                (severity.into(), style),
-                (check.into(), Style::Heading),
-                (text.to_owned(), Style::Plain),
-            ]);
-        };
-        row(finding.severity.as_str(), &finding.check.replace('_', " "), &finding.message);
-        if let Some(fix) = &finding.fix {
-            row("", "", &format!("fix: {fix}"));
-        }
-    }
-    table
 }

@@ -11,8 +11,9 @@ use indicatif::ProgressBar;
 use posthaste::Purge;
 use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped};
 
-use self::batches::{ByAge, Job};
+use self::batches::ByAge;
 pub(super) use self::options::Options;
+use self::report::Job;
 use self::report::Report;
 use super::CommandFuture;
 use super::filter::FilterArgs;

@@ -13,8 +13,8 @@ use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use tokio::sync::OnceCell;
 
 use super::location::locate;
+use super::lock::lock;
 use super::outbox::{Outbox, identity, url};
-use super::set::lock;
 use crate::database::{DatabaseUrl, Extras, Target, sqlite_store};
 use crate::failure::Failure;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::lock::lock;
 use super::outbox::{identity, url};
-use super::set::lock;
 use crate::database::{DatabaseUrl, Extras, Target};
 use crate::failure::Failure;
 

@@ -1,12 +1,13 @@
 //! All configured outboxes, and the settings that they share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use posthaste_runtime::internal::Pattern;
 
 use super::discovery::{Claim, Finder, Matches};
 use super::location::Owners;
+use super::lock::lock;
 use super::named;
 use super::outbox::{Outbox, url};
 use crate::config::{Configuration, Sources};
@@ -228,10 +229,6 @@ impl Outboxes {
     pub(super) fn pattern_list(&self) -> String {
         self.patterns.iter().map(Pattern::text).collect::<Vec<_>>().join(", ")
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(super) fn check_count(count: usize) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use posthaste::ops::{Entry, Filter, Operations, Search, format_aggregate, parse_aggregate};
 use posthaste::{Clock, Error, Key, SystemClock};
 
-use super::outboxes::{Site, frame};
+use super::site::{Site, frame};
 use crate::context::root_url;
 use crate::outboxes::each;
 use crate::outboxes::set::segment;

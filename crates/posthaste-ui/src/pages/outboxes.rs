@@ -12,19 +12,13 @@ use posthaste::ops::ProblemKind;
 use posthaste::{Clock, Count, Stats, SystemClock};
 
 use super::pause_all;
+use super::site::{Site, frame};
 use crate::context::{Settings, root_url};
-use crate::outboxes::check::Checker;
-use crate::outboxes::set::{Outboxes, segment};
+use crate::outboxes::set::segment;
 use crate::outboxes::summary::{Problem, Summary};
 use crate::query::Query;
 use crate::view::layout::{Frame, Page};
 use crate::view::{Tone, badge, empty, format, notice};
-
-pub(super) struct Site {
-    pub(super) outboxes: Outboxes,
-    pub(super) settings: Settings,
-    pub(super) checker: Arc<Checker>,
-}
 
 /// The name of an outbox, and its latest check.
 type Row<'a> = (&'a str, Option<Arc<Summary>>);
@@ -92,19 +86,6 @@ pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Res
     let page = Page { live: true, toolbar, ..Page::new("outboxes", "Outboxes", body) };
     let sections = html! { a href={ (root) "outboxes" } aria-current="page" { "Outboxes" } };
     page.respond_in(&Frame { sections, ..frame(&site.settings, &root, filter) })
-}
-
-/// `text` is that of the search box.
-pub(super) fn frame<'a>(settings: &'a Settings, root: &'a str, text: Option<&str>) -> Frame<'a> {
-    let home = format!("{root}outboxes");
-    let search = html! {
-        form role="search" action={ (root) "find" } {
-            input id="find" type="search" name="q" value=[text] aria-label="Find an outbox or a message" aria-keyshortcuts="/"
-                placeholder="Outbox, message ID, idempotency key or order/7" autocapitalize="off";
-        }
-    };
-    let sections = html! { a href=(home) { "Outboxes" } };
-    Frame { settings, root, home, search, sections, banners: Markup::default() }
 }
 
 fn tiles(rows: &[Row<'_>]) -> Markup {

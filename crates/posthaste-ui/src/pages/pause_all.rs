@@ -10,8 +10,9 @@ use maud::{Markup, html};
 use posthaste::{Admin, Clock, Error, ErrorKind, SystemClock};
 
 use super::action::read_only;
-use super::outboxes::{Site, frame};
-use crate::changes::{Actor, Change};
+use super::site::{Site, frame};
+use crate::access::Actor;
+use crate::changes::Change;
 use crate::context::{Settings, root_url};
 use crate::history::Progress;
 use crate::outboxes::each;

@@ -7,7 +7,7 @@ use std::io;
 use posthaste::{Finding, Severity};
 use serde_json::{Value, json};
 
-use super::{count, finding_json, reconcile, redact_finding, summary, table, totals};
+use super::findings::{count, finding_json, reconcile, redact_finding, summary, table, totals};
 use crate::config::Configuration;
 use crate::failure::Failure;
 use crate::outboxes::batch::{Batch, advice};

@@ -10,7 +10,7 @@ use posthaste::{Admin, Error, Purge, PurgeReport};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::options::Options;
-use super::report::Report;
+use super::report::{Batches, Job, Report};
 use crate::commands::pause::{end_backoff, note_backoff_ended};
 use crate::failure::{Failure, diagnostic};
 use crate::outboxes::batch::Batch;
@@ -20,25 +20,6 @@ use crate::shutdown::StopRequests;
 
 /// The most rows that one transaction of a purge deletes.
 const MAX_BATCH: usize = 10_000;
-
-/// The repair of one outbox.
-pub(super) struct Job<'a> {
-    pub(super) report: Report<'a>,
-    pub(super) work: Box<dyn Batches>,
-    pub(super) admin: Arc<dyn Admin>,
-    /// Why it ended before its last batch.
-    pub(super) failure: Option<Failure>,
-}
-
-/// Work that is done one transaction at a time.
-#[async_trait(?Send)]
-pub(super) trait Batches {
-    /// An upper bound on the messages that are left.
-    fn remaining(&self) -> u64;
-
-    /// Changes at most `max_rows` messages, and adds them to the report. Returns how many it has dealt with.
-    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error>;
-}
 
 #[async_trait(?Send)]
 impl Batches for Plan {

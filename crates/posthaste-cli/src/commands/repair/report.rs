@@ -1,10 +1,12 @@
-//! The result of a repair, as text or JSON.
+//! The repair of each outbox, and its result as text or JSON.
 
-use posthaste::State;
+use std::sync::Arc;
+
+use async_trait::async_trait;
 use posthaste::ops::{Action, Entry, Plan, Repair, Skipped};
+use posthaste::{Admin, Error, State};
 use serde_json::{Value, json};
 
-use super::batches::Job;
 use super::options::Options;
 use crate::config::Configuration;
 use crate::failure::{Failure, warn};
@@ -32,6 +34,25 @@ pub(super) struct Report<'a> {
     limit_reached: Option<bool>,
     /// False after a signal or an error.
     pub(super) complete: bool,
+}
+
+/// The repair of one outbox.
+pub(super) struct Job<'a> {
+    pub(super) report: Report<'a>,
+    pub(super) work: Box<dyn Batches>,
+    pub(super) admin: Arc<dyn Admin>,
+    /// Why it ended before its last batch.
+    pub(super) failure: Option<Failure>,
+}
+
+/// Work that is done one transaction at a time.
+#[async_trait(?Send)]
+pub(super) trait Batches {
+    /// An upper bound on the messages that are left.
+    fn remaining(&self) -> u64;
+
+    /// Changes at most `max_rows` messages, and adds them to the report. Returns how many it has dealt with.
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error>;
 }
 
 impl<'a> Report<'a> {

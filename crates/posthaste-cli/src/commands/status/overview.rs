@@ -6,7 +6,7 @@ use std::io;
 use posthaste::ops::Urgency;
 use serde::Serialize;
 
-use super::{Snapshot, Status, count};
+use super::snapshot::{Snapshot, Status, count};
 use crate::config::Configuration;
 use crate::durations::human;
 use crate::failure::{Failure, warn};

@@ -31,7 +31,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     let prepared = match shared.freshness.known(&attempt, began) {
         _ if attempt.suspect => persist(&shared, relay, &attempt).await,
         Some(true) => Ok(()),
-        None if Box::pin(shared.freshness.check(&shared, &attempt)).await => Ok(()),
+        None if Box::pin(shared.freshness.check(&shared.store, &attempt, shared.span())).await => Ok(()),
         _ => Err(AttemptResult::Gone),
     };
     if let Err(result) = prepared {

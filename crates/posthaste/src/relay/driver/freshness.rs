@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
-use super::shared::Shared;
 use crate::error::{Error, ErrorKind};
 use crate::relay::engine::protocol::Attempt;
+use crate::store::Store;
 
 /// How long a read, a settle or a check shows that the table is the same.
 const VALIDITY: Duration = Duration::from_millis(250);
@@ -62,13 +62,18 @@ impl Freshness {
     }
 
     /// Asks the store. A record is assumed to belong to a table that cannot be reached.
-    pub(super) async fn check(self: &Arc<Self>, shared: &Shared, attempt: &Attempt) -> bool {
+    pub(super) async fn check(
+        self: &Arc<Self>,
+        store: &Arc<dyn Store>,
+        attempt: &Attempt,
+        span: Span,
+    ) -> bool {
         let check = async {
             let guard = self.checking.clone().lock_owned().await;
             if let Some(is_current) = self.known(attempt, Instant::now()) {
                 return is_current;
             }
-            let (this, store, record) = (self.clone(), shared.store.clone(), attempt.record_ref());
+            let (this, store, record) = (self.clone(), store.clone(), attempt.record_ref());
             let call = async move {
                 let result = store.is_pending(&record).await;
                 if matches!(result, Ok(false)) {
@@ -83,7 +88,7 @@ impl Freshness {
                 drop(guard);
                 is_current
             };
-            tokio::spawn(call.instrument(shared.span())).await.unwrap_or(true)
+            tokio::spawn(call.instrument(span)).await.unwrap_or(true)
         };
         timeout(CHECK_TIMEOUT, check).await.unwrap_or(true)
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::tasks::store_call;
 use crate::health::{Reach, StoredReport};
 use crate::store::{RelayId, Store};
 
@@ -29,8 +28,8 @@ impl Peers {
         let (read_at, reports) = &mut *self.0.lock().await;
         if read_at.is_none_or(|at| at.elapsed() >= VALIDITY) {
             let store = store.clone();
-            if let Ok(Ok(current)) =
-                timeout(TIMEOUT, store_call(async move { store.live_reports().await })).await
+            if let Ok(Ok(Ok(current))) =
+                timeout(TIMEOUT, tokio::spawn(async move { store.live_reports().await })).await
             {
                 *reports = current;
                 reports.retain(|stored| stored.relay != relay.to_string());

@@ -1,0 +1,74 @@
+//! Counts and formats findings.
+
+use posthaste::{Finding, Severity};
+use posthaste_connect::redact;
+use serde_json::{Value, json};
+
+use crate::output::{Style, Table, counted};
+
+/// Qualifies the result for a destination that accepts connections and still fails every publish.
+pub(super) fn reconcile<'a>(
+    mut destinations: Vec<Finding>,
+    database: impl IntoIterator<Item = &'a Finding>,
+) -> Vec<Finding> {
+    // Both messages start with the destination's name.
+    let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
+    let failing: Vec<_> =
+        database.into_iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
+    for finding in &mut destinations {
+        if finding.severity == Severity::Ok && failing.contains(&name(finding)) {
+            finding.severity = Severity::Info;
+            finding.message =
+                finding.message.replace("is available", "accepts connections, but relays report failures");
+        }
+    }
+    destinations
+}
+
+pub(super) fn redact_finding(finding: &mut Finding) {
+    finding.message = redact(&finding.message);
+    finding.fix = finding.fix.as_deref().map(redact);
+}
+
+pub(super) fn count<'a>(findings: impl IntoIterator<Item = &'a Finding>, severity: Severity) -> u64 {
+    findings.into_iter().filter(|finding| finding.severity == severity).count() as u64
+}
+
+/// The JSON fields that count findings.
+pub(super) fn totals<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> Value {
+    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
+    json!({ "ok": errors == 0, "errors": errors, "warnings": warnings })
+}
+
+pub(super) fn summary<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> String {
+    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
+    format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))
+}
+
+pub(super) fn finding_json(Finding { check, severity, message, fix, .. }: &Finding) -> Value {
+    json!({ "check": check, "severity": severity.as_str(), "message": message, "fix": fix })
+}
+
+pub(super) fn table(findings: &[Finding]) -> Table {
+    let mut table = Table::new();
+    for finding in findings {
+        let style = match finding.severity {
+            Severity::Ok => Style::Good,
+            Severity::Warning => Style::Warning,
+            Severity::Error => Style::Bad,
+            _ => Style::Plain,
+        };
+        let mut row = |severity: &str, check: &str, text: &str| {
+            table.row(vec![
+                (severity.into(), style),
+                (check.into(), Style::Heading),
+                (text.to_owned(), Style::Plain),
+            ]);
+        };
+        row(finding.severity.as_str(), &finding.check.replace('_', " "), &finding.message);
+        if let Some(fix) = &finding.fix {
+            row("", "", &format!("fix: {fix}"));
+        }
+    }
+    table
+}

@@ -1,0 +1,176 @@
+//! The state of one outbox, and its JSON form.
+
+use std::time::Duration;
+
+use posthaste::ops::{DestinationHealth, Health, Incident, Problem, capped_stats, problems};
+use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
+use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
+use serde::Serialize;
+
+use crate::database::Target;
+use crate::failure::{Failure, warn};
+
+/// Counting stops here, so that its cost does not grow with the table.
+const CAP: u64 = 10_000;
+/// With up to this many pending messages, every count up to [`CAP`] is exact.
+const MAX_ROWS: u64 = 100_000;
+
+/// The state of one outbox.
+pub(super) struct Snapshot {
+    pub(super) stats: Stats,
+    pub(super) published: Option<Count>,
+    pub(super) health: Health,
+    pub(super) problems: Vec<Problem>,
+    pub(super) cap: Option<u64>,
+}
+
+impl Snapshot {
+    pub(super) async fn load(target: &Target, is_exact: bool) -> Result<Self, Failure> {
+        let cap = (!is_exact).then_some(CAP);
+        let database = target.open().await?;
+        let stats = match cap {
+            Some(cap) => capped_stats(&*database.admin, cap, MAX_ROWS).await?,
+            None => database.admin.stats(None).await?,
+        };
+        let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
+            warn(&format!("published messages cannot be counted: {error}"));
+            None
+        });
+        let health = Health::load(&*database.admin, &stats).await;
+        database.print_warnings().await;
+        Ok(Self { problems: problems(&stats, &health), stats, published, health, cap })
+    }
+
+    /// The labels of its problems, each once.
+    pub(super) fn labels(&self) -> Vec<&str> {
+        let mut labels: Vec<_> = self.problems.iter().map(|problem| problem.label.as_str()).collect();
+        labels.dedup();
+        labels
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct Status<'a> {
+    ready: u64,
+    waiting: u64,
+    blocked: u64,
+    dead: u64,
+    oldest_ready_age_seconds: f64,
+    lag_seconds: f64,
+    capped: Vec<&'static str>,
+    cap: Option<u64>,
+    lanes: Lanes,
+    unrouted: u64,
+    destinations: Vec<Destination<'a>>,
+    relays: Vec<Relay<'a>>,
+    in_flight: Option<usize>,
+    published: Option<u64>,
+    /// Not part of `capped`, which programs interpret as a backlog.
+    published_capped: bool,
+    unsettled: Vec<UnsettledJson>,
+}
+
+#[derive(Serialize)]
+struct Lanes {
+    total: usize,
+    leased: usize,
+}
+
+#[derive(Serialize)]
+struct Destination<'a> {
+    name: &'a str,
+    paused_for_seconds: Option<f64>,
+    relays: usize,
+    lanes: usize,
+    state: &'static str,
+    outage: Option<IncidentJson>,
+    failing_targets: usize,
+    targets: Vec<IncidentJson>,
+    failing_relays: Vec<IncidentJson>,
+}
+
+#[derive(Serialize)]
+struct Relay<'a> {
+    id: &'a str,
+    name: &'a str,
+    lanes: usize,
+    destinations: &'a [String],
+    unrouted: u64,
+    lease_left_seconds: Option<f64>,
+}
+
+impl<'a> Status<'a> {
+    pub(super) fn new(&Snapshot { ref stats, published, ref health, cap, .. }: &'a Snapshot) -> Self {
+        let counts = [
+            ("ready", stats.ready),
+            ("waiting", stats.waiting),
+            ("blocked", stats.blocked),
+            ("dead", stats.dead),
+        ];
+        Self {
+            ready: stats.ready.count,
+            waiting: stats.waiting.count,
+            blocked: stats.blocked.count,
+            dead: stats.dead.count,
+            oldest_ready_age_seconds: seconds(stats.oldest_ready_age.unwrap_or_default()),
+            lag_seconds: seconds(health.lag),
+            capped: counts.iter().filter(|(_, count)| count.capped).map(|(name, _)| *name).collect(),
+            cap,
+            lanes: Lanes { total: stats.lanes_total, leased: stats.lanes_leased },
+            unrouted: unrouted(stats),
+            destinations: stats.destinations.iter().zip(&health.destinations).map(Destination::new).collect(),
+            in_flight: health.in_flight(),
+            published: published.map(|published| published.count),
+            published_capped: published.is_some_and(|published| published.capped),
+            unsettled: health.unsettled.iter().map(UnsettledJson::new).collect(),
+            relays: stats.relays.iter().map(Relay::new).collect(),
+        }
+    }
+}
+
+impl<'a> Destination<'a> {
+    fn new((destination, health): (&'a DestinationInfo, &DestinationHealth)) -> Self {
+        let DestinationInfo { name, paused_for, relays, lanes } = destination;
+        let named =
+            |all: &[(String, Incident)]| all.iter().map(|(name, it)| IncidentJson::named(name, it)).collect();
+        Self {
+            name,
+            paused_for_seconds: paused_for.map(seconds),
+            relays: *relays,
+            lanes: *lanes,
+            state: health.state.as_str(),
+            outage: health.outage.as_ref().map(IncidentJson::new),
+            failing_targets: health.failing_targets,
+            targets: named(&health.targets),
+            failing_relays: named(&health.failing_relays),
+        }
+    }
+}
+
+impl<'a> Relay<'a> {
+    fn new(relay: &'a RelayInfo) -> Self {
+        Self {
+            id: &relay.id,
+            name: &relay.name,
+            lanes: relay.lanes,
+            destinations: &relay.destinations,
+            unrouted: relay.unrouted,
+            lease_left_seconds: relay.lease_left.map(seconds),
+        }
+    }
+}
+
+/// A lower bound on the unrouted messages. Relays of different destinations count the same messages.
+pub(super) fn unrouted(stats: &Stats) -> u64 {
+    let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some());
+    live.map(|relay| relay.unrouted).max().unwrap_or(0)
+}
+
+/// Seconds with three decimals.
+fn seconds(duration: Duration) -> f64 {
+    duration.as_millis() as f64 / 1_000.0
+}
+
+pub(super) fn count(count: Count) -> String {
+    format!("{}{}", count.count, if count.capped { "+" } else { "" })
+}
