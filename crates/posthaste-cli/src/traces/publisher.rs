@@ -71,6 +71,10 @@ impl Publisher for Traced {
         self.inner.target(record)
     }
 
+    fn instance(&self) -> usize {
+        self.inner.instance()
+    }
+
     fn latency_limit(&self) -> Option<Duration> {
         self.inner.latency_limit()
     }
