@@ -15,7 +15,7 @@
 //!     Ok::<_, BoxError>(())
 //! }));
 //! let runtime = Runtime::builder().outbox("outbox", store, move |relay| relay.publisher(publisher.clone())).build()?;
-//! let app = axum::Router::new().merge(runtime.router()); // serve it with your other routes
+//! let app: axum::Router = axum::Router::new().merge(runtime.router()); // serve it with your other routes
 //! runtime.run_until(shutdown).await?;
 //! # Ok(()) }
 //! ```
