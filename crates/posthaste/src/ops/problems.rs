@@ -86,6 +86,8 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
             let (kind, condition) = match finding.cause {
                 Cause::Unavailable => (Kind::Unavailable, "unavailable"),
                 Cause::Throttled => (Kind::Degraded, "throttled"),
+                // The outage explains its targets' failures.
+                Cause::FailingTarget if destination.state == DeliveryState::Unavailable => continue,
                 _ => (Kind::Degraded, "degraded"),
             };
             add(kind, &format!("{name} {condition}"), diagnosis(finding));
