@@ -62,14 +62,17 @@ async fn keys_whose_urls_get_503_neither_slow_the_others_nor_recover_late() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_message_probes_a_long_outage_soon() {
+async fn a_long_outage_costs_one_request_for_each_key_and_few_others() {
     let (store, receiver) = (database(4), Receiver::failing(Reply::Status(503)));
     enqueue(&store, &many(200, |key| message("bad", key)));
     let _relay = start(relay(&store, &receiver));
-    pass(secs(60)).await;
-    let before = receiver.requests();
-    pass(secs(60)).await;
-    assert!((18..=22).contains(&(receiver.requests() - before)), "{}", receiver.requests() - before);
+    for (seconds, expected) in [(25, 10..=30), (30, 9..=11), (65, 165..=195), (60, 5..=12)] {
+        let before = receiver.requests();
+        pass(secs(seconds)).await;
+        let requests = receiver.requests() - before;
+        assert!(expected.contains(&requests), "{requests} instead of {expected:?}");
+    }
+    assert!(store.settles().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

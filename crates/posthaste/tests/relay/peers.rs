@@ -59,3 +59,20 @@ async fn failures_count_on_time_if_no_relay_can_deliver() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_keeps_its_start_when_the_lane_moves() {
+    for receiver in Receiver::layouts(|| Receiver::new(|_| Reply::Status(500))) {
+        let outboxes = Outboxes { stores: vec![database(1)] };
+        let relays: Vec<_> = (0..2).flat_map(|_| outboxes.start(&receiver, |relay| relay)).collect();
+        outboxes.enqueue(0, &many(5, keyed));
+        pass(secs(20)).await;
+        for step in 1..=30 {
+            pass(secs(10)).await;
+            let outages =
+                relays.iter().filter_map(|it| it.handle.snapshot().report.destinations.remove(0).outage);
+            let longest = outages.map(|outage| outage.duration).max();
+            assert!(longest >= Some(secs(10 * step)), "{longest:?} after {step} steps");
+        }
+    }
+}

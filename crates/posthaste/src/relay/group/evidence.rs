@@ -45,6 +45,10 @@ impl Evidence {
         self.unexplained
     }
 
+    pub(crate) fn newest_accepted(&self) -> u64 {
+        self.newest_accepted
+    }
+
     pub(crate) fn has_accepted(&self) -> bool {
         self.accepted_at > 0
     }

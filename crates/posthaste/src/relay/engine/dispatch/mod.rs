@@ -100,13 +100,14 @@ impl Dispatcher {
         Some(attempt)
     }
 
-    /// As [`choose`](Self::choose), among the targets that have not asked another relay of the group for a pause.
+    /// As [`choose`](Self::choose), with what the targets have told the other relays of the group.
     fn choose_unpaused(&mut self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         loop {
             let id = self.choose(dest, buffer, now)?;
             let Waiting { record, group, .. } = buffer.waiting(id)?;
             let name = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
-            if !self.gates[dest].health.adopt_pause(group.target, name, now) {
+            let health = &mut self.gates[dest].health;
+            if !health.adopt_pause(group.target, name, now) && !health.adopt_recovery(group.target, now) {
                 return Some(id);
             }
         }

@@ -13,6 +13,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// A record that has not failed yet may succeed where others fail, so it probes at least this often.
 const MAX_FIRST_TRY_PAUSE: Duration = Duration::from_secs(3);
+/// After this long, an outage that is only inferred tries the remaining keys with this pause, because any may succeed.
+const SEARCH: (Duration, Duration) = (Duration::from_mins(1), Duration::from_millis(50));
 /// A shorter retry-after is ignored, and a longer one is capped.
 const MIN_RETRY_AFTER: Duration = Duration::from_millis(10);
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
@@ -180,8 +182,8 @@ impl Breaker {
         }
     }
 
-    pub(super) fn is_closed_by(&self, attempt: &Attempt) -> bool {
-        attempt.start.number > self.closes_after
+    pub(super) fn is_closed_by(&self, began: u64) -> bool {
+        began > self.closes_after
     }
 
     /// Allows the next probe now.
@@ -212,6 +214,13 @@ impl Breaker {
         let is_declared = trip.basis > Basis::Inferred || requested.is_some() && trip.blocks == Blocks::All;
         self.closes_after =
             self.closes_after.max(if is_declared { trip.number } else { attempt.start.number });
+        let is_searching =
+            trip.basis == Basis::Inferred && requested.is_none() && now >= self.since + SEARCH.0;
+        let first_try_pause = if is_searching { SEARCH.1 } else { MAX_FIRST_TRY_PAUSE };
+        if is_searching && is_new_evidence && !attempt.group.is_repeat && now < self.probe_at(true) {
+            self.probes[0].0 = now + first_try_pause.max(trip.min_pause);
+            return None;
+        }
         if !is_new_evidence && !is_longer {
             return None;
         }
@@ -221,19 +230,20 @@ impl Breaker {
         let pause = requested.unwrap_or(own).max(trip.min_pause);
         let is_fixed = requested.is_some() || trip.basis == Basis::Destination;
         self.probes[0].0 =
-            now + if is_fixed { pause } else { pause.min(MAX_FIRST_TRY_PAUSE).max(trip.min_pause) };
+            now + if is_fixed { pause } else { pause.min(first_try_pause).max(trip.min_pause) };
         self.probes[1].0 = now + pause;
         (self.paused_at, self.is_requested) = (trip.number, requested.is_some());
         Some(pause)
     }
 
-    pub(super) fn report(&self, now: Instant) -> Outage {
+    /// `since` is the start of the outage, if that may precede this breaker.
+    pub(super) fn report(&self, since: Option<Instant>, now: Instant) -> Outage {
         Outage {
             reason: self.reason.clone(),
             // A server that answers every request with 502 or 503 is down, unless it sends a retry-after.
             throttled: matches!(self.class, FailureClass::Throttled { .. })
                 && (self.basis > Basis::Inferred || self.is_requested),
-            duration: now - self.since,
+            duration: now - since.map_or(self.since, |since| since.min(self.since)),
             retry_in: self.probe_at(true) - now,
         }
     }
@@ -278,7 +288,7 @@ mod tests {
         breaker.started(probe.ticket, false);
         assert!(!breaker.may_probe(false, |_| true, now + pause), "one message is enough to try");
         assert!(breaker.may_probe(false, |_| false, now + pause), "the probe was abandoned");
-        assert!(breaker.is_closed_by(&probe));
+        assert!(breaker.is_closed_by(probe.start.number));
     }
 
     #[test]
@@ -308,10 +318,7 @@ mod tests {
         assert_eq!(fail(&mut breaker, &PublishError::unavailable("down"), (2, 7), now), None);
         assert_eq!(fail(&mut breaker, &throttled(50), (3, 8), now), None);
         assert_eq!(fail(&mut breaker, &throttled(500), (4, 9), now), Some(500 * MS));
-        assert_eq!(breaker.report(now).retry_in, 500 * MS);
-        assert!(
-            !breaker.is_closed_by(&Attempt::numbered(5)),
-            "a response from before the pause does not end it"
-        );
+        assert_eq!(breaker.report(None, now).retry_in, 500 * MS);
+        assert!(!breaker.is_closed_by(5), "a response from before the pause does not end it");
     }
 }

@@ -59,7 +59,7 @@ impl Circuit {
     }
 
     /// Whether an outage is only inferred. The newest record is then the least likely to resemble those that failed.
-    fn probes_newest(&self) -> bool {
+    pub(super) fn probes_newest(&self) -> bool {
         self.blocker(false).is_some_and(|breaker| breaker.basis() == Basis::Inferred)
     }
 
@@ -80,7 +80,7 @@ impl Circuit {
             self.timeouts = 0;
         }
         self.concurrency.accepted(attempt.start, bounds, now);
-        self.close(attempt, bounds)
+        self.close(attempt.start.number, bounds)
     }
 
     /// When `permit` may change without any input.
@@ -96,9 +96,9 @@ impl Circuit {
         }
     }
 
-    /// Ends the outage if this attempt is recent enough, and returns its breaker.
-    pub(super) fn close(&mut self, attempt: &Attempt, bounds: Bounds) -> Option<Breaker> {
-        let breaker = self.breaker.take_if(|breaker| breaker.is_closed_by(attempt))?;
+    /// Ends the outage if an attempt that `began` then is recent enough, and returns its breaker.
+    pub(super) fn close(&mut self, began: u64, bounds: Bounds) -> Option<Breaker> {
+        let breaker = self.breaker.take_if(|breaker| breaker.is_closed_by(began))?;
         match breaker.basis() {
             // A queue that was full is probably still nearly full.
             Basis::Target => self.concurrency.restart(1),

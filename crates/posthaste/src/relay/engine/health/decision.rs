@@ -9,8 +9,8 @@ use crate::retry::RetryPolicy;
 
 /// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
 pub(super) const FAILURES_FOR_OUTAGE: usize = 3;
-/// The same for errors of the class `Failed`, which are cheap and often concern one kind of message. Trying each key once
-/// lets the other kinds through.
+/// The same for errors that often concern one kind of message: those of the class `Failed`, and those of a selective
+/// target. Trying each key once lets the other kinds through.
 const ERRORS_FOR_OUTAGE: usize = 16_384;
 /// A drain waits for a message that timed out or was throttled until it has failed this often.
 const AWAITED_FAILURES: u32 = 6;
@@ -54,8 +54,8 @@ pub(super) enum Charge {
 pub(super) struct TargetFacts {
     /// The messages that have failed since it accepted one, other than those that were blamed.
     pub(super) unexplained: usize,
-    /// How many recent failures have turned out to be the messages' own.
-    pub(super) poison: usize,
+    /// Several recent failures have turned out to be the messages' own, so further ones suggest no outage.
+    pub(super) is_selective: bool,
     /// How long it has accepted nothing, and how long it has failed with a grace period of the publisher.
     pub(super) outage: Duration,
     pub(super) refused: Duration,
@@ -206,19 +206,17 @@ pub(super) fn decide(
     let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
     let is_deferred = is_first && scope == FailureScope::Unknown && could_count && !counts;
     let is_cheap = class == FailureClass::Failed && error.retry_after().is_none();
-    // The more failures have turned out to be the messages' own, the more it takes to suggest an outage.
-    let needed = if is_cheap { usize::MAX } else { FAILURES_FOR_OUTAGE + 8 * target.poison };
+    let needed = if is_cheap || target.is_selective { ERRORS_FOR_OUTAGE } else { FAILURES_FOR_OUTAGE };
     let (basis, blocks) = match scope {
         _ if counts => (Basis::Inferred, Blocks::Nothing),
         // Fewer simultaneous requests may be all that the target asks for.
         FailureScope::Target if !(target.can_shed && may_be_busy(error, policy)) => {
             (Basis::Target, Blocks::All)
         }
-        _ if target.unexplained >= needed.min(ERRORS_FOR_OUTAGE) => (Basis::Inferred, Blocks::All),
+        _ if target.unexplained >= needed => (Basis::Inferred, Blocks::All),
         _ => (Basis::Inferred, Blocks::Repeats),
     };
-    let is_overload =
-        policy.is_adaptive && is_outage && !symptom.is_denied && target.poison < FAILURES_FOR_OUTAGE;
+    let is_overload = policy.is_adaptive && is_outage && !symptom.is_denied && !target.is_selective;
     Decision {
         scope: Scope::Target(basis, blocks),
         cost: counts.into(),

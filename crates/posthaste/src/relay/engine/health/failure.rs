@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use super::Health;
 use super::breaker::{Basis, Blocks, Breaker, Trip, backoff, requested_delay};
 use super::decision::{
-    Charge, Decision, MessageFacts, Pause, Policy, Scope, TargetFacts, decide, may_be_busy,
+    Charge, Decision, FAILURES_FOR_OUTAGE, MessageFacts, Pause, Policy, Scope, TargetFacts, decide,
+    may_be_busy,
 };
 use super::history::History;
 use super::shedding::Hint;
@@ -89,8 +90,8 @@ impl Health {
         }
         if is_scoped && decision.scope == Scope::Key {
             self.explain_outage(incident.attempt, usize::from(message.blame == Blame::None), now);
-            if failures == 2 {
-                self.messages.add_poison(now);
+            if failures == 2 || failures > 2 && message.previous != Charge::Message {
+                self.add_poison(target, now);
             }
         }
         let name = error.key_target().map(str::to_owned).or(name).unwrap_or_default();
@@ -143,7 +144,7 @@ impl Health {
         let has_grace = matches!(error.hint(), Some(FailureHint::GracePeriod(_)));
         let facts = TargetFacts {
             unexplained: if part == target { unexplained } else { 1 },
-            poison: self.messages.poison(now),
+            is_selective: self.messages.poison(now) >= FAILURES_FOR_OUTAGE,
             outage: now - since.map_or(opened, |since| since.min(opened)),
             refused: if has_grace { self.messages.refused(part, now) } else { Duration::ZERO },
             is_of_key: part != target,
@@ -176,7 +177,7 @@ impl Health {
         }
         let is_unreachable = self.whole.breaker.as_ref().is_some_and(|it| it.basis() == Basis::Destination);
         if is_unreachable && class != FailureClass::Unavailable {
-            let closed = self.whole.close(attempt, self.bounds);
+            let closed = self.whole.close(attempt.start.number, self.bounds);
             self.report_closed(TargetId::NONE, closed);
         }
         let Scope::Target(basis, blocks) = decision.scope else { return };
@@ -203,6 +204,18 @@ impl Health {
             );
         } else {
             self.trip(TargetId::NONE, &trip(basis, Blocks::All), now, random);
+        }
+    }
+
+    /// Counts a message whose repeated failure is its own. Several show that the earlier failures were no overload.
+    fn add_poison(&mut self, target: TargetId, now: Instant) {
+        self.messages.add_poison(now);
+        if self.messages.poison(now) == FAILURES_FOR_OUTAGE {
+            let initial = self.targets.bounds().initial;
+            for target in [TargetId::NONE, target] {
+                let concurrency = &mut self.circuit_mut(target, now).concurrency;
+                concurrency.restart(concurrency.limit().max(initial));
+            }
         }
     }
 

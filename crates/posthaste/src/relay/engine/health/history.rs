@@ -26,7 +26,7 @@ pub(super) struct History {
 #[derive(Debug, Default)]
 pub(super) struct Histories {
     messages: HashMap<MessageId, History>,
-    /// How many messages were blamed for their second failure, and when the last one was.
+    /// How many messages were blamed for a repeated failure, and when the last one was.
     poison: Option<(usize, Instant)>,
     /// The first and the latest failure of each target that had a grace period of the publisher.
     refusals: HashMap<TargetId, (Instant, Instant)>,

@@ -231,6 +231,18 @@ impl Health {
         true
     }
 
+    /// Ends an inferred outage if the target has since accepted a record of another relay. Returns whether it did.
+    pub(super) fn adopt_recovery(&mut self, target: TargetId, now: Instant) -> bool {
+        if !self.circuit(target).is_some_and(Circuit::probes_newest) {
+            return false;
+        }
+        let began = self.ledger.with_evidence(target.get(), now, |it| it.newest_accepted());
+        let bounds = if target == TargetId::NONE { self.bounds } else { self.targets.bounds() };
+        let Some(closed) = self.circuit_mut(target, now).close(began, bounds) else { return false };
+        self.report_closed(target, Some(closed));
+        true
+    }
+
     pub(super) fn next_start(&mut self, now: Instant) -> Start {
         self.events = self.ledger.next_event();
         Start { number: self.events, at: now }
@@ -403,8 +415,15 @@ impl Health {
     }
 
     pub(super) fn report(&self, now: Instant) -> DestinationReport {
-        let targets = self.targets.report(now);
-        let whole = self.whole.breaker.as_ref().filter(|it| it.is_confirmed()).map(|it| it.report(now));
+        // A trial drops the breakers, but only an acceptance ends an outage.
+        let outage = |target: TargetId, breaker: &Breaker| {
+            let evidence = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
+            let since = self.ledger.with_evidence(evidence.get(), now, |it| it.failing_since(now));
+            breaker.report(since, now)
+        };
+        let targets = self.targets.report(outage);
+        let whole =
+            self.whole.breaker.as_ref().filter(|it| it.is_confirmed()).map(|it| outage(TargetId::NONE, it));
         let of_targets = || -> Option<Outage> {
             let outage = &targets.first()?.outage;
             let is_down = targets.len() > 1 && self.are_targets_down()

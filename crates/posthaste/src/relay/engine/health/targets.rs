@@ -9,7 +9,7 @@ use hashbrown::HashMap;
 use super::breaker::Breaker;
 use super::circuit::Circuit;
 use super::concurrency::Bounds;
-use crate::health::{RelayReport, TargetReport};
+use crate::health::{Outage, RelayReport, TargetReport};
 use crate::internal::truncate::truncate_chars;
 use crate::relay::engine::protocol::TargetId;
 
@@ -129,17 +129,20 @@ impl Targets {
     }
 
     /// The targets that have failed for longest.
-    pub(super) fn report(&self, now: Instant) -> Vec<TargetReport> {
-        let breaker = |(target, name)| Some((self.get(target)?.breaker.as_ref()?, name));
-        let mut all: Vec<(_, &String)> =
-            self.failing.iter().map(|(target, name)| (*target, name)).filter_map(breaker).collect();
+    pub(super) fn report(&self, outage: impl Fn(TargetId, &Breaker) -> Outage) -> Vec<TargetReport> {
+        let breaker =
+            |(target, name): (&TargetId, _)| Some((self.get(*target)?.breaker.as_ref()?, name, *target));
+        let mut all: Vec<(_, &String, _)> = self.failing.iter().filter_map(breaker).collect();
         if all.len() > RelayReport::MAX_LISTED {
-            all.select_nth_unstable_by_key(RelayReport::MAX_LISTED, |(breaker, _)| breaker.since());
+            all.select_nth_unstable_by_key(RelayReport::MAX_LISTED, |(breaker, ..)| breaker.since());
             all.truncate(RelayReport::MAX_LISTED);
         }
-        all.sort_by_key(|(breaker, name)| (breaker.since(), *name));
+        all.sort_by_key(|(breaker, name, _)| (breaker.since(), *name));
         all.into_iter()
-            .map(|(breaker, name)| TargetReport { name: name.clone(), outage: breaker.report(now) })
+            .map(|(breaker, name, target)| TargetReport {
+                name: name.clone(),
+                outage: outage(target, breaker),
+            })
             .collect()
     }
 }
