@@ -52,7 +52,7 @@ impl Entry {
             body,
             attributes: attributes(record, encoding),
             group_id: is_fifo.then(|| fifo_id(group())),
-            deduplication_id: is_fifo.then(|| fifo_id(record.message_id())),
+            deduplication_id: is_fifo.then(|| fifo_id(metadata::deduplication_id(record))),
         })
     }
 
@@ -77,7 +77,12 @@ fn attributes(record: &Record, encoding: Option<&'static str>) -> Vec<(String, S
     if plain.len() > MAX_ATTRIBUTES || !overflow.is_empty() {
         // The sort is stable, so the record's own headers, which filter policies use, precede the relay's others.
         plain.sort_by_key(|(name, _)| match name.as_str() {
-            metadata::MESSAGE_ID | metadata::EVENT_TYPE | metadata::TOMBSTONE | ENCODING | "traceparent" => 0,
+            metadata::MESSAGE_ID
+            | metadata::OUTBOX
+            | metadata::EVENT_TYPE
+            | metadata::TOMBSTONE
+            | ENCODING
+            | "traceparent" => 0,
             metadata::ATTEMPT => 2,
             _ => 1,
         });
@@ -145,7 +150,9 @@ mod tests {
             (entry.group_id, entry.deduplication_id)
         };
         let keyed = record("7");
-        let id = Some(keyed.message_id());
+        let id = Some(keyed.id.to_string());
+        let paid = Record { idempotency_key: Some("paid".into()), ..keyed.clone() };
+        assert_eq!(ids(&paid, true).1, id, "another outbox can have the same idempotency key");
         assert_eq!(ids(&keyed, false), (None, None));
         assert_eq!(ids(&keyed, true), (Some("thing/7".into()), id.clone()));
         assert_eq!(ids(&Record { aggregate: Key::new("thing", ""), ..keyed }, true), (id.clone(), id));

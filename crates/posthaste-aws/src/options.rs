@@ -6,7 +6,7 @@ use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{parse_endpoint, parse_url, take_batching, take_limit, take_region};
 use posthaste_connect::watch_variable_or_home;
-use posthaste_connect::{DefaultContentType, Parameters, Proxy, Secret, invalid};
+use posthaste_connect::{Overrides, Parameters, Proxy, Secret, invalid};
 
 use crate::resource::{Resource, region_in};
 use crate::service::{MAX_BYTES, Service};
@@ -32,7 +32,7 @@ pub struct AwsOptions {
     pub(crate) proxy: Option<Proxy>,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -81,7 +81,7 @@ impl AwsOptions {
             batching: take_batching(&mut parameters, BATCH_LIMITS)?,
             max_message_bytes: take_limit(&mut parameters, "max_message_bytes", MAX_BYTES)?
                 .unwrap_or(service.default_max_bytes),
-            default_content_type: DefaultContentType::take_from(&mut parameters)?,
+            overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown(&format!("docs/{scheme}.md"))?;
@@ -93,7 +93,16 @@ impl AwsOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 

@@ -97,7 +97,7 @@ impl AwsPublisher {
 
     fn entry(&self, index: usize, record: &Arc<Record>) -> Result<Entry, PublishError> {
         let options = &self.0.options;
-        let record = options.default_content_type.apply(record.clone());
+        let record = options.overrides.apply(record.clone())?;
         let entry = Entry::new(index, &record, options.resource.is_fifo())?;
         let (size, limit) = (entry.size(), options.max_message_bytes);
         if size > limit {
@@ -117,10 +117,7 @@ impl AwsPublisher {
             match self.entry(index, record) {
                 Ok(entry) => {
                     size += entry.size();
-                    // A repeat must not be dropped in favour of an entry that then fails.
-                    let is_repeat = entry.deduplication_id.is_some()
-                        && entries.iter().any(|other| other.deduplication_id == entry.deduplication_id);
-                    if size > options.max_message_bytes || is_repeat {
+                    if size > options.max_message_bytes {
                         break;
                     }
                     entries.push(entry);

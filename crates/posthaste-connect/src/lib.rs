@@ -19,6 +19,7 @@ mod grace;
 mod keywords;
 mod lazy_connection;
 pub mod metadata;
+mod overrides;
 mod parameters;
 #[doc(hidden)]
 pub mod pool;
@@ -44,6 +45,7 @@ pub use endpoint::Endpoint;
 pub use files::watch_file;
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;
+pub use overrides::Overrides;
 pub use parameters::{Parameters, choose};
 pub use proxy::Proxy;
 #[doc(hidden)]

@@ -7,8 +7,10 @@ use std::borrow::Cow;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use posthaste::{PublishError, Record};
 
-/// The idempotency key, or else the id. Consumers deduplicate by it.
+/// The idempotency key, or else the id. Consumers deduplicate by it and [`OUTBOX`].
 pub const MESSAGE_ID: &str = "x-outbox-message-id";
+/// The name of the outbox, if the relay has several. It is not reserved: a record's own value is sent instead.
+pub const OUTBOX: &str = "x-outbox-name";
 /// The event type.
 pub const EVENT_TYPE: &str = "x-outbox-event-type";
 /// The attempt number, starting at 1.
@@ -34,7 +36,23 @@ pub fn headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
     ];
     let tombstone = record.payload.is_none().then_some((TOMBSTONE, Cow::Borrowed("true")));
     let all = always.into_iter().chain(key_headers(record)).chain(tombstone);
-    all.filter(|(name, _)| !keeps_own(record, name))
+    all.filter(|(name, _)| !keeps_own(record, name)).chain(outbox(record))
+}
+
+/// [`OUTBOX`], if the record gets it.
+pub fn outbox(record: &Record) -> Option<Header<'_>> {
+    record.outbox_in_group().filter(|_| !has_header(record, OUTBOX)).map(|name| (OUTBOX, name.into()))
+}
+
+/// An id for a broker that drops duplicates. It is the same at every attempt, and no other message has it.
+///
+/// An idempotency key is unique only within its outbox, and the id of an adopted row only within its table.
+pub fn deduplication_id(record: &Record) -> String {
+    match record.outbox_in_group() {
+        // A producer can choose the id, and a copy of a database has the same ones.
+        Some(outbox) => format!("{}:{}", record.id, percent_encode(outbox)),
+        None => record.id.to_string(),
+    }
 }
 
 /// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has them.
@@ -57,17 +75,20 @@ pub fn aggregate_type(record: &Record) -> Option<&str> {
 /// Whether a record's own header is sent instead of the publisher's. That is so for rows of an adopted table, whose
 /// producers never had to avoid these names.
 fn keeps_own(record: &Record, name: &str) -> bool {
-    record.is_adopted() && record.headers.keys().any(|own| own.eq_ignore_ascii_case(name))
+    record.is_adopted() && has_header(record, name)
+}
+
+fn has_header(record: &Record, name: &str) -> bool {
+    record.headers.keys().any(|own| own.eq_ignore_ascii_case(name))
 }
 
 /// The `content-type` header, unless the record has no content type or sets that header itself.
 pub fn content_type(record: &Record) -> Option<Header<'_>> {
     const NAME: &str = "content-type";
-    let is_overridden = record.headers.keys().any(|name| name.eq_ignore_ascii_case(NAME));
-    record.content_type.as_deref().filter(|_| !is_overridden).map(|value| (NAME, value.into()))
+    record.content_type.as_deref().filter(|_| !has_header(record, NAME)).map(|value| (NAME, value.into()))
 }
 
-/// Whether [`headers`] can produce this name, regardless of case.
+/// Whether only [`headers`] may set this name, regardless of case.
 pub fn is_reserved(name: &str) -> bool {
     RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name))
 }

@@ -1,4 +1,4 @@
-//! Templates for routing keys, topics, subjects, stream names and URL paths.
+//! Templates for routing keys, topics, subjects, stream names, URL paths, ids and header values.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -66,6 +66,23 @@ impl Template {
             parts.push(Part::Text(text));
         }
         Ok(Self { setting, parts })
+    }
+
+    /// Parses text in which braces need no escaping. Anything but a placeholder in single braces stays as it is.
+    #[doc(hidden)]
+    pub fn within_text(setting: &'static str, text: &str) -> Self {
+        let (mut parts, mut taken) = (Vec::new(), 0);
+        for (at, _) in text.match_indices('{') {
+            let Some(length) = text[at + 1..].find(['{', '}']) else { break };
+            let (end, name) = (at + length + 1, &text[at + 1..][..length]);
+            let is_doubled = text[..at].ends_with('{') && text[end..].starts_with("}}");
+            if let Some(field) = Part::field(name).filter(|_| text[end..].starts_with('}') && !is_doubled) {
+                parts.extend([Part::Text(text[taken..at].to_owned()), field]);
+                taken = end + 1;
+            }
+        }
+        parts.push(Part::Text(text[taken..].to_owned()));
+        Self { setting, parts }
     }
 
     /// The text, if the template has no placeholder.

@@ -11,6 +11,7 @@ use reqwest::Url;
 use sha2::{Digest, Sha256};
 
 use crate::event;
+use crate::headers::Headers;
 use crate::options::HttpOptions;
 use crate::target::Target;
 
@@ -27,6 +28,8 @@ pub(crate) struct Batcher {
 
 /// The first records of a batch, as one request.
 pub(crate) struct Batch {
+    /// The first record, as it is published.
+    pub(crate) first: Arc<Record>,
     pub(crate) url: Url,
     pub(crate) body: String,
     pub(crate) messages: Vec<MessageId>,
@@ -36,7 +39,11 @@ pub(crate) struct Batch {
 
 impl Batcher {
     /// Returns `None` unless `batch_size` is set.
-    pub(crate) fn new(options: &HttpOptions, target: &Target) -> Result<Option<Self>, Error> {
+    pub(crate) fn new(
+        options: &HttpOptions,
+        target: &Target,
+        headers: &Headers,
+    ) -> Result<Option<Self>, Error> {
         let Some(size) = options.batch_size else {
             if options.batch_bytes.is_some() || options.batch_linger.is_some() {
                 return Err(invalid("batch_bytes and batch_linger require batch_size"));
@@ -56,7 +63,7 @@ impl Batcher {
         } else {
             // A request has one URL.
             let keys = if target.names.has_key() { BatchKeys::OneRun } else { BatchKeys::Runs };
-            let size = if target.has_id() { 1 } else { size };
+            let size = if target.has_id() || headers.has_id() { 1 } else { size };
             return Ok(Some(Self {
                 batching: Batching::new(size, keys).max_bytes(bytes).linger(linger),
                 cloud_events: options
@@ -67,27 +74,31 @@ impl Batcher {
         }))
     }
 
-    /// Takes the first record, and the following ones while they are valid, have the same URL and fit.
+    /// Takes the first record, and the following ones while they are valid, have the same URL and headers, and fit.
     pub(crate) fn fill(
         &self,
         first: &Arc<Record>,
         rest: &[Arc<Record>],
         options: &HttpOptions,
-        target: &Target,
+        (target, headers): (&Target, &Headers),
     ) -> Result<Batch, PublishError> {
         let encode = |record: &Arc<Record>| {
             options.check_size(record)?;
-            let record = options.default_content_type.apply(record.clone());
-            Ok((target.url_for(&record)?, event::encode(&record, &self.cloud_events)?))
+            let record = options.overrides.apply(record.clone())?;
+            let (url, event) = (target.url_for(&record)?, event::encode(&record, &self.cloud_events)?);
+            Ok((url, headers.rendered(&record)?, event, record))
         };
-        let (url, event) = encode(first)?;
-        let mut batch = Batch { url, body: format!("[{event}"), messages: vec![first.id], invalid: None };
+        let (url, shared, event, first) = encode(first)?;
+        let mut batch =
+            Batch { url, body: format!("[{event}"), messages: vec![first.id], invalid: None, first };
         let limit = self.batching.max_bytes;
         for record in rest {
             match encode(record) {
                 // A target's name has only a short hash of a header, so two URLs can share it.
-                Ok((url, event))
-                    if url == batch.url && batch.body.len() + event.len() + ",]".len() <= limit =>
+                Ok((url, own, event, _))
+                    if url == batch.url
+                        && own == shared
+                        && batch.body.len() + event.len() + ",]".len() <= limit =>
                 {
                     batch.body.extend([",", &event]);
                     batch.messages.push(record.id);
@@ -104,7 +115,8 @@ impl Batcher {
 }
 
 /// The `webhook-id` of a request, which is the same only for the same messages in the same order.
-pub(crate) fn id(messages: &[MessageId]) -> String {
-    let hash = messages.iter().fold(Sha256::new(), |hash, id| hash.chain_update(format!("{id},")));
+pub(crate) fn id(outbox: Option<&str>, messages: &[MessageId]) -> String {
+    let start = Sha256::new_with_prefix(outbox.unwrap_or_default());
+    let hash = messages.iter().fold(start, |hash, id| hash.chain_update(format!("{id},")));
     format!("batch_{}", URL_SAFE_NO_PAD.encode(hash.finalize()))
 }

@@ -46,6 +46,9 @@ fn attributes(record: &Record, cloud_events: &CloudEvents) -> Map<String, Value>
     if let Some(aggregate_type) = metadata::aggregate_type(record) {
         set("outboxaggregatetype", aggregate_type.into());
     }
+    if let Some(name) = record.outbox_in_group() {
+        set("outboxname", name.into());
+    }
     if record.payload.is_none() {
         set("outboxtombstone", true.into());
     }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use posthaste::{Error, PublishError, Record};
 use posthaste_connect::metadata::{self, percent_encode};
-use posthaste_connect::{CloudEvents, invalid};
+use posthaste_connect::{CloudEvents, Template, invalid};
 use reqwest::header::{
     CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION,
 };
@@ -37,6 +37,8 @@ const ROUTING: [&str; 3] = ["host", "x-forwarded-host", "forwarded"];
 
 pub(crate) struct Headers {
     configured: HeaderMap,
+    /// The configured values that have placeholders.
+    templates: Vec<(HeaderName, Template)>,
     cloud_events: Option<CloudEvents>,
     signer: Signer,
     /// Whether a proxy reads the headers.
@@ -49,17 +51,22 @@ impl Headers {
         if options.headers.len() > MAX_HEADERS {
             return Err(invalid(format!("more than {MAX_HEADERS} headers are configured")));
         }
-        let mut configured = HeaderMap::new();
+        let (mut configured, mut templates) = (HeaderMap::new(), Vec::new());
         for (name, value) in &options.headers {
             if is_among(name, &RESERVED) || metadata::is_reserved(name) {
                 return Err(invalid(format!("header {name} is reserved")));
             }
-            let (name, mut value) = parse(name, value.expose().trim()).map_err(invalid)?;
+            let text = value.expose().trim();
+            let (name, mut value) = parse(name, text).map_err(invalid)?;
+            let template = Template::within_text("configured header", text);
+            templates.retain(|(earlier, _)| *earlier != name);
+            templates.extend(template.as_literal().is_none().then(|| (name.clone(), template)));
             value.set_sensitive(true);
             configured.insert(name, value);
         }
         Ok(Self {
             configured,
+            templates,
             cloud_events: options.cloud_events.clone(),
             signer: Signer::new(&options.secrets)?,
             is_forwarded,
@@ -69,22 +76,45 @@ impl Headers {
 
     pub(crate) fn for_record(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, PublishError> {
         metadata::check_reserved(record, |name| is_among(name, &RESERVED) || is_among(name, &ROUTING))?;
-        let headers = self.build(record, now).map_err(PublishError::rejected)?;
+        let mut headers = self.build(record, now).map_err(PublishError::rejected)?;
+        headers.extend(self.rendered(record)?);
         if headers.get(CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
             self.warn_of_untyped_json(record);
         }
         Ok(headers)
     }
 
+    /// The configured headers that depend on the record. All records of a request must have the same.
+    pub(crate) fn rendered(&self, record: &Record) -> Result<HeaderMap, PublishError> {
+        let render = |(name, template): &(HeaderName, Template)| {
+            let text = template.render_with(record, |text, value| text.push_str(&percent_encode(value)))?;
+            let (name, mut value) = parse(name.as_str(), text.trim()).map_err(PublishError::rejected)?;
+            value.set_sensitive(true);
+            Ok((name, value))
+        };
+        self.templates.iter().map(render).collect()
+    }
+
+    /// Whether a configured header differs for each record.
+    pub(crate) fn has_id(&self) -> bool {
+        self.templates.iter().any(|(_, template)| template.has_id())
+    }
+
     /// The headers of a batch. Those of its messages are in the body.
     pub(crate) fn for_batch(
         &self,
+        first: &Record,
         id: &str,
         body: &[u8],
         now: SystemTime,
     ) -> Result<HeaderMap, PublishError> {
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(BATCH_CONTENT_TYPE))]);
-        self.complete(headers, id, body, now).map_err(PublishError::rejected)
+        let mut headers =
+            HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(BATCH_CONTENT_TYPE))]);
+        let outbox = first.outbox_in_group().map(|name| parse(metadata::OUTBOX, &percent_encode(name)));
+        headers.extend(outbox.transpose().map_err(PublishError::rejected)?);
+        let mut headers = self.complete(headers, id, body, now).map_err(PublishError::rejected)?;
+        headers.extend(self.rendered(first)?);
+        Ok(headers)
     }
 
     /// Receivers such as `express.json()` ignore the body and still answer 2xx, so nothing else shows the loss.

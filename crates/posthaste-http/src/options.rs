@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::{Error, PublishError, Record};
-use posthaste_connect::{CloudEvents, DefaultContentType, Parameters, Proxy, Secret, TlsOptions, invalid};
+use posthaste_connect::{CloudEvents, Overrides, Parameters, Proxy, Secret, TlsOptions, invalid};
 
 use crate::oauth::OAuthOptions;
 
@@ -22,7 +22,7 @@ pub struct HttpOptions {
     pub(crate) keep_error_body: bool,
     pub(crate) max_message_bytes: usize,
     pub(crate) connect_timeout: Option<Duration>,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) publish_timeout: Duration,
     pub(crate) batch_size: Option<usize>,
     pub(crate) batch_bytes: Option<usize>,
@@ -45,7 +45,7 @@ impl HttpOptions {
             keep_error_body: false,
             max_message_bytes: usize::MAX,
             connect_timeout: None,
-            default_content_type: DefaultContentType::default(),
+            overrides: Overrides::default(),
             publish_timeout: Duration::from_secs(10),
             batch_size: None,
             batch_bytes: None,
@@ -81,7 +81,7 @@ impl HttpOptions {
         options.unavailable_statuses =
             statuses.map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
         options.keep_error_body = settings.take_bool("keep_error_body")?.unwrap_or(false);
-        options.default_content_type = DefaultContentType::take_from(&mut settings)?;
+        options.overrides = Overrides::take_from(&mut settings)?;
         options.batch_size = settings.take_integer("batch_size")?;
         options.batch_bytes = settings.take_integer("batch_bytes")?;
         options.batch_linger = settings.take_delay("batch_linger")?;
@@ -104,7 +104,8 @@ impl HttpOptions {
         self
     }
 
-    /// Sets a header on every request. It replaces a message's header of the same name.
+    /// Sets a header on every request. It replaces a message's header of the same name. Placeholders in the value, such as
+    /// `{outbox}`, are filled in. Other braces are sent as they are.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Secret>) -> Self {
         self.headers.push((name.into(), value.into()));
         self
@@ -133,7 +134,16 @@ impl HttpOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 

@@ -75,7 +75,7 @@ impl HttpPublisher {
             return Err(invalid("ca_file, cert_file and key_file need an https:// URL"));
         }
         let headers = Headers::new(&options, transport.forwarder().is_some())?;
-        let (batcher, tokens) = (Batcher::new(&options, &target)?, endpoint.map(TokenCache::new));
+        let (batcher, tokens) = (Batcher::new(&options, &target, &headers)?, endpoint.map(TokenCache::new));
         Ok(Self(Arc::new(Inner { options, target, headers, batcher, transport, tokens })))
     }
 
@@ -93,7 +93,7 @@ impl HttpPublisher {
 
     async fn post_payload(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let Inner { options, target, headers, .. } = &*self.0;
-        let record = &*options.default_content_type.apply(record);
+        let record = &*options.overrides.apply(record)?;
         options.check_size(record)?;
         let (url, headers) = (target.url_for(record)?, headers.for_record(record, SystemClock.now())?);
         let response = self.post(url, headers, record.payload.clone().unwrap_or_default().into()).await?;
@@ -104,14 +104,16 @@ impl HttpPublisher {
     async fn post_batch(&self, batcher: &Batcher, records: &[Arc<Record>]) -> BatchOutcome {
         let Inner { options, target, headers, .. } = &*self.0;
         let Some((first, rest)) = records.split_first() else { return BatchOutcome::Accepted };
-        let Batch { url, body, messages, invalid } = match batcher.fill(first, rest, options, target) {
-            Ok(batch) => batch,
-            Err(error) => return BatchOutcome::prefix(0, Some(error)),
-        };
+        let Batch { first, url, body, messages, invalid } =
+            match batcher.fill(first, rest, options, (target, headers)) {
+                Ok(batch) => batch,
+                Err(error) => return BatchOutcome::prefix(0, Some(error)),
+            };
         let sent = messages.len();
         let post = async {
-            let headers = headers.for_batch(&batch::id(&messages), body.as_bytes(), SystemClock.now())?;
-            self.check(self.post(url, headers, body.into()).await?, first).await
+            let id = batch::id(first.outbox_in_group(), &messages);
+            let headers = headers.for_batch(&first, &id, body.as_bytes(), SystemClock.now())?;
+            self.check(self.post(url, headers, body.into()).await?, &first).await
         };
         match post.await {
             Ok(()) if sent == records.len() => BatchOutcome::Accepted,

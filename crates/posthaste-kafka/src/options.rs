@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::{DefaultContentType, Endpoint, Parameters, invalid};
+use posthaste_connect::{Endpoint, Overrides, Parameters, invalid};
 
 use crate::message::Mapping;
 use crate::properties::Properties;
@@ -16,7 +16,7 @@ pub struct KafkaOptions {
     pub(crate) brokers: String,
     pub(crate) mapping: Mapping,
     pub(crate) properties: Properties,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -44,7 +44,7 @@ impl KafkaOptions {
             brokers: hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect::<Vec<_>>().join(","),
             mapping: Mapping::take_from(&mut parameters)?,
             properties: Properties::take_from(&mut parameters, scheme != "kafka")?,
-            default_content_type: DefaultContentType::take_from(&mut parameters)?,
+            overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/kafka.md")?;
@@ -57,7 +57,16 @@ impl KafkaOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 

@@ -225,7 +225,7 @@ impl KafkaPublisher {
 #[async_trait]
 impl Publisher for KafkaPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let record = self.0.options.default_content_type.apply(record);
+        let record = self.0.options.overrides.apply(record)?;
         let Shared { options, topics, .. } = &*self.0;
         let route = Route::of(&record, options, topics)?;
         let result = timeout(options.publish_timeout, self.deliver(&record, &route)).await;

@@ -24,7 +24,10 @@ pub(crate) fn headers(record: &Record, options: &NatsOptions) -> Result<HeaderMa
         name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
     })?;
     let mut headers = HeaderMap::new();
-    headers.insert(NATS_MESSAGE_ID, header_value("Nats-Msg-Id", &record.message_id())?);
+    // The idempotency keys of a single outbox also deduplicate against what its producers publish directly.
+    let is_own_id = record.outbox_in_group().is_none() && !record.is_adopted();
+    let id = if is_own_id { record.message_id() } else { metadata::deduplication_id(record) };
+    headers.insert(NATS_MESSAGE_ID, header_value("Nats-Msg-Id", &id)?);
     for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
         headers.insert(HeaderName::from_static(name), header_value(name, &value)?);
     }

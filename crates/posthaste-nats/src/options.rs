@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::{
-    CloudEvents, DefaultContentType, Endpoint, Parameters, Template, Tls, TlsOptions, invalid,
-};
+use posthaste_connect::{CloudEvents, Endpoint, Overrides, Parameters, Template, Tls, TlsOptions, invalid};
 
 use crate::credentials::Credentials;
 use crate::subject::check_subject;
@@ -24,7 +22,7 @@ pub struct NatsOptions {
     pub(crate) inbox_prefix: String,
     pub(crate) cloud_events: Option<CloudEvents>,
     pub(crate) connect_timeout: Option<Duration>,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -79,7 +77,7 @@ impl NatsOptions {
             inbox_prefix,
             cloud_events: CloudEvents::take_from(&mut parameters)?,
             connect_timeout: parameters.take_duration("connect_timeout")?,
-            default_content_type: DefaultContentType::take_from(&mut parameters)?,
+            overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/nats.md")?;
@@ -91,7 +89,16 @@ impl NatsOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 

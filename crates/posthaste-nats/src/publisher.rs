@@ -142,7 +142,7 @@ impl NatsPublisher {
 #[async_trait]
 impl Publisher for NatsPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let record = self.0.options.default_content_type.apply(record);
+        let record = self.0.options.overrides.apply(record)?;
         let deadline = Instant::now() + self.0.options.publish_timeout;
         let subject = message::subject(&record, &self.0.options)?;
         let headers = message::headers(&record, &self.0.options)?;

@@ -52,8 +52,9 @@ fn attributes(record: &Record) -> Result<BTreeMap<String, String>, PublishError>
         });
     let mut overflow = BTreeMap::from_iter(overflow);
     // The record's other headers come last, and are the first to make room.
-    plain.sort_by_key(|(name, _)| !metadata::is_reserved(name) && name != "traceparent");
-    let essential = plain.iter().take_while(|(name, _)| metadata::is_reserved(name)).count() + 1;
+    let is_essential = |name: &str| metadata::is_reserved(name) || name == metadata::OUTBOX;
+    plain.sort_by_key(|(name, _)| !is_essential(name) && name != "traceparent");
+    let essential = plain.iter().take_while(|(name, _)| is_essential(name)).count() + 1;
     loop {
         let pieces = if overflow.is_empty() { Vec::new() } else { split(&json!(overflow).to_string()) };
         let room = MAX_ATTRIBUTES.saturating_sub(pieces.len());

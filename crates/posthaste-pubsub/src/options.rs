@@ -5,7 +5,7 @@ use std::time::Duration;
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{is_word, parse_endpoint, parse_url, take_batching, take_limit, take_region};
 use posthaste_connect::watch_variable_or_home;
-use posthaste_connect::{DefaultContentType, Parameters, Proxy, Secret, Tls, TlsOptions, invalid};
+use posthaste_connect::{Overrides, Parameters, Proxy, Secret, Tls, TlsOptions, invalid};
 
 pub(crate) const GLOBAL_ENDPOINT: &str = "https://pubsub.googleapis.com";
 const EMULATOR_VARIABLE: &str = "PUBSUB_EMULATOR_HOST";
@@ -27,7 +27,7 @@ pub struct PubSubOptions {
     pub(crate) proxy: Option<Proxy>,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -70,7 +70,7 @@ impl PubSubOptions {
             batching: take_batching(&mut parameters, BATCH_LIMITS)?,
             max_message_bytes: take_limit(&mut parameters, "max_message_bytes", MAX_REQUEST_BYTES)?
                 .unwrap_or(MAX_REQUEST_BYTES),
-            default_content_type: DefaultContentType::take_from(&mut parameters)?,
+            overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/pubsub.md")?;
@@ -86,7 +86,16 @@ impl PubSubOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 

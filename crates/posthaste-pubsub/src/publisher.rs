@@ -86,7 +86,7 @@ impl PubSubPublisher {
         let (mut messages, mut size, limit) = (Vec::new(), ENVELOPE_BYTES, options.max_message_bytes);
         let run = records.iter().take(options.batching.max_records);
         for record in run.take_while(|record| record.key() == records[0].key()) {
-            let message = match message::encode(&options.default_content_type.apply(record.clone())) {
+            let message = match options.overrides.apply(record.clone()).and_then(|it| message::encode(&it)) {
                 Ok(message) => message,
                 Err(error) => return (messages, Some(error)),
             };

@@ -7,7 +7,7 @@ use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use posthaste::{MessageId, PublishError, Record};
 use posthaste_connect::Template;
-use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_headers};
+use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_headers, outbox};
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
@@ -76,7 +76,7 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
         }
         table.insert(short("header name", name.clone())?, long(value));
     }
-    for (name, value) in key_headers(record) {
+    for (name, value) in key_headers(record).chain(outbox(record)) {
         table.insert(name.into(), long(&value));
     }
     Ok(table)
@@ -97,8 +97,12 @@ fn short(field: &str, text: String) -> Result<ShortString, PublishError> {
 
 fn properties_size(record: &Record) -> usize {
     let headers: usize = record.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
+    let outbox = outbox(record).map_or(0, |(name, value)| name.len() + value.len() + 8);
     // The few short strings have at most 255 bytes each.
-    headers + 4 * 256 + 2 * (record.aggregate.aggregate_type().len() + record.aggregate.aggregate_id().len())
+    headers
+        + outbox
+        + 4 * 256
+        + 2 * (record.aggregate.aggregate_type().len() + record.aggregate.aggregate_id().len())
 }
 
 #[cfg(test)]

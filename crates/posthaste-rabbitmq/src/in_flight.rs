@@ -2,7 +2,7 @@
 //!
 //! lapin attaches a returned message to whichever confirmation it completes next. If the broker confirms several at once
 //! or out of order, that confirmation belongs to another message, and the unroutable one would count as published.
-//! Returned messages are therefore matched here, by message id and routing key. `returns.rs` decides when that is certain.
+//! Returned messages are therefore matched here, by message id, outbox and routing key. `returns.rs` decides when that is certain.
 //!
 //! This requires seeing confirmations in the order in which lapin completes them. lapin's single thread completes a
 //! confirmation and calls its waker before it continues with the next. Once all wakeups are handled (`wakers.rs`), every
@@ -16,9 +16,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use lapin::message::BasicReturnMessage;
 use lapin::options::BasicPublishOptions;
-use lapin::types::ShortString;
-use lapin::{Channel, Confirmation, PublisherConfirm};
+use lapin::types::{AMQPValue, ShortString};
+use lapin::{BasicProperties, Channel, Confirmation, PublisherConfirm};
 use posthaste::{MessageId, PublishError};
+use posthaste_connect::metadata;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -53,6 +54,7 @@ pub(crate) struct Publish {
     /// `None` once the caller has a result.
     pub(crate) reply: Option<oneshot::Sender<Result<(), PublishError>>>,
     message_id: ShortString,
+    outbox: Option<AMQPValue>,
     routing_key: ShortString,
     stage: Stage,
     state: ReturnState,
@@ -125,7 +127,13 @@ impl Publish {
     fn matches(&self, message: &BasicReturnMessage) -> bool {
         message.delivery.routing_key == self.routing_key
             && message.delivery.properties.message_id().as_ref() == Some(&self.message_id)
+            && outbox_of(&message.delivery.properties) == self.outbox.as_ref()
     }
+}
+
+/// Several outboxes can have the same message id.
+fn outbox_of(properties: &BasicProperties) -> Option<&AMQPValue> {
+    properties.headers().as_ref()?.inner().get(metadata::OUTBOX)
 }
 
 /// The publishes in flight on one channel, in sending order.
@@ -142,6 +150,7 @@ impl InFlight {
         let Content { id, message_id, routing_key, properties, payload, .. } = request.content;
         let options = BasicPublishOptions { mandatory: settings.mandatory, ..BasicPublishOptions::default() };
         let (exchange, key) = (settings.exchange.clone(), routing_key.clone());
+        let outbox = outbox_of(&properties).cloned();
         let sending =
             async move { channel.basic_publish(exchange, key, options, &payload, properties).await }.boxed();
         let state = self.returns.publish();
@@ -153,6 +162,7 @@ impl InFlight {
             deadline: request.deadline,
             reply: Some(request.reply),
             message_id,
+            outbox,
             routing_key,
             stage: Stage::Sending(sending),
             state,

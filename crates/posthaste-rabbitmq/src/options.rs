@@ -7,7 +7,7 @@ use std::time::Duration;
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
 use posthaste::{Error, ErrorKind};
-use posthaste_connect::{DefaultContentType, Template, invalid};
+use posthaste_connect::{Overrides, Template, invalid};
 
 use crate::connect::connect;
 use crate::failure::Fault;
@@ -19,7 +19,7 @@ use crate::uri::{self, boolean, check_name, number};
 const MAX_CHANNELS: u16 = 64;
 /// The query parameters that [`RabbitOptions::from_url`] handles itself, for error messages.
 const PARAMETERS: &str = "exchange, routing_key, mandatory, unroutable_grace, persistent, default_content_type, \
-                          channels, heartbeat, connect_timeout, connection_timeout, connection_name, \
+                          message_id, channels, heartbeat, connect_timeout, connection_timeout, connection_name, \
                           cacertfile, declare";
 
 /// Connection and publishing settings for a [`RabbitPublisher`](crate::RabbitPublisher).
@@ -71,7 +71,7 @@ pub struct RabbitOptions {
     pub ca_file: Option<PathBuf>,
     /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
-    default_content_type: DefaultContentType,
+    overrides: Overrides,
     transport: Transport,
 }
 
@@ -93,14 +93,14 @@ impl RabbitOptions {
             connection_name: "posthaste".to_owned(),
             ca_file: None,
             declare: None,
-            default_content_type: DefaultContentType::default(),
+            overrides: Overrides::default(),
             transport: Transport::default(),
         }
     }
 
     /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory` and `persistent` (`true` or
     /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`,
-    /// `default_content_type` and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
+    /// `default_content_type`, `message_id` and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
     ///
     /// RabbitMQ's standard parameters work too: `certfile`, `keyfile`, `verify`, `server_name_indication`,
     /// `auth_mechanism`, `connection_timeout` (milliseconds), `channel_max` and `frame_max`.
@@ -133,6 +133,7 @@ impl RabbitOptions {
                     options =
                         options.default_content_type(&(essence.trim().replace(' ', "+") + parameters))?;
                 }
+                "message_id" => options = options.message_id(&value)?,
                 "channels" => options.channels = number(&name, &value)?,
                 // Other clients turn heartbeats off this way. The publisher needs them to detect a dead connection.
                 "heartbeat" if value == "0" => {}
@@ -222,7 +223,16 @@ impl RabbitOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 
@@ -307,7 +317,7 @@ impl RabbitOptions {
             routing_key: Template::parse("routing_key", &self.routing_key)?,
             mandatory: self.mandatory,
             persistent: self.persistent,
-            default_content_type: self.default_content_type,
+            overrides: self.overrides,
             channels: self.channels.min(self.transport.max_channels()),
             connect_timeout: self.connect_timeout,
             publish_timeout: self.publish_timeout,
@@ -331,7 +341,7 @@ impl fmt::Debug for RabbitOptions {
             .field("mandatory", &self.mandatory)
             .field("unroutable_grace", &self.unroutable_grace)
             .field("persistent", &self.persistent)
-            .field("default_content_type", &self.default_content_type)
+            .field("overrides", &self.overrides)
             .field("channels", &self.channels)
             .field("connect_timeout", &self.connect_timeout)
             .field("publish_timeout", &self.publish_timeout)

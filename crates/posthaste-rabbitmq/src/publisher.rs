@@ -160,7 +160,7 @@ impl RabbitPublisher {
 impl Publisher for RabbitPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let settings = &self.0.settings;
-        let record = settings.default_content_type.apply(record);
+        let record = settings.overrides.apply(record)?;
         let content = Content::new(&record, &settings.routing_key, settings.persistent)?;
         let deadline = Instant::now() + settings.publish_timeout;
         match timeout_at(deadline + TIMEOUT_MARGIN, self.send(content, deadline)).await {

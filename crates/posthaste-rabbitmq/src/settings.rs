@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
-use posthaste_connect::{DefaultContentType, Template, Tls};
+use posthaste_connect::{Overrides, Template, Tls};
 
 use crate::topology::Topology;
 
@@ -15,7 +15,7 @@ pub(crate) struct Settings {
     pub(crate) routing_key: Template,
     pub(crate) mandatory: bool,
     pub(crate) persistent: bool,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) channels: u16,
     pub(crate) connect_timeout: Duration,
     pub(crate) publish_timeout: Duration,

@@ -18,7 +18,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new(record: Arc<Record>, options: &RedisOptions) -> Result<Self, PublishError> {
-        let record = options.default_content_type.apply(record);
+        let record = options.overrides.apply(record)?;
         metadata::check_reserved(&record, |name| name == PAYLOAD)?;
         let stream = options.stream.render(&record)?;
         if stream.is_empty() {

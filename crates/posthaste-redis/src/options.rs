@@ -4,9 +4,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use posthaste::{Error, Finding, MAX_DELAY};
-use posthaste_connect::{
-    DefaultContentType, Endpoint, Host, Parameters, Secret, Template, Tls, TlsOptions, invalid,
-};
+use posthaste_connect::{Endpoint, Host, Overrides, Parameters, Secret, Template, Tls, TlsOptions, invalid};
 
 /// Redis's default `proto-max-bulk-len`.
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 512 * 1024 * 1024;
@@ -30,7 +28,7 @@ pub struct RedisOptions {
     pub(crate) max_message_bytes: usize,
     pub(crate) batch_size: usize,
     pub(crate) batch_linger: Duration,
-    pub(crate) default_content_type: DefaultContentType,
+    pub(crate) overrides: Overrides,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -84,7 +82,7 @@ impl RedisOptions {
                 .map_or(DEFAULT_MAX_MESSAGE_BYTES, std::num::NonZeroUsize::get),
             batch_size: parameters.take_integer("batch_size")?.unwrap_or(DEFAULT_BATCH_SIZE),
             batch_linger: parameters.take_delay("batch_linger")?.unwrap_or_default(),
-            default_content_type: DefaultContentType::take_from(&mut parameters)?,
+            overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/redis.md")?;
@@ -102,7 +100,16 @@ impl RedisOptions {
     /// # Errors
     /// It is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
-        self.default_content_type = DefaultContentType::new(content_type)?;
+        self.overrides.set_content_type(content_type)?;
+        Ok(self)
+    }
+
+    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    ///
+    /// # Errors
+    /// The template is invalid, or has neither `{message_id}` nor `{id}`.
+    pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
+        self.overrides.set_message_id(template)?;
         Ok(self)
     }
 

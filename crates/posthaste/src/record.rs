@@ -16,8 +16,13 @@ use crate::id::MessageId;
 /// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
 const ADOPTED: &str = "x-outbox-adopted";
 
-/// The name of an outbox. It is a thin pointer, because every record has one.
-pub(crate) type OutboxName = Arc<String>;
+/// The outbox that a relay reads. Every record points to it.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    pub(crate) name: String,
+    /// Whether the relay is in a group.
+    pub(crate) is_one_of_several: bool,
+}
 
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
 ///
@@ -69,11 +74,17 @@ impl Record {
 
     /// The [name of the outbox](crate::RelayBuilder::outbox) that the relay read it from, if that has one.
     pub fn outbox(&self) -> Option<&str> {
-        self.aggregate.outbox.as_deref().map(String::as_str)
+        Some(&self.aggregate.outbox.as_ref()?.name)
     }
 
-    pub(crate) fn set_outbox(&mut self, name: &OutboxName) {
-        self.aggregate.outbox = Some(name.clone());
+    /// The name of the outbox, if the relay is in a [group](crate::RelayGroup). Other outboxes can then use the same
+    /// [message id](Self::message_id), so consumers must deduplicate by both.
+    pub fn outbox_in_group(&self) -> Option<&str> {
+        Some(&self.aggregate.outbox.as_ref().filter(|origin| origin.is_one_of_several)?.name)
+    }
+
+    pub(crate) fn set_outbox(&mut self, origin: &Arc<Origin>) {
+        self.aggregate.outbox = Some(origin.clone());
     }
 
     /// The approximate size in memory, in bytes.
@@ -135,7 +146,7 @@ pub struct Key {
     /// See [`Record::is_adopted`] and [`Record::outbox`]. They are here because `Record` cannot gain a field. Comparisons
     /// ignore them.
     is_adopted: bool,
-    outbox: Option<OutboxName>,
+    outbox: Option<Arc<Origin>>,
 }
 
 impl Key {

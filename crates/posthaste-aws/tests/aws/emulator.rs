@@ -120,10 +120,8 @@ async fn fifo_groups_by_key_and_drops_a_repeat() {
         let field = |name: &str| received.iter().map(|message| message.raw[name].clone()).collect::<Vec<_>>();
         assert_eq!(field(":body"), ["7", "null", "é\n"]);
         assert_eq!(field(":group")[..2], ["thing/7".to_owned(), records[1].message_id()]);
-        assert_eq!(field(":deduplication")[..2], [records[0].message_id(), records[1].message_id()]);
-        assert!(
-            field(":group")[2].starts_with("sha256:") && field(":deduplication")[2].starts_with("sha256:")
-        );
+        assert_eq!(field(":deduplication"), records.each_ref().map(|record| record.id.to_string()));
+        assert!(field(":group")[2].starts_with("sha256:"));
         assert_eq!(received[1].decoded.payload, records[1].payload, "text that equals the placeholder");
     }
 }
@@ -138,8 +136,8 @@ async fn a_batch_skips_a_rejected_record_and_ends_at_a_limit() {
         let many: Vec<_> = (0..11).map(|n| record(&n.to_string())).collect();
         assert_eq!(publish_batch(&publisher, &many).await, [Ok(()); 10]);
         let same_id = ["a", "b"].map(|key| Record { idempotency_key: Some("once".into()), ..record(key) });
-        assert_eq!(publish_batch(&publisher, &same_id).await, [Ok(())]);
-        assert_eq!(emulated.arrived().await.len(), 13);
+        assert_eq!(publish_batch(&publisher, &same_id).await, [Ok(()); 2]);
+        assert_eq!(emulated.arrived().await.len(), 14, "different messages are no duplicates");
     }
 }
 

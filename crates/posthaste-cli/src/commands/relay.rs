@@ -58,7 +58,7 @@ async fn publish(
     outboxes.check()?;
     let (logs, mut requests) = (&settings.logs, StopRequests::listen()?);
     let scope = if outboxes.is_many() { Scope::Many } else { Scope::One };
-    let (monitor, served) = (Monitor::new(scope, settings.http.count_every()), plan.start(scope)?);
+    let (monitor, served) = (Monitor::new(scope, settings.http.count_every()), plan.start()?);
     monitor.watch_destinations(served.fault_checks());
     // It accepts requests only once the runtime has added the outboxes, so that the first scrape has all their metrics.
     let listener = settings.http.bind().await?;

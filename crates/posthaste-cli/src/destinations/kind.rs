@@ -97,9 +97,6 @@ pub(crate) trait Client: Publisher {
         None
     }
 
-    /// Announces that the records will come from several outboxes.
-    fn expect_many_outboxes(&self) {}
-
     /// Closes the connections. May be called more than once.
     async fn close(&self) {}
 }

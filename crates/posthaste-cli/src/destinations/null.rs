@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use posthaste::{PublishError, Publisher, Record, async_trait};
-use posthaste_connect::DefaultContentType;
+use posthaste_connect::Overrides;
 
 use super::kind::{Client, Config, Kind};
 use crate::failure::Failure;
@@ -14,7 +14,7 @@ pub(super) const KIND: Kind = Kind {
     example: "null",
     settings: &[],
     configure: |mut spec| {
-        DefaultContentType::take_from(&mut spec.settings)?;
+        Overrides::take_from(&mut spec.settings)?;
         Ok(Box::new(Null))
     },
 };

@@ -54,6 +54,9 @@ fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
     if let Some(content_type) = settings.get("default_content_type") {
         options = options.default_content_type(content_type)?;
     }
+    if let Some(template) = settings.get("message_id") {
+        options = options.message_id(template)?;
+    }
     options.mandatory = settings.take_bool("mandatory")?.unwrap_or(options.mandatory);
     options.persistent = settings.take_bool("persistent")?.unwrap_or(options.persistent);
     options.channels = settings.take_integer("channels")?.unwrap_or(options.channels);

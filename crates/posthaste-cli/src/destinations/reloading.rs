@@ -87,10 +87,6 @@ impl Client for ReloadingPublisher<Arc<dyn Client>> {
         (posthaste::Publisher::revision(self) > 0).then(|| self.url())?
     }
 
-    fn expect_many_outboxes(&self) {
-        self.publishers().iter().for_each(|client| client.expect_many_outboxes());
-    }
-
     async fn close(&self) {
         futures_util::future::join_all(self.stop().iter().map(|client| client.close())).await;
     }

@@ -27,8 +27,8 @@ pub(crate) enum Type {
     Headers,
 }
 
-/// Accepted by every kind. Read by `DefaultContentType::take_from`.
-pub(crate) const COMMON: &[Setting] = &[("default_content_type", Type::Text)];
+/// Accepted by every kind. Read by `Overrides::take_from`.
+pub(crate) const COMMON: &[Setting] = &[("default_content_type", Type::Text), ("message_id", Type::Text)];
 
 /// Read by `TlsOptions::take_from`.
 pub(crate) const TLS: &[Setting] =

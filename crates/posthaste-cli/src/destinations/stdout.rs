@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::async_trait;
-use posthaste_connect::DefaultContentType;
+use posthaste_connect::Overrides;
 use rustix::fs::{FileType, OFlags, fcntl_getfl, fstat, major, minor};
 
 use self::publisher::StdoutPublisher;
@@ -19,23 +19,22 @@ pub(super) const KIND: Kind = Kind {
     example: "stdout",
     settings: &[],
     configure: |mut spec| {
-        let default_content_type = DefaultContentType::take_from(&mut spec.settings)?;
-        Ok(Box::new(Stdout { timeout: spec.publish_timeout, default_content_type }))
+        let overrides = Overrides::take_from(&mut spec.settings)?;
+        Ok(Box::new(Stdout { timeout: spec.publish_timeout, overrides }))
     },
 };
 
 struct Stdout {
     timeout: Duration,
-    default_content_type: DefaultContentType,
+    overrides: Overrides,
 }
 
 #[async_trait]
 impl Config for Stdout {
     fn start(&self) -> Result<Arc<dyn Client>, Failure> {
         check_stdout().map_err(Failure::failed)?;
-        let publisher =
-            StdoutPublisher::start(std::io::stdout(), self.timeout, self.default_content_type.clone())
-                .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
+        let publisher = StdoutPublisher::start(std::io::stdout(), self.timeout, self.overrides.clone())
+            .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
         Ok(Arc::new(publisher))
     }
 

@@ -6,6 +6,7 @@ use lapin::options::{BasicGetOptions, ExchangeDeclareOptions, QueueBindOptions, 
 use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 
+use crate::outboxes::identity::{drain, tenants};
 use crate::support::{Fixture, numbered_lines};
 
 /// The URL of the test broker, which is started if necessary. Tests fail without one.
@@ -62,6 +63,35 @@ async fn messages_are_published_to_the_broker() {
         ids.insert(message.delivery.properties.message_id().as_ref().unwrap().to_string());
     }
     assert_eq!(ids.len(), 500);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_returned_message_is_not_taken_for_one_of_another_outbox_with_its_id() {
+    let connection = Connection::connect(&broker(), ConnectionProperties::default()).await.unwrap();
+    let channel = connection.create_channel().await.unwrap();
+    let name = format!("posthaste_test_{}", posthaste::MessageId::generate());
+    let options = ExchangeDeclareOptions { auto_delete: true, ..ExchangeDeclareOptions::default() };
+    channel
+        .exchange_declare(name.as_str().into(), ExchangeKind::Headers, options, FieldTable::default())
+        .await
+        .unwrap();
+    let options = QueueDeclareOptions { exclusive: true, ..QueueDeclareOptions::default() };
+    let queue =
+        channel.queue_declare("".into(), options, FieldTable::default()).await.unwrap().name().clone();
+    let mut binding = FieldTable::default();
+    for (name, value) in [("x-match", "all-with-x"), ("x-outbox-name", "a_outbox")] {
+        binding.insert(name.into(), lapin::types::AMQPValue::LongString(value.into()));
+    }
+    channel
+        .queue_bind(queue, name.as_str().into(), "".into(), QueueBindOptions::default(), binding)
+        .await
+        .unwrap();
+    let line = |key| format!(r#"{{"event_type":"e","idempotency_key":"{key}"}}"#);
+    let fixture = tenants(&(0..300).map(line).collect::<Vec<_>>().join("\n"));
+    let url = format!("{}?exchange={name}&channels=1", broker());
+    drain(&fixture, &url, &["--outboxes=*_outbox", "--max-attempts=1"]);
+    let processed = |table| fixture.list(&["--state=processed", "--limit=1000", table]).len();
+    assert_eq!(["--table=a_outbox", "--table=b_outbox"].map(processed), [300, 0]);
 }
 
 #[test]

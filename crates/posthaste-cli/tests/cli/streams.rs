@@ -5,6 +5,7 @@ mod rotation;
 use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};
 use posthaste_testkit::reserve_port;
 
+use crate::outboxes::identity::{drain, tenants};
 use crate::support::{Fixture, numbered_lines};
 
 const DRAIN: [&str; 6] = ["relay", "--drain", "--fail-fast", "--publish-timeout=100s", "--lease=5m", "--to"];
@@ -61,6 +62,46 @@ async fn nats_receives_all_but_an_oversized_message() {
     let mut stream = jetstream.create_stream("e").await.unwrap();
     relay_to(&format!("nats://relay@{address}"), "subject={event_type}");
     assert_eq!(stream.info().await.unwrap().state.messages, 50);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
+    let address = format!("127.0.0.1:{}", reserve_port());
+    let server = ServerProcess::new("nats-server -js -sd . -c nats.conf", "Server is ready");
+    std::fs::write(server.directory().join("nats.conf"), format!("listen: {address}\n")).unwrap();
+    server.start().await;
+    let client = async_nats::ConnectOptions::new()
+        .connection_timeout(LONG_TIMEOUT)
+        .request_timeout(Some(LONG_TIMEOUT));
+    let mut jetstream = async_nats::jetstream::new(client.connect(&address).await.unwrap());
+    jetstream.set_timeout(LONG_TIMEOUT);
+    let (mut stream, url) =
+        (jetstream.create_stream("e").await.unwrap(), format!("nats://{address}?subject=e"));
+    let lines = r#"{"event_type":"e","idempotency_key":"paid"}
+        {"event_type":"e","id":"0193a0c0-0000-7000-8000-000000000001"}"#;
+
+    drain(&tenants(lines), &url, &["--table=a_outbox"]);
+    let ids = [stream.get_raw_message(1).await.unwrap(), stream.get_raw_message(2).await.unwrap()]
+        .map(|message| message.headers.get("Nats-Msg-Id").unwrap().to_string());
+    assert!(ids.contains(&"paid".to_owned()), "{ids:?}");
+
+    let fixture = tenants(lines);
+    drain(&fixture, &url, &["--outboxes=*_outbox"]);
+    assert_eq!(stream.info().await.unwrap().state.messages, 6);
+    fixture.ok(&["replay", "--all", "--yes", "--table=a_outbox"]);
+    drain(&fixture, &url, &["--outboxes=*_outbox"]);
+    assert_eq!(stream.info().await.unwrap().state.messages, 6, "a repeat has the same id");
+
+    for _ in 0..2 {
+        let fixture = Fixture::new();
+        let table = "CREATE TABLE events (id INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT, body TEXT);
+                     INSERT INTO events (topic, body) VALUES ('e', '{}')";
+        rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(table).unwrap();
+        let columns = ["--id-column=id", "--event-type-column=topic", "--payload-column=body"];
+        fixture.ok(&[&["adopt", "--from=events", "--backlog", "--yes"], &columns[..]].concat());
+        drain(&fixture, &url, &[]);
+    }
+    assert_eq!(stream.info().await.unwrap().state.messages, 8, "both adopted rows have the id 1");
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::glob::Glob;
 use crate::health::DEFAULT_DESTINATION;
 use crate::publisher::{FailureClass, PublishError, Publisher};
-use crate::record::{OutboxName, Record};
+use crate::record::{Origin, Record};
 use crate::retry::RetryPolicy;
 use crate::route::Route;
 use crate::store::Store;
@@ -136,7 +136,7 @@ pub struct RelayBuilder {
     routes: Vec<Route>,
     settings: Settings,
     hooks: Hooks,
-    outbox: Option<OutboxName>,
+    outbox: Option<String>,
     group: Option<RelayGroup>,
 }
 
@@ -195,7 +195,7 @@ impl RelayBuilder {
 
     /// Names the outbox, for [`Record::outbox`] and for `{outbox}` in templates.
     pub fn outbox(mut self, name: impl Into<String>) -> Self {
-        self.outbox = Some(Arc::new(name.into()));
+        self.outbox = Some(name.into());
         self
     }
 
@@ -414,6 +414,7 @@ impl RelayBuilder {
         for one in &destinations {
             one.batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
+        let outbox = outbox.map(|name| Arc::new(Origin { name, is_one_of_several: group.is_some() }));
         let config = Config { settings, destinations, routing, outbox, member: Member::new(group) };
         let shared = Shared::new(config, store, publishers, hooks);
         Ok(Relay { shared: Arc::new(shared) })

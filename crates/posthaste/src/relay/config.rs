@@ -1,10 +1,12 @@
 //! The validated configuration of a relay.
 
+use std::sync::Arc;
+
 use super::destination::DestinationConfig;
 use super::group::Member;
 use super::routing::Routing;
 use super::settings::Settings;
-use crate::record::{OutboxName, Record};
+use crate::record::{Origin, Record};
 use crate::retry::RetryPolicy;
 
 #[derive(Debug)]
@@ -14,7 +16,7 @@ pub(crate) struct Config {
     pub(super) destinations: Vec<DestinationConfig>,
     pub(super) routing: Routing,
     /// The name of the outbox.
-    pub(super) outbox: Option<OutboxName>,
+    pub(super) outbox: Option<Arc<Origin>>,
     pub(super) member: Member,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
 use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, Publisher, Relay, RelayBuilder};
-use posthaste_runtime::internal::{FaultCheck, Opened, Scope};
+use posthaste_runtime::internal::{FaultCheck, Opened};
 
 use super::args::RelayArgs;
 use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
@@ -170,12 +170,9 @@ impl Plan {
     }
 
     /// Starts the publishers that all outboxes share.
-    pub(super) fn start(&self, scope: Scope) -> Result<Served<'_>, Failure> {
+    pub(super) fn start(&self) -> Result<Served<'_>, Failure> {
         let shared = self.shared().map(|(planned, config)| Ok(Running::new(self, planned, config.start()?)));
         let shared: Vec<_> = shared.collect::<Result<_, Failure>>()?;
-        if scope == Scope::Many {
-            shared.iter().for_each(|running| running.client.expect_many_outboxes());
-        }
         Ok(Served { plan: self, shared })
     }
 

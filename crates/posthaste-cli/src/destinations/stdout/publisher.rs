@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::{MessageId, PublishError, Publisher, Record};
-use posthaste_connect::DefaultContentType;
+use posthaste_connect::Overrides;
 use serde::Serialize;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{SetOnce, oneshot};
@@ -24,8 +24,7 @@ use crate::output::{PayloadFields, non_empty, timestamp};
 pub(crate) struct StdoutPublisher {
     lines: UnboundedSender<Line>,
     timeout: Duration,
-    default_content_type: DefaultContentType,
-    names_outboxes: AtomicBool,
+    overrides: Overrides,
     /// Lines whose publish was cancelled while they were being written.
     in_doubt: Mutex<HashMap<Identity, Ticket>>,
     /// The reason why the writer stopped.
@@ -61,21 +60,13 @@ impl StdoutPublisher {
     pub(crate) fn start(
         output: impl Write + Send + 'static,
         timeout: Duration,
-        default_content_type: DefaultContentType,
+        overrides: Overrides,
     ) -> io::Result<Self> {
         let (lines, receiver) = mpsc::unbounded_channel();
         let termination = Arc::new(SetOnce::new());
         let reason = termination.clone();
         thread::Builder::new().name("stdout".into()).spawn(move || write_lines(output, receiver, &reason))?;
-        let names_outboxes = AtomicBool::new(false);
-        Ok(Self {
-            lines,
-            timeout,
-            default_content_type,
-            names_outboxes,
-            in_doubt: Mutex::default(),
-            termination,
-        })
+        Ok(Self { lines, timeout, overrides, in_doubt: Mutex::default(), termination })
     }
 
     /// Queues a record's line, or returns the ticket of an earlier attempt that is in doubt.
@@ -83,8 +74,7 @@ impl StdoutPublisher {
         if let Some(ticket) = self.in_doubt().remove(&identity(record)) {
             return Ok(ticket);
         }
-        let outbox = record.outbox().filter(|_| self.names_outboxes.load(Ordering::Relaxed));
-        let text = render(record, outbox).map_err(|error| {
+        let text = render(record, record.outbox_in_group()).map_err(|error| {
             PublishError::rejected("the record cannot be written as JSON").with_source(error)
         })?;
         let status = Arc::new(AtomicU8::new(QUEUED));
@@ -101,7 +91,7 @@ impl StdoutPublisher {
 #[async_trait]
 impl Publisher for StdoutPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let record = self.default_content_type.apply(record);
+        let record = self.overrides.apply(record)?;
         let ticket = self.submit(&record)?;
         let mut waiting = Waiting { publisher: self, record: &record, ticket: Some(ticket) };
         let written = tokio::time::timeout(self.timeout, waiting.written()).await;
@@ -115,10 +105,6 @@ impl Publisher for StdoutPublisher {
 
 #[async_trait]
 impl Client for StdoutPublisher {
-    fn expect_many_outboxes(&self) {
-        self.names_outboxes.store(true, Ordering::Relaxed);
-    }
-
     async fn terminated(&self) -> String {
         self.termination.wait().await.clone()
     }
@@ -312,7 +298,7 @@ mod tests {
         let (written_sender, written) = std_mpsc::channel();
         let (started_sender, started) = mpsc::unbounded_channel();
         let gate = Gate { may_write, written: written_sender, started: started_sender };
-        let publisher = StdoutPublisher::start(gate, Duration::from_mins(1), DefaultContentType::default());
+        let publisher = StdoutPublisher::start(gate, Duration::from_mins(1), Overrides::default());
         Fixture { publisher: publisher.unwrap(), open, written, started }
     }
 

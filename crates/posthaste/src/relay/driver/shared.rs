@@ -126,8 +126,8 @@ impl Shared {
 
     /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
     pub(super) fn span(&self) -> Span {
-        let name = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
-        name.map_or_else(Span::none, |name| tracing::error_span!(parent: None, "relay", outbox = name))
+        let origin = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
+        origin.map_or_else(Span::none, |origin| tracing::error_span!(parent: None, "relay", outbox = origin.name))
     }
 
     pub(crate) fn request_stop(&self, urgency: Stop) {
