@@ -22,9 +22,12 @@ def node(db, *arguments):
     return run("node", ROOT / f"examples/node/{db.dialect}.mjs", *arguments, DATABASE_URL=db.plain_url).stdout.split()
 
 
-@pytest.mark.parametrize(
+each_producer = pytest.mark.parametrize(
     ("db", "produce"), [("sqlite", python), *((kind, each) for kind in SERVERS for each in (python, node))], indirect=["db"]
 )
+
+
+@each_producer
 def test_a_batch_a_rollback_and_a_delay(db, produce):
     db.migrate()
     ids = produce(db, *TEXTS)
@@ -35,6 +38,17 @@ def test_a_batch_a_rollback_and_a_delay(db, produce):
     assert {key: payload_of(message) for key, message in published.items()} == dict(zip(ids, PAYLOADS, strict=True))
     assert published[ids[0]]["aggregate_id"] == "1"
     assert [note for (note,) in db.sql("SELECT note FROM orders ORDER BY id")] == [*TEXTS, "later"]
+
+
+@each_producer
+def test_a_repeated_request_commits_no_second_order(db, produce):
+    db.migrate()
+    produce(db, "--request-id", "r1", "--rollback", "never")
+    assert len(produce(db, "--request-id", "r1", "a", "b")) == 2
+    assert produce(db, "--request-id", "r1", "a", "b") == []
+    assert len(produce(db, "--request-id", "r2", "c")) == 1
+    assert [note for (note,) in db.sql("SELECT note FROM orders ORDER BY id")] == ["a", "b", "c"]
+    assert sorted(json.loads(payload_of(message))["note"] for message in db.drain().values()) == ["a", "b", "c"]
 
 
 @on("postgres", "mysql", "sqlite")

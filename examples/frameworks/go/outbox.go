@@ -4,6 +4,7 @@ package shop
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"os"
 	"strings"
 )
@@ -30,8 +31,14 @@ var enqueueSQL = map[string]string{
 	"mysql":    "CALL outbox_enqueue(?, ?, 'order', ?, NULL, 'application/json', ?, NULL)",
 }
 
-// Enqueue adds an event to the caller's transaction. An empty key means none.
+var ErrRepeatedKey = errors.New("the idempotency key was already used")
+
+// Enqueue adds an event to the caller's transaction. Roll back if it fails. An empty key means none.
 func Enqueue(ctx context.Context, tx *sql.Tx, driver, eventType string, payload []byte, orderID, key string) error {
-	_, err := tx.ExecContext(ctx, enqueueSQL[driver], eventType, string(payload), orderID, key)
+	var id sql.NullString
+	err := tx.QueryRowContext(ctx, enqueueSQL[driver], eventType, string(payload), orderID, key).Scan(&id)
+	if err == nil && !id.Valid {
+		return ErrRepeatedKey
+	}
 	return err
 }

@@ -70,4 +70,23 @@ func TestRollback(t *testing.T) {
 	}
 }
 
+func TestRepeatedRequest(t *testing.T) {
+	db := open(t)
+	_, err := db.Exec("CREATE TABLE orders (id varchar(36) PRIMARY KEY)")
+	check(t, err)
+	for _, id := range []string{"first", "second"} {
+		created, err := CreateOrder(ctx, db, driver, id, []byte(payload), "request-2")
+		check(t, err)
+		if created != (id == "first") {
+			t.Errorf("the %s request returned %t", id, created)
+		}
+	}
+
+	var count int
+	check(t, db.QueryRow("SELECT count(*) FROM orders").Scan(&count))
+	if count != 1 {
+		t.Errorf("%d orders were committed", count)
+	}
+}
+
 func TestUninstall(t *testing.T) { migrate(t, "uninstall") }

@@ -7,6 +7,8 @@ import java.sql.SQLException;
 final class Outbox {
     private Outbox() {}
 
+    static final class RepeatedKeyException extends SQLException {}
+
     /** Runs "install" or "uninstall". */
     static void runScript(Connection connection, String name) throws IOException, SQLException {
         try (var statement = connection.createStatement()) {
@@ -16,7 +18,7 @@ final class Outbox {
         }
     }
 
-    /** Returns the message's id, or null for a repeated key. Call it with auto-commit off. */
+    /** Returns the message's id. Call it with auto-commit off, and roll back if it throws. */
     static String enqueue(Connection connection, String eventType, String json, long orderId, String key) throws SQLException {
         String verb = connection.getMetaData().getDatabaseProductName().equals("PostgreSQL") ? "SELECT" : "CALL";
         String sql = verb + " outbox_enqueue(?, ?, 'order', ?, NULL, 'application/json', ?, NULL)";
@@ -27,7 +29,9 @@ final class Outbox {
             statement.setString(4, key);
             try (var result = statement.executeQuery()) {
                 result.next();
-                return result.getString(1);
+                String id = result.getString(1);
+                if (id == null) throw new RepeatedKeyException();
+                return id;
             }
         }
     }

@@ -1,8 +1,9 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertNotNull;
-import static org.junit.Assert.assertNull;
 import static org.junit.Assert.assertThrows;
+import static org.junit.Assert.assertTrue;
 import static org.junit.Assume.assumeTrue;
 
 import java.sql.Connection;
@@ -55,9 +56,17 @@ public class OutboxTest {
     }
 
     @Test
-    public void aRepeatedKeyEnqueuesNothing() throws SQLException {
-        assertNotNull(Outbox.enqueue(connection, "order.created", JSON, 9, "request-2"));
-        assertNull(Outbox.enqueue(connection, "order.created", JSON, 9, "request-2"));
+    public void aRepeatedRequestCreatesNoSecondOrder() throws SQLException {
+        try (var statement = connection.createStatement()) {
+            statement.execute("CREATE TEMPORARY TABLE orders (id bigint PRIMARY KEY)");
+            assertTrue(Orders.create(connection, 9, JSON, "request-2"));
+            assertFalse(Orders.create(connection, 10, JSON, "request-2"));
+            var rows = statement.executeQuery("SELECT count(*), max(id) FROM orders");
+            rows.next();
+            assertEquals(List.of(1, 9), List.of(rows.getInt(1), rows.getInt(2)));
+        }
+        assertEquals(List.of("order.created " + JSON), enqueued(9));
+        assertEquals(List.of(), enqueued(10));
     }
 
     @Test

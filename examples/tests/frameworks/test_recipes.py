@@ -50,20 +50,34 @@ def assert_publishes_the_note(db):
     assert (json.loads(payload_of(message)), message["content_type"]) == ({"note": NOTE}, "application/json")
 
 
+def assert_one_order_with_its_event(db, table="orders"):
+    [(order_id,)] = db.sql(f"SELECT id FROM {table}")
+    assert db.sql("SELECT aggregate_id FROM outbox") == [(str(order_id),)]
+
+
 @on(*SERVERS)
 def test_django(db, tmp_path):
     project = Project(db, tmp_path, "django", db.plain_url, DJANGO_SETTINGS_MODULE="settings")
     django = [PYTHON, "-B", "-m", "django"]
     project.run(*django, "migrate")
     assert_installed(db)
-    project.run(*django, "shell", "-c", f"from shop.services import create_order; create_order({NOTE!r}, 'k')")
+    for _ in range(2):
+        project.run(*django, "shell", "-c", f"from shop.services import create_order; create_order({NOTE!r}, 'k')")
+    assert_one_order_with_its_event(db, "shop_order")
     assert_publishes_the_note(db)
     project.run(*django, "migrate", "shop", "0001")
     assert_uninstalled(db)
-    assert "Ran 4 tests" in project.run(*django, "test", "--noinput")
+    assert "Ran 5 tests" in project.run(*django, "test", "--noinput")
 
     project.without("shop/tests/test_orders.py", "    def setUp(self):\n        self.addCleanup(empty_outbox)")
     assert "FAIL: test_enqueues_the_same_key_in_another_test" in project.run(*django, "test", "--noinput", code=1)
+
+
+REPEAT_ORDER = f"""
+import os, orders, sqlalchemy
+with orders.Session(sqlalchemy.create_engine(os.environ["DATABASE_URL"])) as session, session.begin():
+    assert orders.create_order(session, {NOTE!r}, "request-2") is None
+"""
 
 
 @on(*SERVERS)
@@ -72,7 +86,9 @@ def test_alembic(db, tmp_path):
     alembic = [PYTHON, "-B", "-m", "alembic"]
     project.run(*alembic, "upgrade", "head")
     assert_installed(db)
-    assert "3 passed" in project.run(PYTHON, "-m", "pytest", "-q")
+    assert "4 passed" in project.run(PYTHON, "-m", "pytest", "-q")
+    project.run(PYTHON, "-c", REPEAT_ORDER)
+    assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
     assert "No new upgrade operations detected" in project.run(*alembic, "check")
 
@@ -87,7 +103,9 @@ def test_alembic(db, tmp_path):
 def test_mysql_connector(db, tmp_path):
     db.migrate()
     project = Project(db, tmp_path, "mysql-connector", db.plain_url)
-    project.run(PYTHON, "enqueue.py", NOTE)
+    for _ in range(2):
+        project.run(PYTHON, "enqueue.py", NOTE, "request-1")
+    assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
 
     connecting = (project.directory / "enqueue.py").read_text("utf-8").split("with connection.cursor()")[0]
@@ -100,19 +118,24 @@ def test_mysql_connector(db, tmp_path):
 def test_sqlalchemy_with_other_mysql_drivers(db, tmp_path):
     project = Project(db, tmp_path, "alembic", db.driver_url.replace("pymysql", "mysqldb"))
     project.run(PYTHON, "-m", "alembic", "upgrade", "head")
-    assert "3 passed" in project.run(PYTHON, "-m", "pytest", "-q")
+    assert "4 passed" in project.run(PYTHON, "-m", "pytest", "-q")
 
-    db.sql("DELETE FROM outbox", "DELETE FROM outbox_key")
+    db.sql("DELETE FROM orders", "DELETE FROM outbox", "DELETE FROM outbox_key")
     connector = db.driver_url.replace("pymysql", "mysqlconnector")
     assert "does not return rows" in project.run(PYTHON, "-m", "pytest", "-qx", code=1, DATABASE_URL=connector)
     orders = project.directory / "orders.py"
     callproc = """\
-    arguments = ["order.created", json.dumps({"note": note}), "order", order.id, None, "application/json", request_id, None]
-    session.connection().connection.cursor().callproc("outbox_enqueue", arguments)
-    return order
+        arguments = ["order.created", json.dumps({"note": note}), "order", order.id, None, "application/json", request_id, None]
+        cursor = session.connection().connection.cursor()
+        cursor.callproc("outbox_enqueue", arguments)
+        [message_id] = next(cursor.stored_results()).fetchone()
 """
-    orders.write_text(orders.read_text("utf-8").split("    verb = ")[0] + callproc, "utf-8")
-    assert "3 passed" in project.run(PYTHON, "-m", "pytest", "-q", DATABASE_URL=connector)
+    source = orders.read_text("utf-8")
+    scalar = source[source.index("        message_id = ") : source.index("        if message_id")]
+    orders.write_text(source.replace(scalar, callproc), "utf-8")
+    assert "4 passed" in project.run(PYTHON, "-m", "pytest", "-q", DATABASE_URL=connector)
+    project.run(PYTHON, "-c", REPEAT_ORDER, DATABASE_URL=connector)
+    assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
 
 
@@ -121,7 +144,7 @@ def rails_project(db, tmp_path):
     return Project(db, tmp_path, "rails", url, RAILS_ENV="test")
 
 
-CREATE_ORDER = ["ruby", "-r./config/environment", "-e", "Order.create!(note: ARGV[0])", NOTE]
+CREATE_ORDER = ["ruby", "-r./config/environment", "-e", "2.times { Order.place(ARGV[0], 'k') }", NOTE]
 
 
 @on(*SERVERS)
@@ -132,8 +155,9 @@ def test_rails(db, tmp_path):
     # This drops the database, and loads schema.rb into a new one.
     project.run("rake", "db:test:prepare")
     assert_installed(db)
-    assert "4 runs, 7 assertions, 0 failures, 0 errors" in project.run("ruby", "test/order_test.rb")
+    assert "5 runs, 10 assertions, 0 failures, 0 errors" in project.run("ruby", "test/order_test.rb")
     project.run(*CREATE_ORDER)
+    assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
     project.run("rake", "db:rollback")
     assert_uninstalled(db)
@@ -172,7 +196,7 @@ def test_knex(db, tmp_path):
     knex = ["node_modules/.bin/knex", "--knexfile", "knexfile.mjs"]
     project.run(*knex, "migrate:latest")
     assert_installed(db)
-    assert "# pass 2" in project.run("node", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
+    assert "# pass 4" in project.run("node", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
     assert_publishes_the_note(db)
     project.run(*knex, "migrate:down")
     assert_uninstalled(db)
@@ -217,5 +241,6 @@ def test_go(db, tmp_path):
     assert project.run("go", "test", "-v", "-run", "TestInstall|TestEnqueue|TestRollback").count("--- PASS") == 3
     assert_installed(db)
     assert_publishes_the_note(db)
+    assert "--- PASS" in project.run("go", "test", "-v", "-run", "TestRepeatedRequest")
     project.run("go", "test", "-run", "TestUninstall")
     assert_uninstalled(db)

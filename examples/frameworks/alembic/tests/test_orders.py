@@ -2,8 +2,8 @@ import json
 import os
 
 import pytest
-from orders import create_order
-from sqlalchemy import create_engine, text
+from orders import Order, create_order
+from sqlalchemy import create_engine, select, text
 from sqlalchemy.orm import Session
 
 NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
@@ -36,3 +36,10 @@ def test_a_commit_keeps_the_event(session):
     order = create_order(session, NOTE, "request-2")
     session.commit()
     assert len(enqueued(session, order.id)) == 1
+
+
+def test_a_repeated_request_keeps_the_outer_transaction(session):
+    first = create_order(session, "repeated", "request-3")
+    assert create_order(session, "repeated", "request-3") is None
+    assert session.scalars(select(Order).filter_by(note="repeated")).all() == [first]
+    assert len(enqueued(session, first.id)) == 1

@@ -33,6 +33,15 @@ class OrderTest < ActiveSupport::TestCase
   test "a repeated key enqueues nothing" do
     order = Order.create!(note: NOTE)
     assert_match(/\A[0-9a-f-]{36}\z/, Outbox.enqueue("order.paid", {}, order, key: "request-1"))
-    assert_nil Outbox.enqueue("order.paid", {}, order, key: "request-1")
+    assert_raises(Outbox::RepeatedKey) { Outbox.enqueue("order.paid", {}, order, key: "request-1") }
+  end
+
+  test "a repeated request keeps the outer transaction" do
+    Order.transaction do
+      Order.place("first", "request-1")
+      assert_nil Order.place("second", "request-1")
+    end
+    assert_equal ["first"], Order.pluck(:note)
+    assert_equal [["order.created", { "note" => "first" }]], enqueued
   end
 end

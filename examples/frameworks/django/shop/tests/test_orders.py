@@ -39,9 +39,15 @@ class OrderTest(TransactionTestCase):
             transaction.set_rollback(True)
         self.assertEqual((enqueued(), Order.objects.count()), ([], 0))
 
+    def test_a_repeated_request_commits_no_second_order(self):
+        orders = [create_order(NOTE, "request-1") for _ in range(2)]
+        self.assertEqual([*Order.objects.all(), None], orders)
+        self.assertEqual(len(enqueued()), 1)
+
 
 class RolledBackOrderTest(TestCase):
-    def test_a_repeated_key_enqueues_once(self):
-        create_order("first", "request-1")
-        create_order("second", "request-1")
+    def test_a_repeated_request_keeps_the_outer_transaction(self):
+        first = create_order("first", "request-1")
+        self.assertIsNone(create_order("second", "request-1"))
+        self.assertEqual(list(Order.objects.all()), [first])
         self.assertEqual(enqueued(), [("order.created", {"note": "first"})])

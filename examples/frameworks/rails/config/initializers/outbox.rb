@@ -1,4 +1,6 @@
 module Outbox
+  class RepeatedKey < StandardError; end
+
   def self.run_script(connection, name)
     statements = Rails.root.join("db/outbox/#{name}.sql").read.split("\n\n")
     statements.grep_v(/\ADELIMITER/).each { |sql| connection.execute(sql) }
@@ -8,7 +10,8 @@ module Outbox
     db = ActiveRecord::Base.connection
     values = [event_type, payload.to_json, record.model_name.singular, record.id.to_s, nil, "application/json", key, nil]
     verb = db.adapter_name == "PostgreSQL" ? "SELECT" : "CALL"
-    db.uncached { db.select_value("#{verb} outbox_enqueue(#{values.map { |value| db.quote(value) }.join(", ")})") }
+    id = db.uncached { db.select_value("#{verb} outbox_enqueue(#{values.map { |value| db.quote(value) }.join(", ")})") }
+    id or raise RepeatedKey, key
   end
 
   # Makes schema.rb end with a line that installs the outbox.
