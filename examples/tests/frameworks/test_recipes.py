@@ -6,11 +6,13 @@ import re
 import shutil
 from pathlib import Path
 
+import pytest
 from conftest import ROOT, SERVERS, on, payload_of, run
 from sqlalchemy import inspect
 
 PACKAGES = Path(os.environ["POSTHASTE_TEST_FRAMEWORKS"])
 PYTHON = PACKAGES / "bin/python"
+DRIZZLE_KIT = "node_modules/.bin/drizzle-kit"
 NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
 JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ["junit4", "hamcrest", "postgresql", "mariadb-java-client"])
 
@@ -206,12 +208,52 @@ def test_knex(db, tmp_path):
         assert "error in your SQL syntax" in project.run(*knex, "migrate:latest", code=1)
 
 
-def test_the_knex_example_has_no_type_errors(tmp_path):
-    project = shutil.copytree(ROOT / "examples/frameworks/knex", tmp_path / "project")
+def drizzle_project(db, tmp_path):
+    """The example, after its migrations."""
+    project = Project(db, tmp_path, "drizzle", db.plain_url, npm_config_offline="true", npm_config_update_notifier="false")
+    (project.directory / "node_modules").symlink_to(PACKAGES / "node_modules")
+    project.run(DRIZZLE_KIT, "generate")
+    project.run("bash", "add-outbox.sh")
+    project.run(DRIZZLE_KIT, "migrate")
+    return project
+
+
+@on(*SERVERS)
+def test_drizzle(db, tmp_path):
+    project = drizzle_project(db, tmp_path)
+    assert_installed(db)
+    assert "No schema changes" in project.run(DRIZZLE_KIT, "generate")
+    assert "# pass 4" in project.run("node", "--import=tsx", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
+    assert_one_order_with_its_event(db)
+    assert_publishes_the_note(db)
+
+
+@on("postgres", "mysql")
+def test_drizzle_push_keeps_the_outbox(db, tmp_path):
+    project = drizzle_project(db, tmp_path)
+    # --strict asks before it applies anything. Without a terminal, the question ends the command.
+    preview = ["sh", "-c", f"{DRIZZLE_KIT} push --verbose --strict </dev/null"]
+    assert "No changes detected" in project.run(DRIZZLE_KIT, "push")
+    db.sql("CREATE TABLE outbox_notes (id int)")
+    assert re.findall(r"DROP \w+ \W(\w+)", project.run(*preview)) == ["outbox_notes"]
+    db.sql("DROP TABLE outbox_notes")
+
+    if db.dialect == "postgres":
+        project.without("drizzle.config.ts", ", ...sequence")
+        assert "cannot drop sequence" in project.run(DRIZZLE_KIT, "push")
+    assert_installed(db)
+    config = (project.directory / "drizzle.config.ts").read_text("utf-8")
+    project.without("drizzle.config.ts", re.search("tablesFilter.*", config)[0])
+    assert len(re.findall(r"DROP TABLE \Woutbox", project.run(*preview))) == (8 if db.dialect == "postgres" else 7)
+
+
+@pytest.mark.parametrize("name", ["knex", "drizzle"])
+def test_the_example_has_no_type_errors(name, tmp_path):
+    project = shutil.copytree(ROOT / "examples/frameworks" / name, tmp_path / "project")
     (project / "node_modules").symlink_to(PACKAGES / "node_modules")
     checkers = Path(os.environ["POSTHASTE_TEST_NODE_MODULES"])
     options = "--noEmit --allowJs --checkJs --strict --skipLibCheck --target es2023 --module preserve --types node".split()
-    files = [*project.glob("*.mjs"), *project.glob("migrations/*.mjs")]
+    files = [*project.glob("*.mjs"), *project.glob("migrations/*.mjs"), *project.glob("*.ts"), *project.glob("*/orders.ts")]
     assert run(checkers / ".bin/tsc", *options, "--typeRoots", checkers / "@types", *files).stdout == ""
 
 

@@ -1,0 +1,3 @@
+import { pgSequence } from "drizzle-orm/pg-core";
+
+export const outboxSequence = pgSequence("outbox_seq_seq");
