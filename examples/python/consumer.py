@@ -1,8 +1,13 @@
 """Receives signed webhooks, and stores each message once however often it is delivered."""
 
+import base64
+import json
 import os
+from collections.abc import Iterator
+from email.message import Message
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import unquote
 
 from sqlalchemy import Column, LargeBinary, MetaData, Table, Text, create_engine, insert, text
 from sqlalchemy.exc import IntegrityError, OperationalError
@@ -15,11 +20,24 @@ webhook = Webhook(os.environ["WEBHOOK_SECRET"])
 received = Table("received", MetaData(), Column("message_id", Text), Column("body", LargeBinary(MAX_BODY_BYTES)))
 
 
-def process(message_id: str, body: bytes) -> None:
+def messages(headers: Message, body: bytes) -> Iterator[tuple[str, str, bytes]]:
+    """Yields the outbox name, id and payload of each message in a request. A relay with one outbox sends no name."""
+    if "x-outbox-message-id" in headers or headers.get_content_type() != "application/cloudevents-batch+json":
+        yield unquote(headers.get("x-outbox-name", "")), unquote(headers["webhook-id"]), body
+        return
+    for event in json.loads(body):
+        payload = json.dumps(event["data"]).encode() if "data" in event else base64.b64decode(event.get("data_base64", ""))
+        outbox = event.get("outboxname") or json.loads(event.get("outboxheaders", "{}")).get("x-outbox-name", "")
+        yield outbox, event["id"], payload
+
+
+def process(outbox: str, message_id: str, body: bytes) -> None:
     """The inbox entry and the effect commit together, or not at all."""
+    # An id is unique only within its outbox.
+    entry = {"consumer": f"example/{outbox}" if outbox else "example", "id": message_id}
     with engine.connect() as connection:
         try:
-            connection.execute(text("INSERT INTO outbox_inbox (consumer, message_id) VALUES ('example', :id)"), {"id": message_id})
+            connection.execute(text("INSERT INTO outbox_inbox (consumer, message_id) VALUES (:consumer, :id)"), entry)
         except IntegrityError:
             return  # Already processed. The relay still needs an acknowledgement.
         connection.execute(insert(received).values(message_id=message_id, body=body))
@@ -41,7 +59,8 @@ class Handler(BaseHTTPRequestHandler):
         except (WebhookVerificationError, ValueError):
             return HTTPStatus.UNAUTHORIZED
         try:
-            process(self.headers["webhook-id"], body)
+            for outbox, message_id, payload in messages(self.headers, body):
+                process(outbox, message_id, payload)
         except OperationalError as error:
             self.log_error("database error: %s", error.orig)
             return HTTPStatus.SERVICE_UNAVAILABLE
