@@ -134,3 +134,21 @@ def test_the_consumer_reads_the_outbox_name_and_payload_of_each_event(db):
         connection.request("POST", "/", body, headers)
         assert connection.getresponse().status == 204
     assert db.sql("SELECT body FROM received ORDER BY rowid") == [(b"null",), (b"\0\xff",), (b"",)]
+
+
+@on("sqlite")
+@pytest.mark.parametrize("batch_sizes", [(None, 100), (100, None)])
+def test_two_tenants_of_one_relay_can_use_the_same_key(db, batch_sizes):
+    db.migrate()
+    tenants = ["a_outbox", "b_outbox"]
+    for table in tenants:
+        db.table = table
+        db.migrate()
+        db.sql(f"INSERT INTO {table} (event_type, payload, idempotency_key) VALUES ('e', '\"{table}\"', 'invoice-1-paid')")
+    with example_consumer(db) as url:
+        for batch_size in batch_sizes:
+            db.sql(*(f"UPDATE {table} SET status = 0" for table in tenants))
+            batches = {"POSTHASTE_DESTINATION_BATCH_SIZE": str(batch_size)} if batch_size else {}
+            db.relay(url, POSTHASTE_OUTBOXES="?_outbox", POSTHASTE_DESTINATION_SECRET=SECRET, **batches)
+            assert [db.sql(f"SELECT status FROM {table}") for table in tenants] == [[(1,)], [(1,)]]
+            assert sorted(json.loads(body) for (body,) in db.sql("SELECT body FROM received")) == tenants
