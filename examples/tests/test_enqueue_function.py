@@ -42,6 +42,9 @@ def test_each_driver_resolves_the_right_overload(db):
                 optional = {"aggregate_type": "t", "aggregate_id": key, "headers": "{}", "delay": timedelta(0)}
                 expected[db.enqueue(connection, payload=NUMBER, **optional)] = as_text
                 expected[db.enqueue(connection, payload=BINARY, **optional)] = as_bytes
+            for key in (uuid.uuid4(), uuid.uuid4().int):
+                expected[db.enqueue(connection, payload=BINARY, aggregate_type="t", aggregate_id=7, idempotency_key=key)] = as_bytes
+                assert db.enqueue(connection, idempotency_key=str(key)) is None
             expected[connection.scalar(select(func.outbox_enqueue("e", NUMBER, "t", 7)))] = as_text
     with db.engine.begin() as connection:
         expected[db.enqueue(connection, payload=Json(NUMBER, dumps=str))] = (NUMBER.encode(), "application/json")
@@ -52,6 +55,8 @@ def test_each_driver_resolves_the_right_overload(db):
         call = "SELECT outbox_enqueue($1, $2, $3, $4, $5, $6, $7, $8)"
         expected[await connection.fetchval(call, "e", NUMBER, "t", "7", "{}", None, "k", timedelta(-1))] = as_text
         expected[await connection.fetchval("SELECT outbox_enqueue('e', $1::bytea)", BINARY)] = as_bytes
+        typed = call.replace("$7", "$7::uuid")
+        expected[await connection.fetchval(typed, "e", NUMBER, "t", "7", "{}", None, uuid.uuid4(), None)] = as_text
         await connection.close()
 
     asyncio.run(with_server_inferred_types())

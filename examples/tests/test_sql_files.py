@@ -77,7 +77,7 @@ def test_psql_installs_the_same_functions_as_migrate(db):
     psql("uninstall")
     db.cli("migrate", "--partition", "month", "--wake-trigger", "--add", "aggregate-index")
     # The first is the trigger's function.
-    assert len(installed) == 5 and functions()[1:] == installed
+    assert len(installed) == 9 and functions()[1:] == installed
     psql("uninstall")
     assert_empty(db)
 

@@ -485,6 +485,206 @@ BEGIN
 END
 ';
 
+CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
+    event_type information_schema.character_data, payload bytea,
+    aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, headers jsonb DEFAULT NULL,
+    content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
+RETURNS uuid LANGUAGE plpgsql AS E'
+DECLARE
+    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
+    new_id uuid\x3B
+    stack text\x3B
+    called name[]\x3B
+    routine name\x3B
+    home name\x3B
+    homes name[]\x3B
+BEGIN
+    IF pg_typeof(idempotency_key) = ''text''::regtype THEN
+        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+    END IF\x3B
+    IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
+        RAISE invalid_parameter_value
+            USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
+    END IF\x3B
+    GET DIAGNOSTICS stack = PG_CONTEXT\x3B
+    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+    PERFORM FROM pg_catalog.pg_proc p
+    WHERE p.proname = routine AND p.proargtypes[1] = 17 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+      AND strpos(p.prosrc, installation) > 0\x3B
+    IF NOT FOUND THEN
+        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+        WHERE p.proname = routine AND p.proargtypes[1] = 17 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    END IF\x3B
+    IF home = installed_as[1] AND routine = installed_as[2] THEN
+        RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
+                                idempotency_key::text, delay)\x3B
+    END IF\x3B
+    IF home IS NULL THEN
+        RAISE object_not_in_prerequisite_state
+            USING MESSAGE = format(''\x25I was renamed or copied and cannot find its outbox\x3B run `posthaste migrate`'', routine)\x3B
+    END IF\x3B
+    EXECUTE format(''SELECT \x25I.\x25I($1, $2, $3, $4, $5, $6, $7, $8)'', home, routine) INTO new_id
+    USING event_type::text, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key::text, delay\x3B
+    RETURN new_id\x3B
+END
+';
+
+CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
+    event_type information_schema.character_data, payload text DEFAULT NULL,
+    aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, headers jsonb DEFAULT NULL,
+    content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
+RETURNS uuid LANGUAGE plpgsql AS E'
+DECLARE
+    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
+    new_id uuid\x3B
+    stack text\x3B
+    called name[]\x3B
+    routine name\x3B
+    home name\x3B
+    homes name[]\x3B
+BEGIN
+    IF pg_typeof(idempotency_key) = ''text''::regtype THEN
+        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+    END IF\x3B
+    IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
+        RAISE invalid_parameter_value
+            USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
+    END IF\x3B
+    GET DIAGNOSTICS stack = PG_CONTEXT\x3B
+    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+    PERFORM FROM pg_catalog.pg_proc p
+    WHERE p.proname = routine AND p.proargtypes[1] = 25 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+      AND strpos(p.prosrc, installation) > 0\x3B
+    IF NOT FOUND THEN
+        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+        WHERE p.proname = routine AND p.proargtypes[1] = 25 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    END IF\x3B
+    IF home = installed_as[1] AND routine = installed_as[2] THEN
+        RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
+                                idempotency_key::text, delay)\x3B
+    END IF\x3B
+    IF home IS NULL THEN
+        RAISE object_not_in_prerequisite_state
+            USING MESSAGE = format(''\x25I was renamed or copied and cannot find its outbox\x3B run `posthaste migrate`'', routine)\x3B
+    END IF\x3B
+    EXECUTE format(''SELECT \x25I.\x25I($1, $2, $3, $4, $5, $6, $7, $8)'', home, routine) INTO new_id
+    USING event_type::text, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key::text, delay\x3B
+    RETURN new_id\x3B
+END
+';
+
+CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
+    event_type information_schema.character_data, payload json,
+    aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, headers jsonb DEFAULT NULL,
+    content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
+RETURNS uuid LANGUAGE plpgsql AS E'
+DECLARE
+    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
+    new_id uuid\x3B
+    stack text\x3B
+    called name[]\x3B
+    routine name\x3B
+    home name\x3B
+    homes name[]\x3B
+BEGIN
+    IF pg_typeof(idempotency_key) = ''text''::regtype THEN
+        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+    END IF\x3B
+    IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
+        RAISE invalid_parameter_value
+            USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
+    END IF\x3B
+    GET DIAGNOSTICS stack = PG_CONTEXT\x3B
+    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+    PERFORM FROM pg_catalog.pg_proc p
+    WHERE p.proname = routine AND p.proargtypes[1] = 114 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+      AND strpos(p.prosrc, installation) > 0\x3B
+    IF NOT FOUND THEN
+        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+        WHERE p.proname = routine AND p.proargtypes[1] = 114 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    END IF\x3B
+    IF home = installed_as[1] AND routine = installed_as[2] THEN
+        RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
+                                idempotency_key::text, delay)\x3B
+    END IF\x3B
+    IF home IS NULL THEN
+        RAISE object_not_in_prerequisite_state
+            USING MESSAGE = format(''\x25I was renamed or copied and cannot find its outbox\x3B run `posthaste migrate`'', routine)\x3B
+    END IF\x3B
+    EXECUTE format(''SELECT \x25I.\x25I($1, $2, $3, $4, $5, $6, $7, $8)'', home, routine) INTO new_id
+    USING event_type::text, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key::text, delay\x3B
+    RETURN new_id\x3B
+END
+';
+
+CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
+    event_type information_schema.character_data, payload jsonb,
+    aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, headers jsonb DEFAULT NULL,
+    content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
+RETURNS uuid LANGUAGE plpgsql AS E'
+DECLARE
+    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
+    new_id uuid\x3B
+    stack text\x3B
+    called name[]\x3B
+    routine name\x3B
+    home name\x3B
+    homes name[]\x3B
+BEGIN
+    IF pg_typeof(idempotency_key) = ''text''::regtype THEN
+        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+    END IF\x3B
+    IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
+        RAISE invalid_parameter_value
+            USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
+    END IF\x3B
+    GET DIAGNOSTICS stack = PG_CONTEXT\x3B
+    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+    PERFORM FROM pg_catalog.pg_proc p
+    WHERE p.proname = routine AND p.proargtypes[1] = 3802 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+      AND strpos(p.prosrc, installation) > 0\x3B
+    IF NOT FOUND THEN
+        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+        WHERE p.proname = routine AND p.proargtypes[1] = 3802 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    END IF\x3B
+    IF home = installed_as[1] AND routine = installed_as[2] THEN
+        RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
+                                idempotency_key::text, delay)\x3B
+    END IF\x3B
+    IF home IS NULL THEN
+        RAISE object_not_in_prerequisite_state
+            USING MESSAGE = format(''\x25I was renamed or copied and cannot find its outbox\x3B run `posthaste migrate`'', routine)\x3B
+    END IF\x3B
+    EXECUTE format(''SELECT \x25I.\x25I($1, $2, $3, $4, $5, $6, $7, $8)'', home, routine) INTO new_id
+    USING event_type::text, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key::text, delay\x3B
+    RETURN new_id\x3B
+END
+';
+
 DO E'
 DECLARE
     blank CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
@@ -497,6 +697,30 @@ BEGIN
         WHERE n.nspname = installed_as[1] AND p.proname = installed_as[2] AND strpos(p.prosrc, blank) > 0
     LOOP
         EXECUTE replace(definition, blank, installation)\x3B
+    END LOOP\x3B
+END
+';
+
+DO E'
+DECLARE
+    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
+    counterpart regprocedure\x3B
+    grantees oid[]\x3B
+    grantee oid\x3B
+BEGIN
+    FOR counterpart, grantees IN
+        SELECT p.oid, ARRAY(SELECT a.grantee FROM aclexplode(coalesce(original.proacl, acldefault(''f'', original.proowner))) a)
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+        JOIN pg_catalog.pg_proc original USING (proname, pronamespace, proargnames)
+        WHERE n.nspname = installed_as[1] AND p.proname = installed_as[2] AND original.proargtypes[1] = p.proargtypes[1]
+          AND p.proargtypes[6] = ''anyelement''::regtype AND original.proargtypes[6] = ''text''::regtype
+          AND p.proacl IS DISTINCT FROM original.proacl
+    LOOP
+        EXECUTE format(''REVOKE ALL ON FUNCTION \x25s FROM PUBLIC'', counterpart)\x3B
+        FOREACH grantee IN ARRAY grantees LOOP
+            EXECUTE format(''GRANT EXECUTE ON FUNCTION \x25s TO \x25s'', counterpart,
+                           CASE grantee WHEN 0 THEN ''PUBLIC'' ELSE quote_ident(pg_get_userbyid(grantee)) END)\x3B
+        END LOOP\x3B
     END LOOP\x3B
 END
 ';

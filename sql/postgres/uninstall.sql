@@ -14,6 +14,10 @@ BEGIN
         "public"."outbox_enqueue"(text, bytea, text, anycompatible, jsonb, text, text, interval),
         "public"."outbox_enqueue"(text, text, text, anycompatible, jsonb, text, text, interval),
         "public"."outbox_enqueue"(text, json, text, anycompatible, jsonb, text, text, interval),
-        "public"."outbox_enqueue"(text, jsonb, text, anycompatible, jsonb, text, text, interval)\x3B
+        "public"."outbox_enqueue"(text, jsonb, text, anycompatible, jsonb, text, text, interval),
+        "public"."outbox_enqueue"(information_schema.character_data, bytea, text, anycompatible, jsonb, text, anyelement, interval),
+        "public"."outbox_enqueue"(information_schema.character_data, text, text, anycompatible, jsonb, text, anyelement, interval),
+        "public"."outbox_enqueue"(information_schema.character_data, json, text, anycompatible, jsonb, text, anyelement, interval),
+        "public"."outbox_enqueue"(information_schema.character_data, jsonb, text, anycompatible, jsonb, text, anyelement, interval)\x3B
 END
 ';

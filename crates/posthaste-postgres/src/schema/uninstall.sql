@@ -15,6 +15,10 @@ BEGIN
         {outbox_enqueue}(text, bytea, text, anycompatible, jsonb, text, text, interval),
         {outbox_enqueue}(text, text, text, anycompatible, jsonb, text, text, interval),
         {outbox_enqueue}(text, json, text, anycompatible, jsonb, text, text, interval),
-        {outbox_enqueue}(text, jsonb, text, anycompatible, jsonb, text, text, interval);
+        {outbox_enqueue}(text, jsonb, text, anycompatible, jsonb, text, text, interval),
+        {outbox_enqueue}(information_schema.character_data, bytea, text, anycompatible, jsonb, text, anyelement, interval),
+        {outbox_enqueue}(information_schema.character_data, text, text, anycompatible, jsonb, text, anyelement, interval),
+        {outbox_enqueue}(information_schema.character_data, json, text, anycompatible, jsonb, text, anyelement, interval),
+        {outbox_enqueue}(information_schema.character_data, jsonb, text, anycompatible, jsonb, text, anyelement, interval);
 END
 $uninstall$;

@@ -156,6 +156,13 @@ fn the_enqueue_routine_works_before_and_after_migrating(fixture: &Fixture, datab
     fixture.ok(&["migrate"]);
     enqueue("duplicate", "first");
     enqueue("after", "second");
+    if database == "postgres" {
+        fixture
+            .schema()
+            .sql("INSERT INTO {}.outbox_key (key) VALUES ('00000000-0000-0000-0000-000000000007')");
+        let call = "SELECT {}.outbox_enqueue('e', idempotency_key => '00000000-0000-0000-0000-000000000007'::uuid) IS NULL";
+        assert_eq!(fixture.schema().sql(call), "t");
+    }
     let published = fixture.drain();
     assert_eq!(event_types(&published), ["ready", "before", "after"]);
     for message in published {

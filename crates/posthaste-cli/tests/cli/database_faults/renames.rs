@@ -10,9 +10,10 @@ use crate::operations::doctor::{doctor, fix};
 use crate::server::server_url;
 use crate::support::Fixture;
 
-/// One call of each overload, and one with a repeated idempotency key.
+/// One call for each type of payload, one of them with a UUID as its key, and one with a repeated idempotency key.
 const CALLS: &str = "SELECT {}.outbox_enqueue('e', 'x', idempotency_key => 'k'), {}.outbox_enqueue('e', idempotency_key => 'k'),
-    {}.outbox_enqueue('e', 'x'::bytea, 't', 7), {}.outbox_enqueue('e', '1'::json), {}.outbox_enqueue('e', '1'::jsonb)";
+    {}.outbox_enqueue('e', 'x'::bytea, 't', 7), {}.outbox_enqueue('e', '1'::json),
+    {}.outbox_enqueue('e', '1'::jsonb, idempotency_key => gen_random_uuid())";
 
 fn postgres() -> Db {
     Db::new(Engine::Postgres, &["--wake-trigger"]).unwrap()

@@ -1,6 +1,6 @@
 //! Health checks for PostgreSQL.
 
-use posthaste::dialect::checks::{self, Encryption, incomplete, or_incomplete};
+use posthaste::dialect::checks::{self, Encryption, Routine, incomplete, or_incomplete};
 use posthaste::dialect::quote;
 use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use posthaste_connect::Verification;
@@ -148,7 +148,11 @@ impl Diagnostics<'_> {
         let findings = session.within(async {
             let name = format!("the function {}", self.table.name().qualified("enqueue"));
             let state = enqueue_function::state(self.table, session.client()).await?;
-            let mut findings = vec![checks::routine("enqueue_function", &name, state)];
+            let mut findings = vec![checks::routine("enqueue_function", &name, state.overall())];
+            if state.overall() == Routine::Outdated && state.typed_keys == Routine::Missing {
+                let message = format!("{name} does not accept a UUID or an integer as idempotency key");
+                findings.push(Finding::info("enqueue_function", message, "run `posthaste migrate`"));
+            }
             if let Some(function) = wake_trigger::find_function(self.table.name(), session.client()).await? {
                 let name = format!("the trigger function {}", function.name);
                 findings.push(checks::routine("wake_trigger", &name, function.state));

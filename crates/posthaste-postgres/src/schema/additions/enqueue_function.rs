@@ -28,27 +28,87 @@ const OVERLOADS: [(Type, &str, &str, &str); 4] = [
     (Type::JSONB, "", AS_UTF8, JSON_BY_DEFAULT),
 ];
 
+/// The states of the two groups of overloads. Each has one overload for each payload type.
+#[derive(Clone, Copy)]
+pub(crate) struct State {
+    /// Those for a text key, which write to the outbox.
+    pub(crate) text_keys: Routine,
+    /// Those for a UUID or an integer key, which call the others. Versions before 0.1.3 lack them.
+    pub(crate) typed_keys: Routine,
+}
+
+impl State {
+    /// The state of the function as a whole.
+    pub(crate) fn overall(self) -> Routine {
+        match (self.text_keys, self.typed_keys) {
+            (Routine::Current, Routine::Missing) => Routine::Outdated,
+            (Routine::Current, typed_keys) => typed_keys,
+            (text_keys, _) => text_keys,
+        }
+    }
+}
+
 /// The script that installs all overloads.
 pub(crate) fn sql(table: &PostgresTable) -> String {
-    // Each overload is complete, because a call from one to another would be resolved by name.
-    let overloads = OVERLOADS.map(|(payload_type, default, payload, content_type)| {
-        let (text, any) = (&Type::TEXT, &Type::ANYCOMPATIBLE);
-        let arguments = [text, &payload_type, text, any, &Type::JSONB, text, text, &Type::INTERVAL];
-        include_str!("enqueue_function.sql")
-            .replace("{payload_type}", &format!("{}{default}", payload_type.name()))
-            .replace("{argument_types}", &arguments.map(|it| it.oid().to_string()).join(" "))
-            .replace("{payload}", payload)
-            .replace("{content_type}", content_type)
-    });
-    let template = format!("{}\n{}", overloads.join("\n"), include_str!("enqueue_installation.sql"))
+    script(table, &[text_key_overloads(), typed_key_overloads()])
+}
+
+fn script(table: &PostgresTable, groups: &[String]) -> String {
+    let (installation, grants) =
+        (include_str!("enqueue_installation.sql"), include_str!("enqueue_grants.sql"));
+    let template = format!("{}\n{installation}\n{grants}", groups.join("\n"))
         .replace("$enqueue$", &dollar_quote("enqueue", &table.to_string()));
     table.fill_names(&template, 0)
 }
 
+fn text_key_overloads() -> String {
+    // Each overload is complete, because a call from one to another would be resolved by name.
+    let overloads = OVERLOADS.map(|(payload_type, default, payload, content_type)| {
+        let (text, any) = (&Type::TEXT, &Type::ANYCOMPATIBLE);
+        let arguments = [text, &payload_type, text, any, &Type::JSONB, text, text, &Type::INTERVAL];
+        let signature = format!("p.proargtypes = '{}'", arguments.map(|it| it.oid().to_string()).join(" "));
+        include_str!("enqueue_function.sql")
+            .replace("{payload_type}", &format!("{}{default}", payload_type.name()))
+            .replace("{locate}", &locate("split_part(stack, '(text,', 1)", &signature))
+            .replace("{payload}", payload)
+            .replace("{content_type}", content_type)
+    });
+    overloads.join("\n")
+}
+
+fn typed_key_overloads() -> String {
+    // The call stack omits the domain's schema if that is in the search path. The domain has no fixed OID.
+    let before_arguments = "split_part(replace(stack, '(information_schema.', '('), '(character_data,', 1)";
+    let overloads = OVERLOADS.map(|(payload_type, default, ..)| {
+        let signature = format!(
+            "p.proargtypes[1] = {} AND p.proargtypes[6] = {}",
+            payload_type.oid(),
+            Type::ANYELEMENT.oid()
+        );
+        include_str!("enqueue_typed_key.sql")
+            .replace("{payload_type}", &format!("{}{default}", payload_type.name()))
+            .replace("{locate}", &locate(before_arguments, &signature))
+    });
+    overloads.join("\n")
+}
+
+/// The statements with which an overload finds its current schema and name.
+fn locate(before_arguments: &str, is_this_overload: &str) -> String {
+    include_str!("enqueue_location.sql")
+        .trim_end()
+        .replace("{before_arguments}", before_arguments)
+        .replace("{is_this_overload}", is_this_overload)
+}
+
 pub(super) async fn is_applied(table: &Table) -> Result<bool, Error> {
+    Ok(works(load_state(table).await?.text_keys))
+}
+
+/// As [`state`], on a pooled connection.
+pub(crate) async fn load_state(table: &Table) -> Result<State, Error> {
     let session = table.session(Purpose::Other, LISTING).await?;
     let state = session.within(state(table, session.client())).await;
-    session.finish(state).map(works).map_err(|failure| failure.into_error(LISTING, "SELECT on pg_proc"))
+    session.finish(state).map_err(|failure| failure.into_error(LISTING, "SELECT on pg_proc"))
 }
 
 /// Installs, repairs or updates the function. Returns `false` if it worked already.
@@ -68,42 +128,63 @@ pub(super) async fn apply(table: &Table, lock: MigrationLock) -> Result<bool, Er
 
 async fn create_overloads(table: &Table, lock: MigrationLock, client: &Client) -> Result<bool, Failure> {
     lock.begin(client).await?;
-    let state = state(table, client).await?;
+    let State { text_keys, typed_keys } = state(table, client).await?;
     // More overloads could capture the calls of the user's function, or make them ambiguous.
-    if state == Routine::Foreign {
+    if text_keys == Routine::Foreign {
         return Err(foreign_routine(&table.name().qualified("enqueue")).into());
     }
-    if state != Routine::Current {
-        let created = client.batch_execute(&sql(table.name())).await;
-        // The role may not own the function. That is no error if the installed one works: COMMIT rolls back.
-        if !works(state) {
-            created?;
-        }
+    if !works(text_keys) {
+        client.batch_execute(&script(table.name(), &[text_key_overloads()])).await?;
+    } else if text_keys != Routine::Current {
+        update(table, client, text_key_overloads()).await?;
+    }
+    if typed_keys != Routine::Current {
+        update(table, client, typed_key_overloads()).await?;
     }
     client.batch_execute("COMMIT").await?;
-    Ok(!works(state))
+    Ok(!works(text_keys))
 }
 
-pub(crate) async fn state(table: &Table, client: &Client) -> Result<Routine, Failure> {
+/// Installs overloads beside a function that works. It is no error if the role may not do that.
+async fn update(table: &Table, client: &Client, overloads: String) -> Result<(), Failure> {
+    client.batch_execute("SAVEPOINT overloads").await?;
+    if client.batch_execute(&script(table.name(), &[overloads])).await.is_err() {
+        client.batch_execute("ROLLBACK TO overloads").await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn state(table: &Table, client: &Client) -> Result<State, Failure> {
     let (schema, name) = (table.name().schema(), table.name().derived("enqueue"));
     let rows = client.query_typed(FIND_OVERLOADS, &[(&schema, Type::TEXT), (&name, Type::TEXT)]).await?;
-    let states: Vec<_> =
-        rows.iter().filter(|row| row.get("is_overload")).map(|row| overload_state(table, row)).collect();
+    let group = |key_type: Type| -> Vec<_> {
+        rows.iter().filter(|row| row.get::<_, Option<u32>>("key_type") == Some(key_type.oid())).collect()
+    };
+    let (text_keys, typed_keys) = (group(Type::TEXT), group(Type::ANYELEMENT));
+    let has_foreign = rows.len() > text_keys.len() + typed_keys.len();
+    Ok(State {
+        text_keys: group_state(table, &text_keys, has_foreign),
+        typed_keys: group_state(table, &typed_keys, false),
+    })
+}
+
+fn group_state(table: &Table, rows: &[&Row], has_foreign: bool) -> Routine {
+    let states: Vec<_> = rows.iter().map(|row| overload_state(table, row)).collect();
     let is_complete = states.len() >= OVERLOADS.len();
     let worst =
         [Routine::Broken, Routine::Moved, Routine::Outdated].into_iter().find(|it| states.contains(it));
-    Ok(match worst {
+    match worst {
         Some(Routine::Broken) => Routine::Broken,
-        _ if !is_complete && rows.len() > states.len() => Routine::Foreign,
+        _ if !is_complete && has_foreign => Routine::Foreign,
         _ if !is_complete => Routine::Missing,
         // Released overloads call each other, so they are updated together or not at all.
         Some(Routine::Outdated) if rows.iter().any(|row| row.get("is_customized")) => Routine::Current,
         _ => worst.unwrap_or(Routine::Current),
-    })
+    }
 }
 
 fn overload_state(table: &Table, row: &Row) -> Routine {
-    // Released overloads only call the one for `bytea`.
+    // The overloads for typed keys, and three of version 0.1.1, only call another one.
     let call = format!("RETURN {}(", table.name().qualified("enqueue"));
     let is_wrapper = row.get::<_, &str>("body").contains(&call);
     let target = if is_wrapper { call } else { format!("INSERT INTO {} (", table.name()) };
