@@ -30,7 +30,8 @@ pub(crate) struct Args {
     #[arg(long, requires = "print")]
     portable: bool,
 
-    /// With --print, print the SQL that drops the outbox and all its messages
+    /// With --print, print the SQL that drops the outbox and all its messages. An adopted velmie/outbox table keeps its
+    /// rows, and loses only Posthaste's additions
     #[arg(long, requires = "print", conflicts_with_all = ["add", "no_enqueue_function", "inbox_only"])]
     uninstall: bool,
 
@@ -182,8 +183,14 @@ fn print(target: &Target, url: Option<&DatabaseUrl>, args: &Args) -> Result<(), 
         return Ok(print_script(&script::without_semicolons_in_comments(&sql))?);
     }
     let is_mariadb = matches!(url, Some(DatabaseUrl::MySql(url)) if is_for_mariadb(url));
-    let purpose =
-        if args.uninstall { "Drops the Posthaste outbox and all its messages" } else { "Installs Posthaste" };
+    let purpose = match extras {
+        _ if !args.uninstall => "Installs Posthaste",
+        Some(Extras::MySql(_)) => {
+            "Drops the Posthaste outbox and all its messages. An adopted velmie table keeps its rows, and loses only\n\
+             -- the additions"
+        }
+        _ => "Drops the Posthaste outbox and all its messages",
+    };
     Ok(print_script(&format!("-- {purpose}. {PORTABLE_HEADER}\n{}", script::portable(&sql, is_mariadb)))?)
 }
 

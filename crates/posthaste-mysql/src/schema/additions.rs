@@ -36,6 +36,10 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+pub(super) fn index_names() -> [&'static str; 2] {
+    INDEXES.map(|index| index.name)
+}
+
 pub(crate) async fn list(table: &Table, catalog: &Catalog) -> Result<Vec<Addition>, Error> {
     let rows = table.query(Purpose::Other, LISTING, &table.indexes_sql()).await?;
     let exists = |name| rows.iter().any(|row| get::<String>(row, "name").is_ok_and(|found| found == name));

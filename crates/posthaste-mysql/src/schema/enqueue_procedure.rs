@@ -34,12 +34,18 @@ pub(crate) fn repeatable_sql(table: &Table) -> String {
 }
 
 pub(crate) async fn status(table: &Table) -> Result<Addition, Error> {
+    Ok(Addition::new(Addition::ENQUEUE_FUNCTION, state(table).await? == Routine::Current))
+}
+
+/// The state as a migration sees it: any procedure that works is current.
+pub(crate) async fn state(table: &Table) -> Result<Routine, Error> {
     let mut session = table.session(Purpose::Other, LISTING).await?;
     let found = find(table, &mut session).await;
-    let found = table.finish(session, LISTING, found).await?;
-    let works =
-        matches!(found, Procedure::Unreadable | Procedure::Known(Routine::Current | Routine::Outdated));
-    Ok(Addition::new(Addition::ENQUEUE_FUNCTION, works))
+    Ok(match table.finish(session, LISTING, found).await? {
+        Procedure::Unreadable | Procedure::Known(Routine::Outdated) => Routine::Current,
+        Procedure::Known(state) => state,
+        Procedure::Unlisted => Routine::Missing,
+    })
 }
 
 /// Installs or repairs the procedure. Returns `false` if it worked already.

@@ -31,6 +31,12 @@ const COLUMNS: [(&str, &str); 7] = [
 const CREATED_TS: (&str, &str) =
     ("created_ts", "BIGINT GENERATED ALWAYS AS (CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000) VIRTUAL");
 
+/// The comment by which the uninstall script recognizes a column that was added to an adopted table.
+pub(super) const COLUMN_COMMENT: &str = "posthaste";
+
+/// Runs the statement in `@posthaste_change`.
+pub(super) const RUN_CHANGE: &str = "PREPARE posthaste_change FROM @posthaste_change;\nEXECUTE posthaste_change;\nDEALLOCATE PREPARE posthaste_change;";
+
 /// The comment on a change for which the server copies the table.
 const COPY_MARKER: &str = "/* copies the whole table */";
 
@@ -154,32 +160,28 @@ pub(crate) fn refuse_foreign_table(table: &MySqlTable) -> String {
     )
 }
 
-/// Statements that fail if `posthaste adopt` forwards a table, whose INSERTs would fail without the outbox.
-pub(crate) fn refuse_adoptions(table: &MySqlTable) -> String {
-    run_unless(
-        &format!("NOT EXISTS ({})", catalog_columns(table, "adopted")),
-        "DO `a table is adopted, so run posthaste adopt with the undo option first`",
-    )
+fn catalog_columns(table: &MySqlTable, suffix: &str) -> String {
+    format!("SELECT 1 FROM information_schema.COLUMNS\n    WHERE {}", catalog_condition(table, suffix))
 }
 
-fn catalog_columns(table: &MySqlTable, suffix: &str) -> String {
-    let database = table.database().map_or_else(|| "DATABASE()".to_owned(), script_literal);
-    format!(
-        "SELECT 1 FROM information_schema.COLUMNS\n    WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {}",
-        script_literal(&table.derived(suffix))
-    )
+/// The condition that selects a table's rows from `information_schema` in a script.
+pub(super) fn catalog_condition(table: &MySqlTable, suffix: &str) -> String {
+    let name = script_literal(&table.derived(suffix));
+    format!("TABLE_SCHEMA = {} AND TABLE_NAME = {name}", catalog_database(table))
+}
+
+pub(super) fn catalog_database(table: &MySqlTable) -> String {
+    table.database().map_or_else(|| "DATABASE()".to_owned(), script_literal)
 }
 
 fn run_unless(condition: &str, statement: &str) -> String {
     format!(
-        "SET @posthaste_change = IF({condition}, 'DO 0',\n    {});\n\
-         PREPARE posthaste_change FROM @posthaste_change;\nEXECUTE posthaste_change;\n\
-         DEALLOCATE PREPARE posthaste_change;\n",
-        script_literal(statement),
+        "SET @posthaste_change = IF({condition}, 'DO 0',\n    {});\n{RUN_CHANGE}\n",
+        script_literal(statement)
     )
 }
 
-fn script_literal(value: &str) -> String {
+pub(super) fn script_literal(value: &str) -> String {
     // Only hexadecimal keeps a backslash under every sql_mode.
     if value.contains('\\') {
         text(value).as_sql().to_owned()
@@ -216,6 +218,11 @@ pub(crate) fn statements(script: &str) -> Vec<String> {
 
 fn columns(lanes: u16) -> impl Iterator<Item = (&'static str, String)> {
     COLUMNS.iter().map(move |(name, definition)| (*name, definition.replace("{lanes}", &lanes.to_string())))
+}
+
+/// The columns that adopting a table can add.
+pub(super) fn added_columns() -> impl Iterator<Item = &'static str> {
+    std::iter::once(&CREATED_TS).chain(&COLUMNS).map(|(name, _)| *name)
 }
 
 /// Rejects a table whose engine has no transactions.
@@ -289,7 +296,8 @@ impl Definition {
     /// The `ALTER TABLE` clauses that add the missing columns and indexes, one statement each.
     pub(crate) fn changes(&self, lanes: u16) -> Vec<String> {
         let column = |(name, definition): &(&str, &str)| {
-            format!("ADD COLUMN {name} {}", definition.replace("{lanes}", &lanes.to_string()))
+            let definition = definition.replace("{lanes}", &lanes.to_string());
+            format!("ADD COLUMN {name} {definition} COMMENT '{COLUMN_COMMENT}'")
         };
         let index = |(name, columns): &(&str, &str)| format!("ADD INDEX {name} ({columns})");
         let is_copied = |it: &&(&str, &str)| self.is_partitioned_mariadb && it.1.contains("GENERATED");

@@ -2,7 +2,7 @@
 //!
 //! `layout.rs` defines the tables, and `catalog.rs` reads what exists. `migrate.rs` applies the difference, with
 //! `restore.rs` for deleted lane rows. `additions.rs` applies the optional additions, of which `enqueue_procedure.rs`,
-//! `relay_health.rs` and `sequence.rs` implement one each.
+//! `relay_health.rs` and `sequence.rs` implement one each. `uninstall.rs` removes all of it.
 
 pub(crate) mod additions;
 mod catalog;
@@ -12,6 +12,7 @@ mod migrate;
 pub(crate) mod relay_health;
 mod restore;
 mod sequence;
+pub(crate) mod uninstall;
 
 pub(crate) use catalog::Catalog;
 pub(crate) use migrate::Schema;

@@ -8,14 +8,12 @@ use uuid::Uuid;
 
 use crate::connection::{Session, get, get_uuid};
 use crate::error::Failure;
-use crate::schema::layout::{NEW_ID, SEQUENCE_INDEXES};
+use crate::schema::layout::{COLUMN_COMMENT, NEW_ID, SEQUENCE_INDEXES};
 use crate::table::value::{limit, uuid};
 use crate::table::{Order, RELOAD_INTERVAL, Table, statements};
 
 /// The number of rows that one transaction numbers.
 const BATCH_SIZE: usize = 2_000;
-/// The column comment that identifies the `seq` left by an interrupted conversion.
-const COMMENT: &str = "posthaste";
 
 statements! { struct Sql { affected_columns, sequence_batch_end, sequence_backfill } }
 
@@ -42,7 +40,8 @@ async fn convert(table: &Table, session: &mut Session) -> Result<bool, Failure> 
     for column in &columns {
         match get::<String>(column, "name")?.as_str() {
             "id" => needs_default = !get::<bool>(column, "has_default")?,
-            "seq" if get::<String>(column, "comment")? == COMMENT => has_column = true,
+            // An interrupted conversion has left it.
+            "seq" if get::<String>(column, "comment")? == COLUMN_COMMENT => has_column = true,
             other => {
                 let text = format!(
                     "adding sequence: it needs the name `seq` and the table's only AUTO_INCREMENT column, but {name} \
@@ -58,7 +57,9 @@ async fn convert(table: &Table, session: &mut Session) -> Result<bool, Failure> 
         session.query("SET SESSION check_constraint_checks = 0").await?;
     }
     if !has_column {
-        session.query(&format!("ALTER TABLE {name} ADD COLUMN seq BIGINT NULL COMMENT '{COMMENT}'")).await?;
+        session
+            .query(&format!("ALTER TABLE {name} ADD COLUMN seq BIGINT NULL COMMENT '{COLUMN_COMMENT}'"))
+            .await?;
     }
     number_rows(&sql, session).await?;
     let mut changes = vec![

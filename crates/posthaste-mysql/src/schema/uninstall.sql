@@ -1,4 +1,88 @@
--- The tables go first: if a foreign key of the user's prevents that, producers keep their procedure.
-DROP TABLE IF EXISTS {outbox};
-DROP TABLE IF EXISTS {outbox_lane}, {outbox_relay}, {outbox_destination}, {outbox_key}, {outbox_inbox}, {outbox_migrations};
+-- Only a table that Posthaste created has these columns as STORED. An adopted table gets them as VIRTUAL.
+SET @posthaste_table = (SELECT CASE
+    WHEN COUNT(*) = 0 THEN 'missing'
+    WHEN SUM(COLUMN_NAME IN ('lane', 'held_key') AND LOCATE('STORED', EXTRA) AND COLUMN_COMMENT <> 'posthaste') = 2 THEN 'created'
+    WHEN SUM(COLUMN_NAME IN ('aggregate_type', 'aggregate_id', 'event_type', 'payload', 'attempt_count', 'processed_at')) = 6 THEN 'adopted'
+    ELSE 'foreign' END
+    FROM information_schema.COLUMNS WHERE {is:outbox});
+
+SET @posthaste_has_lanes = EXISTS (SELECT 1 FROM information_schema.COLUMNS
+    WHERE {is:outbox_lane} AND COLUMN_NAME = 'token');
+
+-- The added columns have a comment. Versions before 0.1.3 set none, but appended the columns in a fixed order. They put
+-- next_attempt_at before these two, where it cannot be told from the column that velmie/outbox uses for retries, so it stays.
+SET @posthaste_first = (SELECT IF(@posthaste_has_lanes
+        AND MAX(IF(COLUMN_NAME = 'tombstone', ORDINAL_POSITION, NULL)) = MAX(IF(COLUMN_NAME = 'parked', ORDINAL_POSITION, NULL)) + 1,
+        MIN(ORDINAL_POSITION), NULL)
+    FROM information_schema.COLUMNS WHERE {is:outbox} AND COLUMN_NAME IN ('parked', 'tombstone'));
+
+-- These variables have one character set, because the collations of the catalog and the connection can conflict.
+SET @posthaste_indexed = (SELECT CONVERT(COALESCE(GROUP_CONCAT(DISTINCT COLUMN_NAME), '') USING utf8mb4)
+    FROM information_schema.STATISTICS WHERE {is:outbox}
+    AND INDEX_NAME NOT IN ('posthaste_seq', {indexes})
+    AND COLUMN_NAME IN ('seq', {columns}));
+
+SET @posthaste_has_sequence = EXISTS (SELECT 1 FROM information_schema.STATISTICS
+    WHERE {is:outbox} AND INDEX_NAME = 'posthaste_seq');
+
+-- An index of the user's on next_attempt_at shows that velmie/outbox schedules retries.
+SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') USING utf8mb4)
+    FROM information_schema.COLUMNS WHERE {is:outbox} AND @posthaste_table = 'adopted'
+    AND COLUMN_NAME IN ('seq', {columns})
+    AND (COLUMN_COMMENT = 'posthaste' OR IF(COLUMN_NAME = 'seq', @posthaste_has_sequence, ORDINAL_POSITION >= @posthaste_first))
+    AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
+
+-- MySQL cannot prepare SIGNAL. The error about an unknown column shows the text. Each step runs the refusal in place of
+-- its change, so a client that continues after an error loses no data.
+SET @posthaste_refusal = CONVERT(CASE
+    WHEN @posthaste_table = 'foreign'
+    THEN 'DO `a table has the name of the outbox, but is not a Posthaste outbox`'
+    WHEN EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE {is:outbox_adopted})
+    THEN 'DO `a table is adopted, so run posthaste adopt with the undo option first`'
+    WHEN @posthaste_table = 'adopted' AND NOT @posthaste_has_lanes AND EXISTS (SELECT 1 FROM information_schema.TABLES
+        WHERE TABLE_SCHEMA = {database} AND TABLE_NAME IN ({side_names}))
+    THEN 'DO `a table has the name of a side table, but Posthaste has not adopted the outbox`'
+    WHEN @posthaste_table = 'adopted' AND NOT FIND_IN_SET('held_key', @posthaste_added) AND EXISTS (SELECT 1 FROM information_schema.COLUMNS
+        WHERE {is:outbox} AND COLUMN_NAME = 'held_key')
+    THEN 'DO `the columns that Posthaste added cannot be told from yours, so drop them and their indexes by hand first`'
+    WHEN EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE {is:outbox}
+        AND FIND_IN_SET(COLUMN_NAME, @posthaste_added) AND FIND_IN_SET(COLUMN_NAME, @posthaste_indexed))
+    THEN 'DO `an index of yours uses a column that Posthaste added, so change or drop that index first`'
+    WHEN @posthaste_added <> '' AND EXISTS (SELECT 1 FROM information_schema.TRIGGERS
+        WHERE EVENT_OBJECT_SCHEMA = {database} AND EVENT_OBJECT_TABLE = {name:outbox}
+        AND CONVERT(REPLACE(ACTION_STATEMENT, '`', '') USING utf8mb4)
+            REGEXP CONCAT('(NEW|OLD)[.](', REPLACE(@posthaste_added, ',', '|'), ')([^a-z0-9_]|$)'))
+    THEN 'DO `a trigger of yours uses a column that Posthaste added, so change or drop that trigger first`'
+    WHEN EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
+        AND ROUTINE_NAME = {name:outbox_enqueue} AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
+    THEN 'DO `a procedure of yours has the name of the enqueue procedure, so rename it first`'
+    END USING utf8mb4);
+
+-- The table goes first: if a foreign key of the user's prevents that, producers keep their procedure. An adopted table
+-- loses its indexes, its virtual columns and its other columns in separate statements, which the server can run online.
+SET @posthaste_change = COALESCE(@posthaste_refusal, IF(@posthaste_table = 'created', CONCAT('DROP TABLE ', {text:outbox}),
+    (SELECT CONCAT('ALTER TABLE ', {text:outbox}, ' ', CONVERT(GROUP_CONCAT(DISTINCT 'DROP INDEX ', INDEX_NAME) USING utf8mb4))
+    FROM information_schema.STATISTICS WHERE {is:outbox}
+    AND INDEX_NAME IN ({indexes}))), 'DO 0');
+{run}
+
+SET @posthaste_change = COALESCE(@posthaste_refusal,
+    (SELECT CONCAT('ALTER TABLE ', {text:outbox}, ' ', CONVERT(GROUP_CONCAT('DROP COLUMN ', COLUMN_NAME) USING utf8mb4))
+    FROM information_schema.COLUMNS WHERE {is:outbox}
+    AND FIND_IN_SET(COLUMN_NAME, @posthaste_added) AND LOCATE('VIRTUAL', EXTRA)), 'DO 0');
+{run}
+
+-- A conversion to a sequence has also given id its default.
+SET @posthaste_change = COALESCE(@posthaste_refusal,
+    (SELECT CONCAT('ALTER TABLE ', {text:outbox}, ' ', CONVERT(GROUP_CONCAT(
+        IF(COLUMN_NAME = 'id', 'ALTER COLUMN id DROP DEFAULT', CONCAT('DROP COLUMN ', COLUMN_NAME))) USING utf8mb4))
+    FROM information_schema.COLUMNS WHERE {is:outbox}
+    AND (FIND_IN_SET(COLUMN_NAME, @posthaste_added)
+        OR (COLUMN_NAME = 'id' AND @posthaste_has_sequence AND LOCATE('uuid_short', CONVERT(COLUMN_DEFAULT USING utf8mb4))))), 'DO 0');
+{run}
+
+SET @posthaste_change = COALESCE(@posthaste_refusal, {drop_side_tables});
+{run}
+
+-- MySQL cannot prepare this statement. If it runs after a refusal, `posthaste migrate` restores the procedure.
 DROP PROCEDURE IF EXISTS {outbox_enqueue};

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::dialect::checks::Routine;
 use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
 use posthaste::internal::schema::INBOX;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
@@ -13,7 +14,7 @@ use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition};
 use crate::pool::MySqlPool;
-use crate::schema::{enqueue_procedure, layout, relay_health};
+use crate::schema::{enqueue_procedure, layout, relay_health, uninstall};
 use crate::store::jobs::Jobs;
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share its connections, and so can the stores of a
@@ -141,6 +142,12 @@ impl MySqlStore {
         enqueue_procedure::repeatable_sql(&self.0.table)
     }
 
+    /// The state of the procedure `<table>_enqueue`. A migration changes it unless it is current or foreign.
+    #[doc(hidden)]
+    pub async fn enqueue_procedure_state(&self) -> Result<Routine, Error> {
+        enqueue_procedure::state(&self.0.table).await
+    }
+
     /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration
     /// tools. They need one connection, and can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does
     /// not include them.
@@ -154,13 +161,11 @@ impl MySqlStore {
         layout::refuse_foreign_table(&self.0.table.name)
     }
 
-    /// A script that drops the outbox with its messages, side tables and procedure.
+    /// A script that drops the outbox with its messages, side tables and procedure. An adopted table keeps its rows,
+    /// and loses only what was added to it.
     #[doc(hidden)]
     pub fn uninstall_sql(&self) -> String {
-        let name = &self.0.table.name;
-        self.foreign_table_check_sql()
-            + &layout::refuse_adoptions(name)
-            + &name.fill(include_str!("../schema/uninstall.sql"))
+        uninstall::script(&self.0.table.name)
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
