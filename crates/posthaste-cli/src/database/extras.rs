@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::dialect::checks::Routine;
 use posthaste::{Error, ErrorKind, Migration};
 use posthaste_mysql::{self as mysql, MySqlStore};
 use posthaste_postgres::{self as postgres, PartitionReport, PostgresStore};
@@ -56,6 +57,14 @@ impl Extras {
         match self {
             Self::Postgres(store) => store.relay_health_sql(),
             Self::MySql(store) => store.relay_health_sql(),
+        }
+    }
+
+    /// The state of `<table>_enqueue`. A migration changes it unless it is current or foreign.
+    pub(crate) async fn enqueue_function_state(&self) -> Result<Routine, Error> {
+        match self {
+            Self::Postgres(store) => store.enqueue_function_state().await,
+            Self::MySql(store) => store.enqueue_procedure_state().await,
         }
     }
 

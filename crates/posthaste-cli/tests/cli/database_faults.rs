@@ -18,6 +18,7 @@ macro_rules! on_every_database {
 
 pub(crate) use on_every_database;
 
+mod dry_run;
 mod leaks;
 mod locked_rows;
 mod multi_primary;
@@ -30,13 +31,15 @@ mod renames;
 mod rewinds;
 mod search_path;
 mod side_tables;
+mod typed_keys;
+mod velmie;
 
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::mysql_server::Kind;
-use crate::support::{Fixture, Running, isolated_command, run, until};
+use crate::support::{Fixture, RunResult, Running, isolated_command, run, until};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
@@ -101,13 +104,18 @@ impl Db {
 
 /// Pipes a script into the `mariadb` client, connected to a test's database.
 fn mysql_client(fixture: &Fixture, script: &str) -> String {
+    run_mysql_client(fixture, &[], script).succeeded()
+}
+
+fn run_mysql_client(fixture: &Fixture, options: &[&str], script: &str) -> RunResult {
     let opts = mysql_async::Opts::from_url(&fixture.url()).unwrap();
     let (host, port) = (format!("-h{}", opts.ip_or_hostname()), format!("-P{}", opts.tcp_port()));
     let user = format!("-u{}", opts.user().unwrap());
     let mut client =
         isolated_command("mariadb", &["--no-defaults", "-N", &host, &port, &user, &fixture.mysql().name]);
     client.envs(opts.pass().map(|password| ("MYSQL_PWD", password)));
-    run(client, script.as_bytes()).succeeded()
+    client.args(options);
+    run(client, script.as_bytes())
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {

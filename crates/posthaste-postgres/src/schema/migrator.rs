@@ -82,6 +82,15 @@ impl Schema {
         })
     }
 
+    /// Predicts the refusal that creating the outbox would meet. The inbox and the history may exist without it.
+    pub(crate) async fn check_names_are_free(&self) -> Result<(), Error> {
+        let names = ["lane", "relay", "key", "wake", "destination"].map(|it| self.table.name().qualified(it));
+        let sql = "SELECT bool_or(to_regclass(name) IS NOT NULL) FROM unnest($1) name";
+        let row =
+            self.table.query_one(Purpose::Other, CHECKING, sql, &[(&&names[..], Type::TEXT_ARRAY)]).await?;
+        if row.get(0) { Err(self.table.error(CHECKING, self.foreign_table())) } else { Ok(()) }
+    }
+
     async fn apply(&self, client: &Client, versions: &[i64]) -> Result<Vec<Migration>, Failure> {
         self.lock.begin(client).await?;
         let catalog = self.catalog(client).await?;

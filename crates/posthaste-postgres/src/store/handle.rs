@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use posthaste::dialect::PostgresTable;
+use posthaste::dialect::checks::Routine;
 use posthaste::internal::maintenance::Retention;
 use posthaste::internal::schema::INBOX;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
@@ -164,6 +165,18 @@ impl PostgresStore {
     /// [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
     pub fn enqueue_function_sql(&self) -> String {
         enqueue_function::sql(&self.offline_name())
+    }
+
+    /// Fails if a relation has the name of a side table that a new outbox needs.
+    #[doc(hidden)]
+    pub async fn check_names_are_free(&self) -> Result<(), Error> {
+        self.jobs().await?.schema.check_names_are_free().await
+    }
+
+    /// The state of the function `<table>_enqueue`. A migration changes it unless it is current or foreign.
+    #[doc(hidden)]
+    pub async fn enqueue_function_state(&self) -> Result<Routine, Error> {
+        Ok(enqueue_function::load_state(self.table().await?).await?.overall())
     }
 
     /// The SQL that applies [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration tools.

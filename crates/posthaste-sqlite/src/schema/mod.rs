@@ -60,7 +60,7 @@ pub(crate) fn migrate(table: &Table, session: &mut Session) -> Result<Vec<Migrat
     })
 }
 
-fn check_names_are_free(table: &Table, connection: &Connection) -> Result<(), Error> {
+pub(crate) fn check_names_are_free(table: &Table, connection: &Connection) -> Result<(), Error> {
     for suffix in SUFFIXES {
         let name = table.name().derived(suffix);
         if table.catalog().exists(connection, &name)? {

@@ -92,6 +92,12 @@ impl SqliteStore {
         self.connections().checkpoint().await;
     }
 
+    /// Fails if an object has a name that a new outbox needs.
+    #[doc(hidden)]
+    pub async fn check_names_are_free(&self) -> Result<(), Error> {
+        self.run(|jobs, session| schema::check_names_are_free(&jobs.table, session.connection())).await
+    }
+
     /// A script that creates the current schema, and changes nothing if it exists.
     #[doc(hidden)]
     pub fn schema_script(&self) -> Result<String, Error> {

@@ -39,6 +39,19 @@ fn schemas_are_migrated_and_checked(mut tenants: Tenants) {
     assert_eq!(tenants.run(&["list", "--json", "--outbox={}_a.outbox"]).succeeded().lines().count(), 1);
 }
 
+fn a_dry_run_covers_every_schema(mut tenants: Tenants) {
+    tenants.migrate(&["_a"]);
+    tenants.create(&["_foreign", "_new"]);
+    tenants.sql("CREATE TABLE {}_foreign.outbox (x int)");
+    for _ in 0..2 {
+        let preview = tenants.all("migrate --dry-run");
+        preview.failed_with(1, &["1 of 3 outboxes failed", "_foreign.outbox"]);
+        for (suffix, text) in [("_a", "up to date"), ("_new", "would apply 1: outbox")] {
+            assert!(preview.stdout.contains(&format!("{}: {text}\n", tenants.name(suffix))), "{preview:?}");
+        }
+    }
+}
+
 fn unusual_schema_names_work_or_are_reported(mut tenants: Tenants) {
     tenants.create(&["_A-b c", "_q\"'`;--", "_d.t", "_é%", "_\u{1b}[31m"]);
     let pattern = "--outboxes={}_*.outbox";
@@ -68,6 +81,7 @@ fn a_named_outbox_with_its_own_url_is_not_discovered_again(mut tenants: Tenants)
 
 on_every_server!(
     schemas_are_migrated_and_checked,
+    a_dry_run_covers_every_schema,
     unusual_schema_names_work_or_are_reported,
     a_named_outbox_with_its_own_url_is_not_discovered_again
 );
