@@ -74,6 +74,21 @@ fn rabbitmq_consumers_see_what_go_outbox_sent_from_postgres() {
 }
 
 #[test]
+fn a_postgres_producer_that_moves_to_the_function_keeps_its_key() {
+    let db = database();
+    db.adopt(ADOPT);
+    db.sql(
+        "INSERT INTO outbox (idempotency_key, topic, aggregate_key, payload, available_at) \
+         VALUES ('k', 'delayed', 'order-7', '', now() + interval '1 hour')",
+    );
+    for (event_type, aggregate_type) in [("waits", "outbox"), ("overtakes", "order")] {
+        db.value(&format!("SELECT events_enqueue('{event_type}', NULL, '{aggregate_type}', 'order-7')"));
+    }
+    let published = db.run("relay --table events --drain --quiet").succeeded();
+    assert_eq!(serde_json::from_str::<Value>(&published).unwrap()["event_type"], "overtakes");
+}
+
+#[test]
 fn an_idle_postgres_relay_is_woken() {
     let db = database();
     db.adopt(ADOPT);
