@@ -54,8 +54,8 @@ pub(super) enum Charge {
 pub(super) struct TargetFacts {
     /// The messages that have failed since it accepted one, other than those that were blamed.
     pub(super) unexplained: usize,
-    /// Several recent failures have turned out to be the messages' own, so further ones suggest no outage.
-    pub(super) is_selective: bool,
+    /// How many recent failures have turned out to be the messages' own.
+    pub(super) poison: usize,
     /// How long it has accepted nothing, and how long it has failed with a grace period of the publisher.
     pub(super) outage: Duration,
     pub(super) refused: Duration,
@@ -206,7 +206,9 @@ pub(super) fn decide(
     let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
     let is_deferred = is_first && scope == FailureScope::Unknown && could_count && !counts;
     let is_cheap = class == FailureClass::Failed && error.retry_after().is_none();
-    let needed = if is_cheap || target.is_selective { ERRORS_FOR_OUTAGE } else { FAILURES_FOR_OUTAGE };
+    // Several failures were the messages' own, so further ones suggest neither an outage nor overload.
+    let is_selective = target.poison >= FAILURES_FOR_OUTAGE;
+    let needed = if is_cheap || is_selective { ERRORS_FOR_OUTAGE } else { FAILURES_FOR_OUTAGE };
     let (basis, blocks) = match scope {
         _ if counts => (Basis::Inferred, Blocks::Nothing),
         // Fewer simultaneous requests may be all that the target asks for.
@@ -216,7 +218,7 @@ pub(super) fn decide(
         _ if target.unexplained >= needed => (Basis::Inferred, Blocks::All),
         _ => (Basis::Inferred, Blocks::Repeats),
     };
-    let is_overload = policy.is_adaptive && is_outage && !symptom.is_denied && !target.is_selective;
+    let is_overload = policy.is_adaptive && is_outage && !symptom.is_denied && !is_selective;
     Decision {
         scope: Scope::Target(basis, blocks),
         cost: counts.into(),

@@ -144,7 +144,7 @@ impl Health {
         let has_grace = matches!(error.hint(), Some(FailureHint::GracePeriod(_)));
         let facts = TargetFacts {
             unexplained: if part == target { unexplained } else { 1 },
-            is_selective: self.messages.poison(now) >= FAILURES_FOR_OUTAGE,
+            poison: self.messages.poison(now),
             outage: now - since.map_or(opened, |since| since.min(opened)),
             refused: if has_grace { self.messages.refused(part, now) } else { Duration::ZERO },
             is_of_key: part != target,
