@@ -41,14 +41,14 @@ pub fn headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
 
 /// [`OUTBOX`], if the record gets it.
 pub fn outbox(record: &Record) -> Option<Header<'_>> {
-    record.outbox_in_group().filter(|_| !has_header(record, OUTBOX)).map(|name| (OUTBOX, name.into()))
+    record.outbox_if_several().filter(|_| !has_header(record, OUTBOX)).map(|name| (OUTBOX, name.into()))
 }
 
 /// An id for a broker that drops duplicates. It is the same at every attempt, and no other message has it.
 ///
 /// An idempotency key is unique only within its outbox, and the id of an adopted row only within its table.
 pub fn deduplication_id(record: &Record) -> String {
-    match record.outbox_in_group() {
+    match record.outbox_if_several() {
         // A producer can choose the id, and a copy of a database has the same ones.
         Some(outbox) => format!("{}:{}", record.id, percent_encode(outbox)),
         None => record.id.to_string(),

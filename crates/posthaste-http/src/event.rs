@@ -46,7 +46,7 @@ fn attributes(record: &Record, cloud_events: &CloudEvents) -> Map<String, Value>
     if let Some(aggregate_type) = metadata::aggregate_type(record) {
         set("outboxaggregatetype", aggregate_type.into());
     }
-    if let Some(name) = record.outbox_in_group() {
+    if let Some(name) = record.outbox_if_several() {
         set("outboxname", name.into());
     }
     if record.payload.is_none() {

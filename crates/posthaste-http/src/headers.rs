@@ -110,7 +110,7 @@ impl Headers {
     ) -> Result<HeaderMap, PublishError> {
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(BATCH_CONTENT_TYPE))]);
-        let outbox = first.outbox_in_group().map(|name| parse(metadata::OUTBOX, &percent_encode(name)));
+        let outbox = first.outbox_if_several().map(|name| parse(metadata::OUTBOX, &percent_encode(name)));
         headers.extend(outbox.transpose().map_err(PublishError::rejected)?);
         let mut headers = self.complete(headers, id, body, now).map_err(PublishError::rejected)?;
         headers.extend(self.rendered(first)?);

@@ -111,7 +111,7 @@ impl HttpPublisher {
             };
         let sent = messages.len();
         let post = async {
-            let id = batch::id(first.outbox_in_group(), &messages);
+            let id = batch::id(first.outbox_if_several(), &messages);
             let headers = headers.for_batch(&first, &id, body.as_bytes(), SystemClock.now())?;
             self.check(self.post(url, headers, body.into()).await?, &first).await
         };

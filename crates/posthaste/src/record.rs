@@ -20,7 +20,6 @@ const ADOPTED: &str = "x-outbox-adopted";
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) name: String,
-    /// Whether the relay is in a group.
     pub(crate) is_one_of_several: bool,
 }
 
@@ -77,9 +76,9 @@ impl Record {
         Some(&self.aggregate.outbox.as_ref()?.name)
     }
 
-    /// The name of the outbox, if the relay is in a [group](crate::RelayGroup). Other outboxes can then use the same
-    /// [message id](Self::message_id), so consumers must deduplicate by both.
-    pub fn outbox_in_group(&self) -> Option<&str> {
+    /// The name of the outbox, if it is [one of several](crate::RelayBuilder::one_of_several). Others can then
+    /// use the same [message id](Self::message_id), so consumers must deduplicate by both.
+    pub fn outbox_if_several(&self) -> Option<&str> {
         Some(&self.aggregate.outbox.as_ref().filter(|origin| origin.is_one_of_several)?.name)
     }
 

@@ -65,6 +65,7 @@ impl Relay {
             hooks: Hooks::default(),
             outbox: None,
             group: None,
+            is_one_of_several: false,
         }
     }
 
@@ -138,6 +139,7 @@ pub struct RelayBuilder {
     hooks: Hooks,
     outbox: Option<String>,
     group: Option<RelayGroup>,
+    is_one_of_several: bool,
 }
 
 impl RelayBuilder {
@@ -196,6 +198,13 @@ impl RelayBuilder {
     /// Names the outbox, for [`Record::outbox`] and for `{outbox}` in templates.
     pub fn outbox(mut self, name: impl Into<String>) -> Self {
         self.outbox = Some(name.into());
+        self
+    }
+
+    /// Declares that other processes send other outboxes to the same consumers, so that publishers
+    /// [name this one](Record::outbox_if_several). A [group](Self::group) implies that.
+    pub fn one_of_several(mut self) -> Self {
+        self.is_one_of_several = true;
         self
     }
 
@@ -389,7 +398,17 @@ impl RelayBuilder {
         if self.hooks.sampling.as_ref().is_some_and(|sampling| sampling.interval.is_zero()) {
             return Err(Error::invalid_input("the interval of sample_pending must be greater than zero"));
         }
-        let Self { store, publisher, destinations, routes, settings, hooks, outbox, group } = self;
+        let Self {
+            store,
+            publisher,
+            destinations,
+            routes,
+            settings,
+            hooks,
+            outbox,
+            group,
+            is_one_of_several,
+        } = self;
         let (destinations, routing) = match publisher {
             Some(publisher) if destinations.is_empty() && routes.is_empty() => {
                 let mut only = Destination::elsewhere(DEFAULT_DESTINATION);
@@ -414,7 +433,8 @@ impl RelayBuilder {
         for one in &destinations {
             one.batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
-        let outbox = outbox.map(|name| Arc::new(Origin { name, is_one_of_several: group.is_some() }));
+        let is_one_of_several = is_one_of_several || group.is_some();
+        let outbox = outbox.map(|name| Arc::new(Origin { name, is_one_of_several }));
         let config = Config { settings, destinations, routing, outbox, member: Member::new(group) };
         let shared = Shared::new(config, store, publishers, hooks);
         Ok(Relay { shared: Arc::new(shared) })

@@ -21,6 +21,8 @@ pub(crate) struct Plan {
     destinations: Vec<Planned>,
     /// Empty if everything goes to `--to`.
     routes: Routes,
+    /// Whether the configuration has several outboxes, even if this process serves only one.
+    has_outboxes: bool,
     /// Off until `relay` starts the export.
     pub(super) traces: Traces,
 }
@@ -55,7 +57,12 @@ impl Plan {
         let all = routing.unnamed.iter().chain(&routing.destinations);
         let destinations =
             all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
-        let plan = Self { destinations, routes: routing.routes.clone(), traces: Traces::default() };
+        let plan = Self {
+            destinations,
+            routes: routing.routes.clone(),
+            has_outboxes: config.has_outboxes(),
+            traces: Traces::default(),
+        };
         plan.check_serve(&settings.routing.serve)?;
         if plan.served().filter(|planned| is_stdout(planned.kind)).count() > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
@@ -324,6 +331,7 @@ impl Served<'_> {
             }
         }
         let builder = settings.configure(Relay::builder(store));
+        let builder = if self.plan.has_outboxes { builder.one_of_several() } else { builder };
         #[cfg(feature = "failpoints")]
         let builder = with_test_maintenance_interval(builder);
         let publishers: Vec<_> = self.shared.iter().chain(&own).collect();

@@ -74,7 +74,7 @@ impl StdoutPublisher {
         if let Some(ticket) = self.in_doubt().remove(&identity(record)) {
             return Ok(ticket);
         }
-        let text = render(record, record.outbox_in_group()).map_err(|error| {
+        let text = render(record, record.outbox_if_several()).map_err(|error| {
             PublishError::rejected("the record cannot be written as JSON").with_source(error)
         })?;
         let status = Arc::new(AtomicU8::new(QUEUED));

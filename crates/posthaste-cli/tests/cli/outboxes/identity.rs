@@ -39,6 +39,7 @@ fn only_a_relay_with_several_outboxes_names_them() {
     for (lines, arguments, expected) in [
         (PAID, &["--outboxes=*_outbox"][..], &["a_outbox invoice-1-paid", "b_outbox invoice-1-paid"][..]),
         (PAID, &["--outboxes=a_*"], &["a_outbox invoice-1-paid"]),
+        (PAID, &["--outboxes=*_outbox", "--outbox=b_outbox"], &["b_outbox invoice-1-paid"]),
         (PAID, &["--table=a_outbox"], &["- invoice-1-paid"]),
         (PAID, &["--outboxes=a_*", "--set=headers.x-outbox-name=set"], &["set invoice-1-paid"]),
         (own, &["--outboxes=a_*"], &["own k"]),

@@ -127,7 +127,10 @@ impl Shared {
     /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
     pub(super) fn span(&self) -> Span {
         let origin = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
-        origin.map_or_else(Span::none, |origin| tracing::error_span!(parent: None, "relay", outbox = origin.name))
+        origin.map_or_else(
+            Span::none,
+            |origin| tracing::error_span!(parent: None, "relay", outbox = origin.name),
+        )
     }
 
     pub(crate) fn request_stop(&self, urgency: Stop) {
