@@ -1,18 +1,23 @@
 //! Forwarding of another outbox's table into ours. See `docs/adr/adoption.md`.
 //!
 //! A [`Mapping`] of columns is resolved against the [`catalog`] into a [`Plan`], which generates the SQL that [`switch`]
-//! runs. The [`registry`] records the adoption for [`check`].
+//! runs. The [`registry`] records the adoption for [`check`] and [`results`].
 
 mod catalog;
 mod check;
 mod dialect;
+mod doubts;
 mod expressions;
 mod mapping;
+mod missed;
 mod obstacles;
 mod plan;
 mod registry;
+mod results;
 mod session;
+mod support;
 mod switch;
+mod values;
 
 pub(crate) use self::check::diagnose;
 pub(crate) use self::mapping::Mapping;

@@ -4,18 +4,22 @@ use super::dialect::{Dialect, fill, sql};
 use super::session::{Fault, Name, Row, Session, unquote};
 
 /// The kinds of column that need different conversions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Kind {
     Binary,
     Integer,
     Time,
     Json,
+    Text,
+    #[default]
     Other,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Column {
     pub(super) name: String,
+    pub(super) type_name: String,
     pub(super) kind: Kind,
     /// Whether it alone is the primary key.
     pub(super) is_key: bool,
@@ -23,11 +27,19 @@ pub(super) struct Column {
     pub(super) cast: String,
     /// The text of its constraints.
     pub(super) rules: String,
+    pub(super) is_nullable: bool,
+    /// Whether the database fills it with ascending integers.
+    pub(super) is_serial: bool,
+    /// Whether the database assigns its highest value again once that row is deleted.
+    pub(super) is_reused: bool,
+    pub(super) is_generated: bool,
+    /// In characters.
+    pub(super) max_length: Option<usize>,
 }
 
 pub(super) struct Table {
-    /// Whether it is a transactional table, as opposed to a view, for example.
-    pub(super) is_adoptable: bool,
+    /// What it is, such as `a view`, unless its kind is supported.
+    pub(super) unsupported_kind: Option<String>,
     /// Whether a foreign key refers to it.
     pub(super) is_referenced: bool,
     pub(super) columns: Vec<Column>,
@@ -38,6 +50,7 @@ pub(super) struct Trigger {
     pub(super) is_enabled: bool,
     /// The user whose privileges it has.
     pub(super) owner: String,
+    pub(super) code: String,
 }
 
 impl Table {
@@ -47,13 +60,22 @@ impl Table {
         let Some(table) = about(session, sql!(dialect, "table"), name).await?.pop() else { return Ok(None) };
         let column = |row: Row| Column {
             name: row[0].clone(),
+            type_name: row[1].clone(),
             kind: kind(dialect, &row[1]),
             is_key: is_true(&row[2]),
             cast: row[3].clone(),
             rules: if dialect == Dialect::Sqlite { allowed_values(&row[4], &row[0]) } else { row[4].clone() },
+            is_nullable: is_true(&row[5]),
+            is_serial: is_true(&row[6]) && kind(dialect, &row[1]) == Kind::Integer,
+            is_reused: dialect == Dialect::Sqlite
+                && is_true(&row[6])
+                && !keywords(&row[4]).iter().any(|word| word == "autoincrement"),
+            is_generated: is_true(&row[7]),
+            max_length: row[8].parse().ok(),
         };
         let columns = about(session, sql!(dialect, "columns"), name).await?.into_iter().map(column).collect();
-        Ok(Some(Self { is_adoptable: is_true(&table[0]), is_referenced: is_true(&table[1]), columns }))
+        let unsupported_kind = Some(table[0].clone()).filter(|kind| !kind.is_empty());
+        Ok(Some(Self { unsupported_kind, is_referenced: is_true(&table[1]), columns }))
     }
 
     /// The column with this name, or else one that differs only in case and underscores.
@@ -65,15 +87,39 @@ impl Table {
 }
 
 pub(super) async fn triggers(session: &mut Session, name: &Name) -> Result<Vec<Trigger>, Fault> {
-    let trigger =
-        |row: Row| Trigger { name: row[0].clone(), is_enabled: is_true(&row[1]), owner: row[2].clone() };
+    let trigger = |row: Row| Trigger {
+        name: row[0].clone(),
+        is_enabled: is_true(&row[1]),
+        owner: row[2].clone(),
+        code: row[3].clone(),
+    };
     Ok(about(session, sql!(session.dialect, "triggers"), name).await?.into_iter().map(trigger).collect())
 }
 
 pub(super) async fn about(session: &mut Session, template: &str, name: &Name) -> Result<Vec<Row>, Fault> {
     let literal = |text| Some(session.dialect.literal(text));
     let values = vec![("schema", literal(&name.schema)), ("table", literal(&name.table))];
-    session.query(&fill(template, &values).concat()).await
+    // PostgreSQL overestimates the cost of recursive queries, and would take seconds to compile them.
+    let settings = if session.dialect == Dialect::Postgres { "SET LOCAL jit = off; " } else { "" };
+    session.query(&format!("{settings}{}", fill(template, &values).concat())).await
+}
+
+/// The words of an SQLite statement in lower case, without its comments, strings and quoted names.
+pub(super) fn keywords(mut sql: &str) -> Vec<String> {
+    const SKIPPED: [(&str, &str); 6] =
+        [("--", "\n"), ("/*", "*/"), ("'", "'"), ("\"", "\""), ("`", "`"), ("[", "]")];
+    let mut words = Vec::new();
+    while let Some(first) = sql.chars().next() {
+        let length = sql.find(|it: char| !it.is_alphanumeric() && it != '_').unwrap_or(sql.len());
+        if length > 0 {
+            words.push(sql[..length].to_lowercase());
+        }
+        sql = match SKIPPED.iter().find(|(start, _)| sql.starts_with(start)) {
+            Some((start, end)) => sql[start.len()..].split_once(end).map_or("", |(_, rest)| rest),
+            None => &sql[length.max(first.len_utf8())..],
+        };
+    }
+    words
 }
 
 /// The expressions of the CHECK constraints in an SQLite table's definition.
@@ -121,6 +167,7 @@ fn kind(dialect: Dialect, name: &str) -> Kind {
         "json" | "jsonb" => Kind::Json,
         _ if name.ends_with("blob") => Kind::Binary,
         _ if dialect == Dialect::Sqlite && (name.contains("int") || name.contains("bool")) => Kind::Integer,
+        _ if name.ends_with("text") || name.contains("char") => Kind::Text,
         _ => Kind::Other,
     }
 }

@@ -8,11 +8,11 @@ use tokio::time::timeout;
 use super::catalog::{Table, triggers};
 use super::dialect::{Dialect, fill};
 use super::registry::{Adoption, RECEIPT, REGISTRY};
+use super::results::{CHECK, Results};
 use super::session::{Fault, Name, Session};
 use crate::database::Target;
 use crate::failure::Failure;
 
-const CHECK: &str = "adoption";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The state of an adoption.
@@ -24,7 +24,7 @@ pub(super) enum Health {
     Broken(String),
 }
 
-/// The findings of `posthaste doctor`: one per adopted table.
+/// The findings of `posthaste doctor`: at least one per adopted table.
 pub(crate) async fn diagnose(target: &Target) -> Vec<Finding> {
     // The other checks report a database that cannot be opened.
     let Ok(Ok(mut session)) = timeout(TIMEOUT, Session::open(target)).await else { return Vec::new() };
@@ -41,12 +41,40 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
     for adoption in Adoption::all(session).await? {
         let source = adoption.source(session);
-        findings.push(match health(session, &adoption).await? {
-            Health::Working => Finding::ok(CHECK, format!("{source} is forwarded into the outbox")),
+        let (mut health, mut results) = (health(session, &adoption).await?, Results::default());
+        if !matches!(health, Health::Broken(_))
+            && let Some(table) = Table::describe(session, &source).await?
+        {
+            match results.check(session, adoption, &table).await {
+                Err(fault) if fault.is_denied() => health = Health::Unverified("its rows"),
+                Err(fault) if fault.is_late() || fault.is_busy() => {
+                    let message =
+                        format!("{source} has its triggers, but its rows could not be checked in time");
+                    results.findings.push(Finding::info(
+                        CHECK,
+                        message,
+                        "delete its old rows, or index its status",
+                    ));
+                }
+                result => result?,
+            }
+        }
+        if !results.findings.is_empty() {
+            findings.append(&mut results.findings);
+            continue;
+        }
+        findings.push(match health {
+            Health::Working if results.has_checked_rows => {
+                Finding::ok(CHECK, format!("{source} is forwarded into the outbox"))
+            }
+            Health::Working => Finding::ok(
+                CHECK,
+                format!("{source} is forwarded into the outbox; nothing tells whether a row was missed"),
+            ),
             Health::Unverified(what) => Finding::info(
                 CHECK,
                 format!("{source} has its triggers, but this user cannot check {what}"),
-                "run doctor as an administrator",
+                format!("run doctor as an administrator, or grant SELECT on {source} to check its rows"),
             ),
             Health::Broken(problem) => Finding::error(
                 CHECK,

@@ -75,6 +75,19 @@ impl Dialect {
         }
     }
 
+    /// Limits a `SELECT` to five seconds. MySQL and MariaDB each ignore the other's comment.
+    pub(super) fn time_limited(self, select: &str) -> String {
+        match self {
+            Self::Postgres => format!("SET LOCAL jit = off; SET LOCAL statement_timeout = '5s'; {select}"),
+            Self::MySql => select.replacen(
+                "SELECT",
+                "/*M! SET STATEMENT max_statement_time = 5 FOR */ SELECT /*+ MAX_EXECUTION_TIME(5000) */",
+                1,
+            ),
+            Self::Sqlite => select.to_owned(),
+        }
+    }
+
     /// Joins statements into a script for the database's command-line client.
     pub(super) fn script(self, statements: &[String]) -> String {
         if self == Self::MySql {

@@ -32,7 +32,7 @@ impl Expressions<'_> {
             name(&columns.aggregate_id),
             columns.payload.as_ref().map(|column| self.payload(column)),
             text(&columns.content_type).or(fixed(&columns.fixed_content_type)),
-            text(&columns.headers),
+            columns.headers.as_ref().map(|column| self.unless_properties(column, self.text(column))),
             self.named_headers(),
             due_at,
             columns.created_at.as_ref().map(|column| self.time(column)),
@@ -135,6 +135,20 @@ impl Expressions<'_> {
         format!("({})", self.concat(prefix, &text))
     }
 
+    /// Whether the row's receipt leads back to it. The text of a time depends on the session that wrote it.
+    pub(super) fn is_found_by_receipt(&self, prefix: &str) -> String {
+        let column = &self.columns.key;
+        match self.dialect {
+            _ if column.kind == Kind::Time => "FALSE".to_owned(),
+            Postgres => format!("octet_length({}::text) <= 2000", self.of(column)),
+            MySql if column.kind == Kind::Binary => {
+                format!("LENGTH({}) <= {}", self.of(column), 255 - prefix.len())
+            }
+            MySql => format!("LENGTH({}) <= {}", self.text(column), 255 - prefix.len()),
+            Sqlite => format!("{} IS NOT NULL", self.of(column)),
+        }
+    }
+
     /// Selects the row whose receipt `OLD` was deleted.
     pub(super) fn expired(&self, prefix: &str) -> String {
         let Column { name, kind, cast, .. } = &self.columns.key;
@@ -148,8 +162,7 @@ impl Expressions<'_> {
             (MySql, _) => ("", format!("= CONVERT(CONVERT({rest} USING utf8mb4) USING {cast}")),
             (Sqlite, _) => ("", format!("IN ({rest}, substr(CAST(OLD.idempotency_key AS BLOB), {start}))")),
         };
-        let is_sent = self.is_sent(row).map(|is_sent| format!(" AND {is_sent}"));
-        format!("{row}{key} {matches}{}", is_sent.unwrap_or_default())
+        format!("{row}{key} {matches}")
     }
 
     fn concat(&self, text: &str, expression: &str) -> String {
@@ -161,7 +174,7 @@ impl Expressions<'_> {
         }
     }
 
-    fn text(&self, column: &Column) -> String {
+    pub(super) fn text(&self, column: &Column) -> String {
         let value = self.of(column);
         match (self.dialect, column.kind) {
             (Postgres, Kind::Binary) => format!("encode({value}, 'escape') COLLATE \"C\""),
@@ -225,12 +238,61 @@ impl Expressions<'_> {
         }
     }
 
+    fn character(&self, code: u8) -> String {
+        match self.dialect {
+            Postgres => format!("chr({code})"),
+            MySql => format!("CHAR({code} USING utf8mb4)"),
+            Sqlite => format!("char({code})"),
+        }
+    }
+
+    /// A value in the output of Java's `Properties.store`, or NULL. That escapes `=` and others with a backslash.
+    fn property(&self, column: &Column, name: &str) -> String {
+        let [mask, newline, carriage_return, backslash] = [1, 10, 13, 92].map(|code| self.character(code));
+        let text = format!("replace({}, {carriage_return}, {newline})", self.text(column));
+        let value = match self.dialect {
+            Postgres => format!(
+                "split_part(split_part({newline} || {text}, {newline} || '{name}=', 2), {newline}, 1)"
+            ),
+            MySql => format!(
+                "SUBSTRING_INDEX(SUBSTRING_INDEX(CONCAT({newline}, {text}), CONCAT({newline}, '{name}='), -1), {newline}, 1)"
+            ),
+            Sqlite => {
+                let at = format!("nullif(instr({newline} || {text}, {newline} || '{name}='), 0)");
+                let rest = format!("substr({text} || {newline}, {at} + {})", name.len() + 1);
+                format!("substr({rest}, 1, instr({rest}, {newline}) - 1)")
+            }
+        };
+        let masked = format!("replace({value}, replace('..', '.', {backslash}), {mask})");
+        format!("nullif(replace(replace({masked}, {backslash}, ''), {mask}, {backslash}), '')")
+    }
+
+    /// NULL instead of a header's value if the column holds the trace context as properties.
+    fn unless_properties(&self, column: &Column, value: String) -> String {
+        if self.columns.trace_context.as_ref().is_none_or(|it| it.name != column.name) {
+            return value;
+        }
+        let (text, parent) = (self.text(column), self.property(column, "traceparent"));
+        format!("CASE WHEN substr({text}, 1, 1) <> '#' AND {parent} IS NULL THEN {value} END")
+    }
+
     /// A JSON object of the columns that are sent as headers, without those that are NULL.
     fn named_headers(&self) -> Option<String> {
-        let pair = |(name, column): &(String, Column)| {
-            format!("{}, {}", self.dialect.literal(name), self.name(column))
-        };
-        let pairs = self.columns.named_headers.iter().map(pair).collect::<Vec<_>>().join(", ");
+        let named = self.columns.named_headers.iter();
+        let mut headers: Vec<_> = named
+            .map(|(name, column)| (name.as_str(), self.unless_properties(column, self.name(column))))
+            .collect();
+        if let Some(column) = &self.columns.trace_context {
+            for name in ["traceparent", "tracestate"] {
+                let property = self.property(column, name);
+                match headers.iter_mut().find(|(known, _)| *known == name) {
+                    Some((_, value)) => *value = format!("coalesce({value}, {property})"),
+                    None => headers.push((name, property)),
+                }
+            }
+        }
+        let pair = |(name, value): &(&str, String)| format!("{}, {value}", self.dialect.literal(name));
+        let pairs = headers.iter().map(pair).collect::<Vec<_>>().join(", ");
         (!pairs.is_empty()).then(|| match self.dialect {
             Postgres => format!("json_strip_nulls(json_build_object({pairs}))::text"),
             MySql => format!("JSON_MERGE_PATCH('{{}}', JSON_OBJECT({pairs}))"),

@@ -6,6 +6,9 @@ use super::catalog::{Column, Kind, Table};
 use super::dialect::Dialect;
 use crate::failure::Failure;
 
+/// Debezium's column for the trace context.
+pub(super) const TRACE_CONTEXT: &str = "tracingspancontext";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Layout {
     /// The table of Debezium's outbox event router
@@ -66,6 +69,10 @@ pub(crate) struct Mapping {
     #[arg(long, value_name = "COLUMN[=NAME]")]
     header_column: Vec<String>,
 
+    /// Java properties with traceparent and tracestate [default for Debezium: tracingspancontext]
+    #[arg(long, value_name = "COLUMN")]
+    trace_context_column: Option<String>,
+
     /// The time before which a row must not be published
     #[arg(long, value_name = "COLUMN")]
     available_at_column: Option<String>,
@@ -106,11 +113,14 @@ pub(crate) struct Mapping {
 /// A status column and its values, as SQL literals.
 pub(super) struct Status {
     pub(super) column: Column,
+    /// The values of sent rows, as they were given.
+    pub(super) values: Vec<String>,
     pub(super) sent: Vec<String>,
     pub(super) dead: Vec<String>,
 }
 
 /// A mapping whose columns exist.
+#[derive(Default)]
 pub(super) struct Columns {
     /// Identifies a row.
     pub(super) key: Column,
@@ -124,6 +134,7 @@ pub(super) struct Columns {
     pub(super) fixed_content_type: Option<String>,
     pub(super) headers: Option<Column>,
     pub(super) named_headers: Vec<(String, Column)>,
+    pub(super) trace_context: Option<Column>,
     pub(super) available_at: Option<Column>,
     pub(super) created_at: Option<Column>,
     pub(super) status: Option<Status>,
@@ -133,6 +144,20 @@ pub(super) struct Columns {
     pub(super) order: Option<Column>,
     /// The names of all of these columns.
     pub(super) used: Vec<String>,
+}
+
+impl Columns {
+    /// The columns that mark a row as sent. The first tells whether it was.
+    pub(super) fn marked(&self) -> impl Iterator<Item = &Column> {
+        self.status.iter().map(|status| &status.column).chain(&self.sent_at)
+    }
+
+    /// The columns whose values are part of a message.
+    pub(super) fn published(&self) -> impl Iterator<Item = &Column> {
+        let Self { id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, .. } = self;
+        let single = [id, event_type, aggregate_type, aggregate_id, payload, content_type, headers];
+        single.into_iter().flatten().chain(self.named_headers.iter().map(|(_, column)| column))
+    }
 }
 
 impl Mapping {
@@ -189,6 +214,7 @@ impl Mapping {
             payload: find("payload", self.payload_column.as_deref(), ["payload"; 3])?,
             content_type: find("content-type", content_type, ["", "content_type", ""])?,
             headers: find("headers", self.headers_column.as_deref(), ["", "headers", ""])?,
+            trace_context: find("trace-context", self.trace_context(table), [""; 3])?,
             available_at: find(
                 "available-at",
                 self.available_at_column.as_deref(),
@@ -218,6 +244,19 @@ impl Mapping {
         Ok(columns)
     }
 
+    /// Debezium's column is also the default if it is named as headers, which its properties are not.
+    fn trace_context<'a>(&'a self, table: &'a Table) -> Option<&'a str> {
+        let default = table.column(TRACE_CONTEXT).filter(|column| {
+            let headers =
+                self.header_column.iter().map(|header| header.split_once('=').map_or(&**header, |it| it.0));
+            let mut named =
+                headers.chain(self.headers_column.as_deref()).filter_map(|name| table.column(name));
+            column.kind == Kind::Text
+                && (self.layout == Some(Layout::Debezium) || named.any(|it| it.name == column.name))
+        });
+        self.trace_context_column.as_deref().or(default.map(|column| column.name.as_str()))
+    }
+
     fn status(&self, column: Option<Column>, dialect: Dialect) -> Result<Option<Status>, Failure> {
         let Some(column) = column else {
             if self.sent_value.is_empty() && self.dead_value.is_empty() {
@@ -225,24 +264,35 @@ impl Mapping {
             }
             return Err(Failure::bad_input("--sent-value and --dead-value need --status-column"));
         };
-        let literals = |given: &[String], default: &str| -> Result<Vec<_>, _> {
+        let or_default = |given: &[String], default: &str| {
             if given.is_empty() && self.layout == Some(Layout::GoOutbox) {
-                return Ok(vec![status_literal(&column, default, dialect)?]);
+                vec![default.to_owned()]
+            } else {
+                given.to_vec()
             }
-            given.iter().map(|value| status_literal(&column, value, dialect)).collect()
         };
-        let (sent, dead) = (literals(&self.sent_value, "sent")?, literals(&self.dead_value, "dead")?);
-        if sent.is_empty() {
-            return Err(Failure::bad_input("--status-column needs --sent-value"));
+        let literals = |values: &[String]| -> Result<Vec<_>, _> {
+            values.iter().map(|value| status_literal(&column, value, dialect)).collect()
+        };
+        let values = or_default(&self.sent_value, "sent");
+        let (sent, dead) = (literals(&values)?, literals(&or_default(&self.dead_value, "dead"))?);
+        match values.first() {
+            None => Err(Failure::bad_input("--status-column needs --sent-value")),
+            Some(mark) if column.max_length.is_some_and(|max| mark.chars().count() > max) => {
+                Err(cannot_hold(&column, mark))
+            }
+            Some(_) => Ok(Some(Status { column, values, sent, dead })),
         }
-        Ok(Some(Status { column, sent, dead }))
     }
 }
 
+fn cannot_hold(column: &Column, value: &str) -> Failure {
+    Failure::bad_input(format!("the column {:?} cannot hold the status {value:?}", column.name))
+}
+
 /// A status that the column refuses would fail every INSERT.
-fn status_literal(column: &Column, value: &str, dialect: Dialect) -> Result<String, Failure> {
-    let refused =
-        || Failure::bad_input(format!("the column {:?} cannot hold the status {value:?}", column.name));
+pub(super) fn status_literal(column: &Column, value: &str, dialect: Dialect) -> Result<String, Failure> {
+    let refused = || cannot_hold(column, value);
     let is_list = ["ANY (", "enum(", " in ("].iter().any(|list| column.rules.contains(list));
     if column.kind != Kind::Integer {
         let is_listed =

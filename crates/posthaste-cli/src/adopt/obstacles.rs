@@ -1,17 +1,31 @@
-//! The rules of a table that can keep its rows from being found, or from being marked as sent.
+//! The rules of a table that can keep its rows from being found, marked as sent or deleted.
 
-use super::catalog::{Table, about, checks};
+use super::catalog::{Table, about, checks, keywords};
 use super::dialect::{Dialect, sql};
 use super::mapping::Columns;
+use super::registry::Adoption;
 use super::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
+/// Each obstacle is a description, such as `the trigger "audit"`.
 #[derive(Debug, Default)]
 pub(super) struct Obstacles {
     /// Whether row-level security hides rows from this user, and so from the triggers.
     pub(super) hides_rows: bool,
-    /// What can refuse the mark, such as `the trigger audit`.
+    /// What can refuse the mark with an error.
     pub(super) refuses_mark: Option<String>,
+    /// What can leave a row unmarked without an error.
+    skips_mark: Option<String>,
+    /// What can keep a row from being deleted. The trigger ignores an error, except on SQLite.
+    pub(super) skips_delete: Option<String>,
+    /// What can refuse a DELETE on SQLite, and whether it always does.
+    refuses_delete: Option<(String, bool)>,
+    /// A publication that refuses every DELETE, since the table has no replica identity.
+    publication: Option<String>,
+    /// The columns in the partition keys of a PostgreSQL table.
+    pub(super) partition_keys: Vec<String>,
+    /// The trusted schemas in which the functions of a PostgreSQL table may look up names, as a `search_path`.
+    pub(super) schemas: Option<String>,
 }
 
 impl Obstacles {
@@ -21,8 +35,7 @@ impl Obstacles {
         table: &Table,
         columns: &Columns,
     ) -> Result<Self, Fault> {
-        let marked: Vec<_> =
-            columns.status.iter().map(|status| &status.column).chain(&columns.sent_at).collect();
+        let (dialect, marked) = (session.dialect, columns.marked().collect::<Vec<_>>());
         // A rule about the marked columns alone must allow for sent rows.
         let ties_mark = |check: &str| {
             let mut mentioned = table.columns.iter().filter(|column| mentions(check, &column.name));
@@ -30,22 +43,86 @@ impl Obstacles {
                 && mentioned.any(|column| marked.iter().all(|it| it.name != column.name))
         };
         let mut found = Self::default();
-        for row in about(session, sql!(session.dialect, "obstacles"), source).await? {
-            let [kind, name, definition] = [0, 1, 2].map(|index| row[index].as_str());
-            let obstacle = match kind {
-                "row security" => {
-                    found.hides_rows = true;
-                    None
+        for row in about(session, sql!(dialect, "obstacles"), source).await? {
+            let [effect, kind, name, definition] = [0, 1, 2, 3].map(|index| row[index].as_str());
+            let it = Some(format!("the {kind} {name:?}"));
+            let restricts_mark =
+                effect == "restricts" && marked.iter().any(|column| column.name == definition);
+            match effect {
+                "hides" => found.hides_rows = true,
+                "partitions" => found.partition_keys.push(name.to_owned()),
+                "searches" if !definition.is_empty() => found.schemas = Some(definition.to_owned()),
+                "checks" if ties_mark(definition) => found.refuses_mark = it,
+                "refuses update" => found.refuses_mark = it,
+                "skips update" => found.skips_mark = it,
+                "restricts" if restricts_mark && dialect == Dialect::Sqlite => found.skips_mark = it,
+                "restricts" if restricts_mark => found.refuses_mark = it,
+                "skips delete" => found.skips_delete = it,
+                "publishes delete" => (found.skips_delete, found.publication) = (it.clone(), it),
+                "defines" if kind == "trigger" => found.add_sqlite_trigger(name, definition),
+                "defines" => {
+                    let check = checks(definition).find(|check| ties_mark(check));
+                    found.refuses_mark = check.map(|check| format!("CHECK {check:?}")).or(found.refuses_mark);
                 }
-                "table" => {
-                    checks(definition).find(|check| ties_mark(check)).map(|check| format!("CHECK {check:?}"))
-                }
-                "constraint" if !ties_mark(definition) => None,
-                _ => Some(format!("the {kind} {name:?}")),
-            };
-            found.refuses_mark = found.refuses_mark.or(obstacle.filter(|_| !marked.is_empty()));
+                _ => {}
+            }
+        }
+        if marked.is_empty() {
+            (found.refuses_mark, found.skips_mark) = (None, None);
         }
         Ok(found)
+    }
+
+    fn add_sqlite_trigger(&mut self, name: &str, definition: &str) {
+        let (it, words) = (format!("the trigger {name:?}"), keywords(definition));
+        let has = |wanted: &str| words.iter().any(|word| word == wanted);
+        let raises = words.windows(2).any(|pair| pair[0] == "raise" && pair[1] != "ignore");
+        match words.iter().map(String::as_str).find(|word| ["insert", "update", "delete"].contains(word)) {
+            Some("update") if raises => self.refuses_mark = Some(it),
+            Some("delete") if raises => self.refuses_delete = Some((it, !has("when") && !has("where"))),
+            Some("delete") if has("raise") => self.skips_delete = Some(it),
+            Some("insert" | "update") if has("update") => self.skips_mark = Some(it),
+            _ => {}
+        }
+    }
+
+    /// What can leave a forwarded row without its mark.
+    pub(super) fn against_mark(&self) -> Option<&String> {
+        self.refuses_mark.as_ref().or(self.skips_mark.as_ref())
+    }
+
+    /// Records their effects, which the rows show for longer than the rules exist.
+    pub(super) fn record(&self, adoption: &mut Adoption, table: &Table) {
+        adoption.may_stay_unmarked |= self.against_mark().is_some();
+        // The triggers of 0.1.2 delete only marked rows.
+        adoption.may_stay_undeleted |= self.skips_delete.is_some()
+            || table.is_referenced
+            || adoption.version == 0 && adoption.may_stay_unmarked;
+    }
+
+    /// The problem and its fix if a publication refuses the deletion of old rows.
+    pub(super) fn check_publication(&self, source: &Name) -> Option<(String, String)> {
+        let publication = self.publication.as_ref()?;
+        Some((
+            format!(
+                "{source} has no replica identity, so {publication} keeps its old rows from being deleted"
+            ),
+            format!("drop the publication once its connector has stopped, or give {source} a primary key"),
+        ))
+    }
+
+    /// An SQLite trigger cannot ignore an error, so a refused DELETE stops the retention of all keys.
+    pub(super) fn check_delete(&self, source: &Name) -> Result<Option<String>, Failure> {
+        let Some((obstacle, is_certain)) = &self.refuses_delete else {
+            return Ok(self.check_publication(source).map(|(problem, fix)| format!("{problem}; {fix}")));
+        };
+        let problem = format!(
+            "{obstacle} may refuse to let old rows be deleted, which stops the deletion of all idempotency keys"
+        );
+        if *is_certain {
+            return Err(Failure::bad_input(problem).hint("pass --keep-rows"));
+        }
+        Ok(Some(format!("{problem}; pass --keep-rows if it refuses that for sent rows")))
     }
 
     /// Returns a warning if the trigger can ignore a refused mark, which only PostgreSQL's can.
@@ -53,9 +130,7 @@ impl Obstacles {
         let Some(obstacle) = &self.refuses_mark else { return Ok(None) };
         let problem = format!("{obstacle} may refuse to let a row be marked as sent");
         if dialect == Dialect::Postgres {
-            return Ok(Some(format!(
-                "{problem}; such a row is forwarded, but stays unmarked and is never deleted"
-            )));
+            return Ok(Some(format!("{problem}; such a row is forwarded, but stays unmarked")));
         }
         Err(Failure::bad_input(format!("{problem}, which would fail the producer's INSERT")).hint(
             "pass both --status-column and --sent-at-column if it relates those, or remove it, or pass neither",
@@ -75,6 +150,12 @@ fn mentions(expression: &str, column: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keywords_exclude_comments_strings_and_quoted_names() {
+        let sql = "CREATE -- AUTOINCREMENT\n/* a */ é_1('it''s', \"b\", `c`, [d]) → End /* open";
+        assert_eq!(keywords(sql), ["create", "é_1", "end"]);
+    }
 
     #[test]
     fn checks_are_found_with_the_columns_that_they_mention() {

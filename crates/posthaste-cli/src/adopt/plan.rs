@@ -3,13 +3,18 @@
 use super::catalog::{Kind, Table, triggers};
 use super::check::{Health, has_routine, health};
 use super::dialect::{Dialect, Values, fill, owned, sql};
+use super::doubts;
 use super::expressions::Expressions;
 use super::mapping::{Columns, Layout, Mapping};
+use super::missed::Rows;
 use super::obstacles::Obstacles;
-use super::registry::{Adoption, REGISTRY, hash, is_same};
+use super::registry::{Adoption, REGISTRY, Skipped, VERSION, hash, is_same};
 use super::session::{Name, Session};
+use super::support::{check_columns, check_payload, check_type};
+use super::values::{layout_values, row_values, rule_values};
 use crate::database::Target;
 use crate::failure::Failure;
+use crate::output::counted;
 
 /// The suffixes of the outbox's own tables.
 const OWN: [&str; 9] = ["", "key", "inbox", "lane", "relay", "destination", "wake", "migrations", REGISTRY];
@@ -35,10 +40,14 @@ pub(crate) struct Plan {
     /// When to stop the old relay.
     pub(crate) advice: &'static str,
     pub(super) adoption: Adoption,
+    /// The query that counts the rows that stay behind, if the record of them must be renewed.
+    pub(super) count_skipped: Option<String>,
+    /// What may refuse to let the backlog be marked.
+    pub(super) obstacle: Option<String>,
+    earlier: Option<Adoption>,
     dialect: Dialect,
     values: Values,
     replaces_routine: bool,
-    earlier_adoptions: usize,
     /// A condition that finds new rows through an index.
     recent: &'static str,
 }
@@ -57,6 +66,9 @@ impl Plan {
         target.open().await?;
         let dialect = session.dialect;
         let columns = mapping.resolve(&table, dialect).map_err(|failure| failure.at(&source))?;
+        refuse_unsupported(session, &source, &table, &columns)
+            .await
+            .map_err(|failure| failure.at(&source))?;
         let (earlier, others): (Vec<_>, Vec<_>) =
             Adoption::all(session).await?.into_iter().partition(|it| it.is_of(session, &source));
         let mut adoption = earlier.first().cloned().unwrap_or_else(|| Adoption::new(session, &source));
@@ -81,15 +93,25 @@ impl Plan {
         adoption.keeps_rows |= keep_rows;
         adoption.marks_rows = expressions.is_unsent().is_some();
         adoption.columns.clone_from(&columns.used);
-        let is_undecided = backlog.is_none() && !adoption.marks_rows;
-        let backlog = backlog.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
-        adoption.imports_backlog |= backlog == Backlog::Import;
+        adoption.sent_column = columns.marked().next().map(|it| it.name.clone()).unwrap_or_default();
+        adoption.sent_values = columns.status.as_ref().map(|it| it.values.clone()).unwrap_or_default();
         let obstacles = Obstacles::find(session, &source, &table, &columns).await?;
+        obstacles.record(&mut adoption, &table);
+        adoption.may_stay_unmarked |= adoption.marks_rows && earlier.iter().any(|it| !it.marks_rows);
+        adoption.version = VERSION;
+        let (choice, is_undecided) = (backlog, backlog.is_none() && !adoption.marks_rows);
+        let backlog = choice.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
+        adoption.imports_backlog |= backlog == Backlog::Import;
         refuse_unsafe(&source, &table, &obstacles, &adoption)?;
         warnings.extend(obstacles.check_mark(dialect)?);
-        let mut values = adoption.names(session);
-        values.push(("if_guarded", obstacles.refuses_mark.map(|_| String::new())));
-        values.extend(row_values(session, &expressions, &adoption));
+        if !adoption.keeps_rows {
+            warnings.extend(obstacles.check_delete(&source)?);
+        }
+        if mapping.layout == Some(Layout::Debezium) {
+            warnings.extend(doubts::debezium(&columns, dialect));
+        }
+        let mut values = row_values(session, &expressions, &adoption);
+        values.extend(rule_values(&expressions, &obstacles, &source.qualified(dialect)));
         values.extend(layout_values(session, &columns, &mut warnings).await?);
         if values.iter().filter_map(|(_, value)| value.as_ref()).any(|value| value.contains("$posthaste$")) {
             return Err(Failure::bad_input("names and values must not contain $posthaste$"));
@@ -105,7 +127,9 @@ impl Plan {
             advice: advice(mapping.layout, adoption.marks_rows),
             // MySQL cannot replace a function while the trigger calls it.
             replaces_routine: dialect != Dialect::MySql || !has_routine(session, &adoption).await?,
-            earlier_adoptions: earlier.len(),
+            count_skipped: None,
+            obstacle: obstacles.against_mark().cloned(),
+            earlier: earlier.first().cloned(),
             recent: if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" },
             adoption,
             dialect,
@@ -113,33 +137,105 @@ impl Plan {
         };
         plan.adoption.fingerprint = hash(&plan.triggers().concat());
         let is_working = match earlier.first() {
-            Some(earlier) => plan.follow(session, earlier).await?,
+            Some(earlier) => !matches!(health(session, earlier).await?, Health::Broken(_)),
             None => false,
         };
+        let is_repair = match earlier.first().filter(|it| is_working && it.fingerprint != 0) {
+            Some(earlier) => plan.follow(session, earlier, &expressions, choice).await?,
+            None => false,
+        };
+        if !is_repair {
+            plan.settle_skipped(session, &expressions, choice);
+        }
+        plan.is_installed = is_working && earlier.first() == Some(&plan.adoption);
         plan.survey(session, &columns, mapping.layout).await?;
-        if plan.unsent > 0 {
+        if plan.unsent > 0 && !is_repair {
             plan.check_backlog(&expressions, is_working, is_undecided, mapping.layout)?;
+        }
+        if plan.unsent > 1 && plan.backlog == Backlog::Import {
+            plan.warnings.extend(doubts::order(session, &table, &expressions, &plan.values).await?);
         }
         Ok(plan)
     }
 
-    /// Takes an earlier adoption of the table into account. Returns whether its triggers work.
-    async fn follow(&mut self, session: &mut Session, earlier: &Adoption) -> Result<bool, Failure> {
-        let is_working = !matches!(health(session, earlier).await?, Health::Broken(_));
-        let is_finished = is_working && earlier.fingerprint != 0;
-        self.is_installed = is_working && *earlier == self.adoption;
-        // Without a status, a row whose receipt has expired looks unsent.
-        if is_finished && earlier.imports_backlog && !self.adoption.marks_rows {
-            self.backlog = Backlog::Skip;
-        }
-        if is_finished && earlier.fingerprint != self.adoption.fingerprint {
-            let dropped: Vec<_> =
-                earlier.columns.iter().filter(|it| !self.adoption.columns.contains(it)).collect();
+    /// Takes a working adoption of the table into account. Returns whether only the rows that it missed are imported.
+    async fn follow(
+        &mut self,
+        session: &mut Session,
+        earlier: &Adoption,
+        row: &Expressions<'_>,
+        choice: Option<Backlog>,
+    ) -> Result<bool, Failure> {
+        let dropped: Vec<_> =
+            earlier.columns.iter().filter(|it| !self.adoption.columns.contains(it)).collect();
+        if !dropped.is_empty()
+            || earlier.fingerprint != self.adoption.fingerprint && earlier.version == VERSION
+        {
             let detail =
                 if dropped.is_empty() { String::new() } else { format!(", and no longer use {dropped:?}") };
             self.warnings.push(format!("these options replace those of the earlier adoption{detail}"));
         }
-        Ok(is_working)
+        // Without a mark, a row whose receipt has expired looks unsent.
+        let imports_all = match choice {
+            Some(Backlog::Skip) => false,
+            Some(Backlog::Import) => {
+                self.adoption.marks_rows
+                    || !earlier.imports_backlog
+                    || earlier.skipped.is_some() && !self.adoption.forgets_rows()
+            }
+            None => self.adoption.marks_rows && !(self.adoption.forgets_rows() && earlier.imports_backlog),
+        };
+        if imports_all {
+            return Ok(false);
+        }
+        self.backlog = Backlog::Skip;
+        if !self.has_same_rows(earlier) {
+            return Ok(false);
+        }
+        let missed = Rows::all(session, &self.adoption, row).missed(session).await?;
+        let Some(missed) = missed.filter(|missed| missed.count > 0) else { return Ok(false) };
+        let problem = format!("{} never reached the outbox", counted(missed.count, "row"));
+        match (missed.condition, choice) {
+            (_, Some(Backlog::Skip)) => {
+                self.warnings.push(format!("{problem}, and --no-backlog leaves them unpublished"));
+                // It differs from the earlier record, so the adoption is repeated and counts them.
+                let rows = missed.count + earlier.skipped.map_or(0, |it| it.rows);
+                self.adoption.skipped = Some(Skipped { rows, last_id: None });
+            }
+            (None, _) => self.warnings.push(format!(
+                "{problem}, and nothing tells them from those that were skipped; pass --backlog or --no-backlog"
+            )),
+            (Some(condition), _) => {
+                self.warnings.push(format!("{problem}; they follow the newer rows, possibly out of order"));
+                let is_missed = format!("{} AND {condition}", self.fill("{is_traceable}").concat());
+                for (_, value) in self.values.iter_mut().filter(|(name, _)| ["backlog", "unsent"].contains(name)) {
+                    *value = value.take().map(|value| format!("{value} AND {is_missed}"));
+                }
+                self.backlog = Backlog::Import;
+            }
+        }
+        Ok(self.backlog == Backlog::Import)
+    }
+
+    /// Whether the same rows count as unsent as in an earlier adoption.
+    fn has_same_rows(&self, earlier: &Adoption) -> bool {
+        let this = &self.adoption;
+        (earlier.marks_rows, earlier.columns.last()) == (this.marks_rows, this.columns.last())
+            && (earlier.version == 0
+                || (&earlier.sent_column, &earlier.sent_values) == (&this.sent_column, &this.sent_values))
+    }
+
+    /// Decides which unsent rows `doctor` expects from now on. Missed rows become expected only by the user's choice.
+    fn settle_skipped(&mut self, session: &Session, row: &Expressions<'_>, choice: Option<Backlog>) {
+        let is_known = self
+            .earlier
+            .as_ref()
+            .is_some_and(|it| self.has_same_rows(it) && (it.skipped.is_some() || it.imports_backlog));
+        if self.backlog == Backlog::Import {
+            self.adoption.skipped = None;
+        } else if !is_known || choice == Some(Backlog::Skip) {
+            self.count_skipped = Some(Rows::all(session, &self.adoption, row).skipped());
+        }
     }
 
     /// Counts the backlog, and looks for signs of a mistake.
@@ -195,8 +291,8 @@ impl Plan {
         is_undecided: bool,
         layout: Option<Layout>,
     ) -> Result<(), Failure> {
-        match (is_undecided, layout, self.earlier_adoptions) {
-            (true, None, 0) => {
+        match (is_undecided, layout, &self.earlier) {
+            (true, None, None) => {
                 return Err(Failure::bad_input(format!(
                     "{} has rows, and nothing tells whether they were sent",
                     self.from
@@ -205,7 +301,7 @@ impl Plan {
                     "pass --status-column or --sent-at-column, --backlog to import all rows, or --no-backlog",
                 ));
             }
-            (true, _, 1..) if !is_working => {
+            (true, _, Some(_)) if !is_working => {
                 self.warnings.push(
                     "rows that were written without the trigger are imported only with --backlog".to_owned(),
                 );
@@ -213,6 +309,10 @@ impl Plan {
             _ => {}
         }
         if self.backlog == Backlog::Skip {
+            if self.adoption.marks_rows && self.count_skipped.is_none() {
+                let warning = "unsent rows without a receipt may have been forwarded, so they are imported only with --backlog";
+                self.warnings.push(warning.to_owned());
+            }
             return Ok(());
         }
         if expressions.order().is_none() && expressions.columns.aggregate_id.is_some() {
@@ -249,6 +349,7 @@ impl Plan {
     pub(super) fn prepare(&self, session: &Session) -> Vec<String> {
         let (dialect, mut unfinished) = (self.dialect, self.adoption.clone());
         unfinished.fingerprint = 0;
+        unfinished.version = self.earlier.as_ref().map_or(VERSION, |earlier| earlier.version);
         let mut statements = self.fill(sql!(dialect, "registry"));
         if self.replaces_routine {
             statements.extend(self.fill(sql!(dialect, "enqueue")));
@@ -272,14 +373,29 @@ impl Plan {
     pub(super) fn import(&self, keys: Option<&[String]>) -> Vec<String> {
         let key = self.fill("{key}").concat();
         let selected = keys.map_or("TRUE".to_owned(), |keys| format!("{key} IN ({})", keys.join(", ")));
-        self.fill_with(sql!(self.dialect, "import"), &[("selected", &selected)])
+        [self.import_path(), self.fill_with(sql!(self.dialect, "import"), &[("selected", &selected)])]
+            .concat()
+    }
+
+    /// Marks one row of the backlog as the import does, in a transaction that the caller rolls back.
+    pub(super) fn trial(&self, key: &str) -> Vec<String> {
+        let mark = self
+            .fill_with("UPDATE {source} AS NEW SET {mark} WHERE {key} = {selected}", &[("selected", key)]);
+        [self.import_path(), mark].concat()
+    }
+
+    /// Lets the functions of a PostgreSQL table find in the import what they find in the trigger.
+    fn import_path(&self) -> Vec<String> {
+        self.fill(
+            "SELECT set_config('search_path', concat_ws(', ', {import_path}, nullif(current_setting('search_path'), '')), true)",
+        )
     }
 
     /// Waits for open transactions on the adopted table, and keeps new ones out.
     pub(super) fn lock(&self) -> Vec<String> {
         self.fill(match self.dialect {
             // Dropping a trigger needs this lock. Taking it later could deadlock with a producer that has read the table.
-            Dialect::Postgres if self.earlier_adoptions > 0 => "LOCK TABLE {source} IN ACCESS EXCLUSIVE MODE",
+            Dialect::Postgres if self.earlier.is_some() => "LOCK TABLE {source} IN ACCESS EXCLUSIVE MODE",
             Dialect::Postgres => "LOCK TABLE {source} IN SHARE ROW EXCLUSIVE MODE",
             Dialect::MySql => "LOCK TABLES {source} WRITE, {source} AS NEW WRITE, {outbox} WRITE, {keys} WRITE, {registry} WRITE",
             Dialect::Sqlite => "",
@@ -323,9 +439,9 @@ async fn find(session: &mut Session, from: &str) -> Result<(Name, Table), Failur
                     Failure::bad_input(format!("{name} is a Posthaste outbox")).hint("run a relay on it")
                 );
             }
-            if !table.is_adoptable {
-                return Err(Failure::bad_input(format!("{name} is a view, or a table without transactions"))
-                    .hint("name the table that producers write to; on MySQL it must use InnoDB"));
+            if let Some(kind) = &table.unsupported_kind {
+                return Err(Failure::bad_input(format!("{name} is {kind}, which is not supported"))
+                    .hint("name the ordinary or partitioned table that receives the rows; on MySQL it must use InnoDB"));
             }
             return Ok((name, table));
         }
@@ -339,6 +455,21 @@ async fn find(session: &mut Session, from: &str) -> Result<(Name, Table), Failur
         Failure::failed(format!("there is no table {from:?}"))
             .hint("check its schema and its upper and lower case")
     })
+}
+
+async fn refuse_unsupported(
+    session: &mut Session,
+    source: &Name,
+    table: &Table,
+    columns: &Columns,
+) -> Result<(), Failure> {
+    let mut used = table.columns.iter().filter(|column| columns.used.contains(&column.name));
+    used.try_for_each(|column| check_type(column, session.dialect))?;
+    check_columns(columns, session.dialect)?;
+    match &columns.payload {
+        Some(payload) => check_payload(session, source, payload).await?,
+        None => Ok(()),
+    }
 }
 
 fn refuse_unsafe(
@@ -378,76 +509,6 @@ async fn refuse_other_outbox(
         }
         None => Ok(()),
     }
-}
-
-fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption) -> Values {
-    let (dialect, prefix, key) = (row.dialect, adoption.receipt_prefix(), &row.columns.key);
-    let (receipt, keys) = (row.receipt(&prefix), fill("{keys}", &adoption.names(session)).concat());
-    let column = if dialect == Dialect::Postgres { "key" } else { "idempotency_key" };
-    let has_receipt = format!("EXISTS (SELECT 1 FROM {keys} WHERE {keys}.{column} = {receipt})");
-    vec![
-        ("state", Some(row.state())),
-        ("arguments", Some(row.arguments(&adoption.id_prefix))),
-        ("key", Some(row.of(key))),
-        ("key_name", Some(dialect.quote(&key.name))),
-        ("key_literal", Some(row.key_literal())),
-        ("order", row.order().or(Some(row.of(key)))),
-        ("mark", row.mark("")),
-        ("mark_new", row.mark("NEW.")),
-        ("unsent", row.is_unsent().or(Some("TRUE".to_owned()))),
-        ("backlog", row.is_unsent().or(Some(format!("NOT {has_receipt}")))),
-        ("expired", Some(row.expired(&prefix))),
-        ("receipt", Some(receipt)),
-        ("has_receipt", Some(has_receipt)),
-    ]
-}
-
-/// The values that depend on the layout of a MySQL outbox.
-async fn layout_values(
-    session: &mut Session,
-    columns: &Columns,
-    warnings: &mut Vec<String>,
-) -> Result<Values, Failure> {
-    if session.dialect != Dialect::MySql {
-        return Ok(Vec::new());
-    }
-    let outbox = Table::describe(session, &session.own("")).await?;
-    let column = |name| outbox.as_ref().and_then(|outbox| outbox.column(name));
-    let kind = column("payload").map(|payload| payload.kind);
-    if kind != Some(Kind::Binary)
-        && columns
-            .payload
-            .as_ref()
-            .is_some_and(|it| it.kind == Kind::Binary || kind == Some(Kind::Json) && it.kind != Kind::Json)
-    {
-        warnings.push(
-            "the outbox stores JSON, so other payloads take up to three times the space; \
-             `posthaste migrate --payload binary` creates one that stores bytes"
-                .to_owned(),
-        );
-    }
-    let text = |text: &str| Some(text.to_owned());
-    let is_too_large = columns.payload.as_ref().filter(|_| kind != Some(Kind::Binary)).map(|payload| {
-        format!(
-            "COALESCE(LENGTH({}) >= @@max_allowed_packet * 0.45, FALSE)",
-            session.dialect.quote(&payload.name)
-        )
-    });
-    Ok(vec![
-        ("is_payload_kept", Some(is_too_large.unwrap_or_else(|| "FALSE".to_owned()))),
-        ("is_json", Some((kind != Some(Kind::Binary)).to_string())),
-        ("stored_payload", text(if kind == Some(Kind::Binary) { "payload" } else { "stored_text" })),
-        // MariaDB's JSON is text, which it does not change.
-        (
-            "normalized",
-            text(if kind == Some(Kind::Json) {
-                "CAST(CAST(payload_text AS JSON) AS CHAR)"
-            } else {
-                "payload_text"
-            }),
-        ),
-        ("is_ordered_by_time", Some(column("seq").is_none().to_string())),
-    ])
 }
 
 fn advice(layout: Option<Layout>, marks_rows: bool) -> &'static str {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::catalog::Table;
+use super::catalog::{Column, Table};
 use super::dialect::{Dialect, Values};
 use super::session::{Fault, Name, Session};
 use crate::failure::Failure;
@@ -11,6 +11,16 @@ use crate::failure::Failure;
 pub(super) const REGISTRY: &str = "adopted";
 /// The start of every receipt.
 pub(super) const RECEIPT: &str = "posthaste:adopted:";
+/// The version of the triggers. Those of 0.1.2 have 0.
+pub(super) const VERSION: u32 = 1;
+
+/// The unsent rows that an adoption left in the table.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Skipped {
+    pub(super) rows: u64,
+    /// Their highest key, if the keys count up.
+    pub(super) last_id: Option<i64>,
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,7 +31,7 @@ pub(super) struct Adoption {
     /// Empty if the table is beside the outbox on MySQL or SQLite, so that a copy of the database refers to itself.
     schema: String,
     table: String,
-    /// The columns that the triggers use.
+    /// The columns that the triggers use, once for each use. The last is the key.
     pub(super) columns: Vec<String>,
     /// Distinguishes its receipts from those of an earlier adoption of the table.
     token: String,
@@ -34,6 +44,17 @@ pub(super) struct Adoption {
     pub(super) imports_backlog: bool,
     /// A hash of the triggers' SQL, or 0 until they are installed.
     pub(super) fingerprint: u32,
+    pub(super) version: u32,
+    /// The column that tells sent rows, and its values in them. It has none if it is a time.
+    pub(super) sent_column: String,
+    pub(super) sent_values: Vec<String>,
+    /// Whether the table has ever had a rule that can keep a row from being marked, or from being deleted.
+    pub(super) may_stay_unmarked: bool,
+    pub(super) may_stay_undeleted: bool,
+    /// `None` if the backlog was imported, or was not counted.
+    pub(super) skipped: Option<Skipped>,
+    /// The expired row that SQLite's trigger keeps, so that its id is not reused. The trigger sets it.
+    kept_id: Option<i64>,
 }
 
 impl Adoption {
@@ -49,6 +70,7 @@ impl Adoption {
             schema: schemas[0].to_owned(),
             table: source.table.clone(),
             token: format!("{:08x}", uuid::Uuid::new_v4().as_fields().0),
+            version: VERSION,
             ..Self::default()
         }
     }
@@ -75,6 +97,21 @@ impl Adoption {
 
     pub(super) fn is_of(&self, session: &Session, table: &Name) -> bool {
         is_same(session.dialect, &self.source(session), table)
+    }
+
+    /// Whether only its receipt tells that a row was forwarded.
+    pub(super) fn relies_on_receipts(&self) -> bool {
+        !self.marks_rows || self.may_stay_unmarked
+    }
+
+    /// Whether a forwarded row can look unsent again, once its receipt has expired.
+    pub(super) fn forgets_rows(&self) -> bool {
+        self.relies_on_receipts() && (self.keeps_rows || self.may_stay_undeleted)
+    }
+
+    /// Whether messages contain a key that the database would reuse.
+    pub(super) fn publishes_reused(&self, key: &Column) -> bool {
+        key.is_reused && self.columns.iter().filter(|name| **name == key.name).count() > 1
     }
 
     /// The name of one of its triggers or routines.
@@ -120,6 +157,7 @@ impl Adoption {
             ("forward_trigger", name(&self.schema, self.object("forward"))),
             ("mark_trigger", name(&self.schema, self.object("mark"))),
             ("variable", self.marks_rows.then(|| format!("@{}", dialect.quote(&self.name)))),
+            ("name", Some(dialect.literal(&self.name))),
             ("from", Some(dialect.literal(&self.table))),
             ("prefix", Some(dialect.literal(&self.receipt_prefix()))),
             ("channel", session.channel().map(|channel| dialect.literal(&channel))),

@@ -236,8 +236,13 @@ impl Fault {
         ["55P03", "40P01", "1205", "1213", "DatabaseBusy"].contains(&self.code.as_str())
     }
 
+    /// Whether the server ended the statement at its time limit.
+    pub(super) fn is_late(&self) -> bool {
+        ["57014", "3024", "1969"].contains(&self.code.as_str())
+    }
+
     pub(super) fn is_denied(&self) -> bool {
-        ["42501", "1044", "1142", "1227", "1370"].contains(&self.code.as_str())
+        ["42501", "1044", "1142", "1143", "1227", "1370"].contains(&self.code.as_str())
     }
 }
 

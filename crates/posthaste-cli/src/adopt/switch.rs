@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::catalog::{Table, triggers};
 use super::dialect::{Dialect, fill, owned, sql};
 use super::plan::{Backlog, Plan};
-use super::registry::{Adoption, REGISTRY};
+use super::registry::{Adoption, REGISTRY, Skipped};
 use super::session::{Fault, Session};
 use crate::failure::Failure;
 use crate::progress::Progress;
@@ -25,6 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The trigger comes last, so that the outbox receives the rows in their order and a running relay can publish them at
 /// once. Each pass imports the rows of one snapshot, which has a key's earlier rows if it has a later one.
 pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) -> Result<u64, Failure> {
+    try_mark(session, plan).await?;
     if !plan.is_installed {
         let statements = plan.prepare(session);
         transact(session, &statements, wait).await?;
@@ -32,7 +33,40 @@ pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) 
     let mut progress = Progress::new(plan.unsent, "imported");
     let result = catch_up(session, plan, wait, &mut progress).await;
     progress.finish();
-    result
+    let imported = result?;
+    // Once the trigger exists, no row is added to them, so producers need not wait for the count.
+    if let Some(count) = &plan.count_skipped {
+        let found = session.query(count).await?.concat();
+        let mut adoption = plan.adoption.clone();
+        adoption.skipped =
+            Some(Skipped { rows: found[0].parse().unwrap_or_default(), last_id: found[1].parse().ok() });
+        let save = adoption.save(session);
+        transact(session, &[save], wait).await?;
+    }
+    Ok(imported)
+}
+
+/// Refuses a backlog that cannot be marked as sent, before anything is changed.
+async fn try_mark(session: &mut Session, plan: &Plan) -> Result<(), Failure> {
+    if plan.backlog == Backlog::Skip || !plan.adoption.marks_rows || plan.unsent == 0 {
+        return Ok(());
+    }
+    let first = session.query(&format!("{} LIMIT 1", plan.list(true))).await?.concat();
+    let Some(key) = first.first().filter(|key| !key.is_empty()) else { return Ok(()) };
+    let result = session.execute(&[session.dialect.begin(), plan.trial(key)].concat()).await;
+    roll_back(session).await;
+    match result {
+        Err(fault) if fault.is_denied() => Err(fault.into()),
+        Err(fault) if !fault.is_busy() => {
+            let (cause, rule) =
+                (Failure::from(fault).text(), plan.obstacle.as_deref().unwrap_or("the table's rules"));
+            Err(Failure::failed(format!("the backlog of {} cannot be marked as sent: {cause}", plan.from))
+                .hint(format!(
+                    "nothing was changed; check {rule}, or let the old relay publish the backlog first"
+                )))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn catch_up(

@@ -5,6 +5,9 @@ pub(crate) mod client;
 mod forwarding;
 mod go_outbox;
 mod lifecycle;
+mod missed;
+mod rules;
+mod types;
 
 use self::client::{Db, Engine};
 
@@ -36,4 +39,13 @@ on_every_database! {
     lifecycle::rows_are_deleted_with_their_receipts,
     lifecycle::doctor_reports_a_broken_trigger_and_undo_removes_it,
     lifecycle::the_printed_script_adopts,
+    missed::doctor_finds_a_missed_row_and_adopt_publishes_it,
+    missed::skipped_and_expired_rows_are_not_missed,
+    missed::missed_rows_among_skipped_random_ids_are_counted,
+    rules::a_trigger_that_ignores_updates_causes_no_duplicates,
+    rules::a_trigger_that_refuses_deletes_stops_no_retention,
+    types::unsupported_columns_are_refused_by_name,
+    types::an_unknown_order_of_the_backlog_is_reported,
+    types::debezium_trace_context_becomes_headers,
+    types::keys_that_debezium_encodes_differently_are_reported,
 }

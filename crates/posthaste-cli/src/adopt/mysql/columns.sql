@@ -1,4 +1,5 @@
--- Each column's name, its type's name, whether it alone is the primary key, its character set, and its constraints.
+-- Each column's name, its type's name, whether it alone is the primary key, its character set, its constraints, whether
+-- it may be NULL, counts up or is generated, and its maximum length.
 SELECT c.COLUMN_NAME, c.DATA_TYPE,
        (SELECT COUNT(*) = 1 AND MAX(s.COLUMN_NAME) = c.COLUMN_NAME FROM information_schema.STATISTICS s
         WHERE s.TABLE_SCHEMA = {schema} AND s.TABLE_NAME = {table} AND s.INDEX_NAME = 'PRIMARY'),
@@ -7,6 +8,8 @@ SELECT c.COLUMN_NAME, c.DATA_TYPE,
            (SELECT GROUP_CONCAT(CAST(k.CHECK_CLAUSE AS CHAR)) FROM information_schema.TABLE_CONSTRAINTS t
             JOIN information_schema.CHECK_CONSTRAINTS k ON k.CONSTRAINT_NAME = t.CONSTRAINT_NAME
             WHERE t.TABLE_SCHEMA = {schema} AND t.TABLE_NAME = {table} AND k.CONSTRAINT_SCHEMA = {schema}
-              AND LOCATE(CAST(CONCAT('`', c.COLUMN_NAME, '` in (') AS BINARY), CAST(k.CHECK_CLAUSE AS BINARY)) IN (1, 2)))
+              AND LOCATE(CAST(CONCAT('`', c.COLUMN_NAME, '` in (') AS BINARY), CAST(k.CHECK_CLAUSE AS BINARY)) IN (1, 2))),
+       c.IS_NULLABLE = 'YES', c.EXTRA LIKE '%auto_increment%', COALESCE(LENGTH(c.GENERATION_EXPRESSION), 0) > 0,
+       c.CHARACTER_MAXIMUM_LENGTH
 FROM information_schema.COLUMNS c WHERE c.TABLE_SCHEMA = {schema} AND c.TABLE_NAME = {table}
 ORDER BY c.ORDINAL_POSITION

@@ -1,12 +1,15 @@
 -- Deletes a row of the adopted table, by its key, when a relay deletes the row's receipt.
 CREATE OR REPLACE FUNCTION {prune}() RETURNS trigger LANGUAGE plpgsql
-SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $posthaste$
+SECURITY DEFINER SET search_path = {prune_path} AS $posthaste$
+#variable_conflict use_column
 BEGIN
-    DELETE FROM {source} AS expired WHERE {expired};
+    DELETE FROM {source} AS expired WHERE {expired} AND {is_deletable};
     RETURN NULL;
-EXCEPTION WHEN data_exception OR integrity_constraint_violation OR syntax_error_or_access_rule_violation THEN
-    -- A changed table must not stop the retention of other keys.
-    RETURN NULL;
+EXCEPTION
+    -- After a lock conflict, the relay retries.
+    WHEN lock_not_available OR transaction_rollback THEN RAISE;
+    -- A table that refuses the DELETE must not stop the retention of other keys.
+    WHEN OTHERS THEN RETURN NULL;
 END
 $posthaste$;
 

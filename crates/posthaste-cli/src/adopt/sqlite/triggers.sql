@@ -1,2 +1,2 @@
--- Each trigger's name, and whether it fires.
-SELECT name, 1, NULL FROM sqlite_master WHERE type = 'trigger' AND tbl_name = {table} COLLATE NOCASE
+-- Each trigger's name, whether it fires, and its code.
+SELECT name, 1, NULL, sql FROM sqlite_master WHERE type = 'trigger' AND tbl_name = {table} COLLATE NOCASE

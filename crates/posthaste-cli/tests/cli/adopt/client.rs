@@ -116,6 +116,41 @@ impl Db {
         serde_json::from_str(&self.run(&format!("adopt --json {options}")).succeeded()).unwrap()
     }
 
+    /// The severity and message of each of `doctor`'s findings about adoption.
+    pub(crate) fn findings(&self) -> String {
+        findings(&self.run("doctor --json").stdout)
+    }
+
+    /// Runs an INSERT while the triggers on its table do not fire.
+    pub(crate) fn bypass_triggers(&self, insert: &str) {
+        if self.engine == Engine::Postgres {
+            return self.sql(&format!("SET session_replication_role = replica; {insert}"));
+        }
+        let table = insert.split(' ').nth(2).unwrap();
+        let all = if self.is_mysql() {
+            format!(
+                "SELECT TRIGGER_NAME AS name, CONCAT_WS(' ', 'CREATE TRIGGER', TRIGGER_NAME, ACTION_TIMING, \
+                 'INSERT ON {table} FOR EACH ROW', ACTION_STATEMENT) AS code FROM information_schema.TRIGGERS \
+                 WHERE TRIGGER_SCHEMA = DATABASE() AND EVENT_OBJECT_TABLE = '{table}'"
+            )
+        } else {
+            format!(
+                "SELECT name, sql AS code FROM sqlite_master WHERE type = 'trigger' AND tbl_name = '{table}'"
+            )
+        };
+        let (mut client, mut definitions) = (self.connect(), Vec::new());
+        while client.value(&format!("SELECT count(*) FROM ({all}) t")) != "0" {
+            let [name, code] =
+                ["name", "code"].map(|it| client.value(&format!("SELECT {it} FROM ({all}) t ORDER BY name")));
+            client.execute(&format!("DROP TRIGGER {name}"));
+            definitions.push(code);
+        }
+        client.execute(insert);
+        for definition in definitions {
+            client.execute(&definition);
+        }
+    }
+
     /// Creates a home-made outbox with a status.
     pub(crate) fn create_events(&self, name: &str) {
         let id = self.pick("INTEGER", "bigserial", "BIGINT AUTO_INCREMENT");
@@ -205,4 +240,14 @@ impl Client {
 /// The text in one field of each message.
 pub(crate) fn field<'a>(messages: &'a [Value], name: &str) -> Vec<&'a str> {
     messages.iter().map(|message| message[name].as_str().unwrap_or_default()).collect()
+}
+
+/// The severity and message of each finding about adoption.
+pub(crate) fn findings(stdout: &str) -> String {
+    let report: Value = serde_json::from_str(stdout).unwrap();
+    let findings = report["findings"].as_array().unwrap().iter().filter(|it| it["check"] == "adoption");
+    findings
+        .map(|it| format!("{} {}", it["severity"].as_str().unwrap(), it["message"]))
+        .collect::<Vec<_>>()
+        .join("\n")
 }

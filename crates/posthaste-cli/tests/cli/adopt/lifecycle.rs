@@ -1,8 +1,6 @@
 //! Refusals, retention, `doctor`, `--print` and `--undo`.
 
-use serde_json::Value;
-
-use super::client::{Db, EVENTS, Engine, field};
+use super::client::{Db, EVENTS, Engine, field, findings};
 use crate::misconfiguration::on_terminal;
 use crate::support::{isolated_command, run, until};
 
@@ -129,17 +127,34 @@ pub(super) fn rows_are_deleted_with_their_receipts(db: &Db) {
     assert_eq!((db.fixture.drain().len(), db.value(rows).as_str()), (4, "5"));
     let _relay = db.fixture.start(&["relay", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
     until("the keys have expired", || db.value("SELECT count(*) FROM outbox_key") == "0");
-    assert_eq!((db.value(rows).as_str(), db.value("SELECT id FROM named").as_str()), ("1", "earlier"));
+    // SQLite keeps the row with the highest id.
+    assert_eq!(
+        (db.value(rows).as_str(), db.value("SELECT id FROM named").as_str()),
+        (db.pick("2", "1", "1"), "earlier")
+    );
 }
 
-/// The severity and message of each finding about adoption.
-fn findings(stdout: &str) -> String {
-    let report: Value = serde_json::from_str(stdout).unwrap();
-    let findings = report["findings"].as_array().unwrap().iter().filter(|it| it["check"] == "adoption");
-    findings
-        .map(|it| format!("{} {}", it["severity"].as_str().unwrap(), it["message"]))
-        .collect::<Vec<_>>()
-        .join("\n")
+#[test]
+fn sqlite_reuses_no_id_of_a_deleted_row() {
+    let db = Db::new(Engine::Sqlite);
+    for (table, key, options, left) in [
+        ("plain", "INTEGER PRIMARY KEY /* not AUTOINCREMENT */", "", "6"),
+        ("marked", "integer, PRIMARY KEY (id)", "--sent-at-column sent", "6"),
+        ("counted", "INTEGER PRIMARY KEY AUTOINCREMENT", "", "Null"),
+    ] {
+        db.sql(&format!("CREATE TABLE {table} (payload, sent, id {key})"));
+        let options = format!(
+            "--from {table} --id-column id --id-prefix= --event-type e --key-column payload {options}"
+        );
+        db.adopt(&options);
+        for _ in 0..3 {
+            db.sql(&format!("INSERT INTO {table} (payload) VALUES (1), (1); DELETE FROM outbox_key"));
+            assert_eq!(db.adopt(&options)["changed"], false);
+        }
+        assert_eq!(field(&db.fixture.drain(), "idempotency_key"), ["1", "2", "3", "4", "5", "6"]);
+        assert_eq!(db.value(&format!("SELECT group_concat(id) FROM {table}")), left);
+    }
+    assert!(db.findings().lines().all(|line| line.starts_with("ok")), "{}", db.findings());
 }
 
 pub(super) fn doctor_reports_a_broken_trigger_and_undo_removes_it(db: &Db) {

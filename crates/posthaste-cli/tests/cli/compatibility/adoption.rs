@@ -26,8 +26,7 @@ fn adoption_severity(db: &Db) -> Value {
 }
 
 /// The stored rows, those that the released triggers forward now, and the trigger that deletes old rows.
-fn check_forwarding(db: &Db) {
-    assert_eq!(adoption_severity(db), "ok");
+fn check_forwarding(db: &Db, left: &str) {
     db.sql("INSERT INTO events (topic, account, body) VALUES ('new', 'a', 'grüße')");
     assert_eq!(db.value("SELECT count(*) FROM events WHERE state <> 'sent'"), "0");
 
@@ -43,7 +42,14 @@ fn check_forwarding(db: &Db) {
     assert_eq!(field(&db.fixture.list(&["--state", "waiting"]), "event_type"), ["delayed"]);
 
     let _relay = db.fixture.start(&["relay", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
-    until("only the row from before the adoption is left", || db.value("SELECT count(*) FROM events") == "1");
+    until("the receipts have expired", || db.value("SELECT count(*) FROM outbox_key") == "0");
+    assert_eq!(db.value("SELECT count(*) FROM events"), left);
+}
+
+fn check_missed_row(db: &Db) {
+    db.bypass_triggers("INSERT INTO events (topic) VALUES ('missed')");
+    assert!(db.findings().starts_with("error \"1 row of"), "{}", db.findings());
+    db.sql("DELETE FROM events WHERE topic = 'missed'");
 }
 
 fn check_undo(db: &Db) {
@@ -68,14 +74,18 @@ fn check(engine: Engine, database: &str) {
     for release in releases().filter(|release| has_adoption(release)) {
         let db = restore(engine, database, &release);
         assert_eq!(db.run("migrate --check").succeeded(), "up to date\n");
-        check_forwarding(&db);
+        assert_eq!(adoption_severity(&db), db.pick("warning", "ok", "ok"));
+        assert_eq!(db.findings().contains("SQLite reuses that id"), engine == Engine::Sqlite);
+        check_forwarding(&db, "1");
+        check_missed_row(&db);
         check_undo(&db);
         drop(db);
 
         let db = restore(engine, database, &release);
         db.run("migrate").succeeded();
         assert_eq!(db.adopt(EVENTS)["imported"], 0);
-        check_forwarding(&db);
+        assert_eq!(adoption_severity(&db), "ok");
+        check_forwarding(&db, db.pick("2", "1", "1"));
         drop(db);
 
         check_report(&restore(engine, database, &release));
@@ -100,4 +110,17 @@ fn mysql() {
 #[test]
 fn mariadb() {
     check(Engine::MariaDb, "mariadb");
+}
+
+#[test]
+fn doctor_names_what_the_released_sqlite_triggers_get_wrong() {
+    let db = restore(Engine::Sqlite, "sqlite", "6c31427");
+    db.sql(
+        "ALTER TABLE events ADD aggregatetype TEXT; ALTER TABLE events ADD tracingspancontext TEXT; \
+         CREATE TRIGGER frozen BEFORE UPDATE ON events BEGIN SELECT RAISE(IGNORE); END; \
+         INSERT INTO events (topic) VALUES ('unmarked')",
+    );
+    let findings = db.findings();
+    assert!(findings.contains("trace context") && findings.contains("not marked as sent"), "{findings}");
+    assert_eq!(db.adopt(EVENTS)["imported"], 0);
 }

@@ -1,0 +1,117 @@
+//! Finds the rows of an adopted table that never reached the outbox.
+//!
+//! Such a row has no mark, or no receipt. But so has a row that the adoption skipped, and one that outlived its receipt.
+
+use super::dialect::{Dialect, Values, fill};
+use super::expressions::Expressions;
+use super::registry::{Adoption, Skipped};
+use super::session::{Fault, Session};
+use super::values::row_values;
+
+/// `doctor` examines this many rows, if the key tells which are the newest.
+const RECENT_ROWS: u32 = 100_000;
+
+pub(super) struct Missed {
+    pub(super) count: u64,
+    /// The condition that selects them from the backlog. `None` if they look like the skipped rows.
+    pub(super) condition: Option<String>,
+}
+
+/// Queries on the rows of an adopted table.
+pub(super) struct Rows<'a> {
+    adoption: &'a Adoption,
+    row: &'a Expressions<'a>,
+    values: Values,
+    /// The condition on the rows that are examined. `None` examines all, without a time limit.
+    recent: Option<String>,
+}
+
+impl<'a> Rows<'a> {
+    pub(super) fn all(session: &Session, adoption: &'a Adoption, row: &'a Expressions<'a>) -> Self {
+        Self { adoption, row, values: row_values(session, row, adoption), recent: None }
+    }
+
+    /// Examines only the newest rows, and for a limited time.
+    pub(super) async fn recent(mut self, session: &mut Session) -> Result<Self, Fault> {
+        self.recent = Some("TRUE".to_owned());
+        if self.row.columns.key.is_serial {
+            let sql = format!(
+                "SELECT {{key}} FROM {{source}} AS NEW ORDER BY {{key}} DESC LIMIT 1 OFFSET {RECENT_ROWS}"
+            );
+            if let Some(id) = self.number(session, &sql, "TRUE").await? {
+                self.recent = Some(self.above(id));
+            }
+        }
+        Ok(self)
+    }
+
+    /// `None` if the table does not tell.
+    pub(super) async fn missed(&self, session: &mut Session) -> Result<Option<Missed>, Fault> {
+        let (adoption, is_serial) = (self.adoption, self.row.columns.key.is_serial);
+        let skipped = adoption.skipped.or(adoption.imports_backlog.then(Skipped::default));
+        let (condition, expected) = match skipped.filter(|_| !adoption.forgets_rows()) {
+            Some(Skipped { rows: 0, .. }) => (Some("TRUE".to_owned()), 0),
+            Some(Skipped { last_id: Some(id), .. }) if is_serial => (Some(self.above(id)), 0),
+            Some(Skipped { rows, .. }) => (None, rows),
+            None if is_serial => (Some(self.after_a_receipt(session).await?), 0),
+            None => return Ok(None),
+        };
+        let count = "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND {backlog} AND {is_traceable}";
+        let count = self.number(session, count, condition.as_deref().unwrap_or("TRUE")).await?;
+        Ok(Some(Missed {
+            count: count.unwrap_or_default().unsigned_abs().saturating_sub(expected),
+            condition,
+        }))
+    }
+
+    /// Whether a forwarded row has no mark.
+    pub(super) async fn has_unmarked(&self, session: &mut Session) -> Result<bool, Fault> {
+        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND {has_receipt} LIMIT 1";
+        let is_possible = self.adoption.marks_rows && self.adoption.may_stay_unmarked;
+        Ok(is_possible && self.number(session, sql, "TRUE").await?.is_some())
+    }
+
+    /// The query for [`Skipped`].
+    pub(super) fn skipped(&self) -> String {
+        let last_id = if self.row.columns.key.is_serial { "max({key})" } else { "NULL" };
+        let sql = format!(
+            "SELECT count(*), {last_id} FROM {{source}} AS NEW WHERE {{backlog}} AND {{is_traceable}}"
+        );
+        fill(&sql, &self.values).concat()
+    }
+
+    /// Receipts expire in order, so a row that follows one with a receipt must have one too. Concurrent producers disturb
+    /// that order slightly, so the receipts that expire next do not count.
+    async fn after_a_receipt(&self, session: &mut Session) -> Result<String, Fault> {
+        let margin = if self.row.dialect == Dialect::Sqlite {
+            ""
+        } else {
+            "AND {keys}.created_at > LEAST((SELECT min(created_at) FROM {keys}) + INTERVAL '1' MINUTE, \
+             CURRENT_TIMESTAMP - INTERVAL '5' MINUTE)"
+        };
+        let first = format!(
+            "SELECT min({{key}}) FROM {{source}} AS NEW WHERE {{backlog}} AND {{key}} > (SELECT {{key}} FROM {{source}} AS NEW \
+             WHERE {{examined}} AND EXISTS ({{find_receipt}} {margin}) ORDER BY {{key}} LIMIT 1)"
+        );
+        let after =
+            self.adoption.skipped.and_then(|it| it.last_id).map_or("TRUE".to_owned(), |id| self.above(id));
+        Ok(self.number(session, &first, &after).await?.map_or("FALSE".to_owned(), |id| self.above(id - 1)))
+    }
+
+    fn above(&self, id: i64) -> String {
+        format!("{} > {id}", self.row.of(&self.row.columns.key))
+    }
+
+    /// The result of a query in which `{examined}` stands for `condition` and the limit to recent rows.
+    async fn number(
+        &self,
+        session: &mut Session,
+        template: &str,
+        condition: &str,
+    ) -> Result<Option<i64>, Fault> {
+        let examined = format!("{condition} AND {}", self.recent.as_deref().unwrap_or("TRUE"));
+        let sql = fill(template, &[&[("examined", Some(examined))], &self.values[..]].concat()).concat();
+        let sql = if self.recent.is_some() { self.row.dialect.time_limited(&sql) } else { sql };
+        Ok(session.query(&sql).await?.first().and_then(|row| row[0].parse().ok()))
+    }
+}

@@ -1,0 +1,175 @@
+//! Checks that the triggers of an adoption do the right thing, and that no row went past them.
+
+use posthaste::Finding;
+
+use super::catalog::{Column, Kind, Table, triggers};
+use super::dialect::Dialect;
+use super::expressions::Expressions;
+use super::mapping::{Columns, Status, TRACE_CONTEXT, status_literal};
+use super::missed::{Missed, Rows};
+use super::obstacles::Obstacles;
+use super::registry::Adoption;
+use super::session::{Fault, Name, Session};
+use super::support::{check_payload, check_type};
+use crate::output::counted;
+
+pub(super) const CHECK: &str = "adoption";
+
+/// What is wrong with an adoption whose triggers exist.
+#[derive(Default)]
+pub(super) struct Results {
+    pub(super) findings: Vec<Finding>,
+    /// Whether missed rows can be told from the others.
+    pub(super) has_checked_rows: bool,
+}
+
+impl Results {
+    /// Adds findings as it goes, so that they remain if the user may not read the rows.
+    pub(super) async fn check(
+        &mut self,
+        session: &mut Session,
+        mut adoption: Adoption,
+        table: &Table,
+    ) -> Result<(), Fault> {
+        let (dialect, source) = (session.dialect, adoption.source(session));
+        let again = format!("run `posthaste adopt --from {source}` again with the table's columns");
+        let forward =
+            triggers(session, &source).await?.into_iter().find(|it| it.name == adoption.object("forward"));
+        let code = forward.map(|trigger| trigger.code).unwrap_or_default();
+        let Some(columns) = recorded_columns(&adoption, table, dialect, &code) else { return Ok(()) };
+        let obstacles = Obstacles::find(session, &source, table, &columns).await?;
+        obstacles.record(&mut adoption, table);
+        if let Some(kind) = &table.unsupported_kind {
+            let message = format!("{source} is adopted, but it is {kind}, so rows can bypass the trigger");
+            self.findings.push(Finding::warning(CHECK, message, "adopt the tables that receive the rows"));
+        }
+        for reason in outdated(&adoption, table, &columns, &obstacles, &code) {
+            let message = format!("{source} needs `posthaste adopt` to be run again: {reason}");
+            self.findings.push(Finding::warning(CHECK, message, again.as_str()));
+        }
+        if let Some((problem, fix)) = obstacles.check_publication(&source).filter(|_| !adoption.keeps_rows) {
+            self.findings.push(Finding::warning(CHECK, problem, fix));
+        }
+        self.check_types(session, &source, &adoption, table, &code).await?;
+        let row = Expressions { dialect, columns: &columns };
+        let rows = Rows::all(session, &adoption, &row).recent(session).await?;
+        let missed = rows.missed(session).await?;
+        self.has_checked_rows = missed.is_some();
+        if let Some(Missed { count: count @ 1.., condition }) = missed {
+            let publish = if condition.is_some() && (adoption.imports_backlog || !adoption.marks_rows) {
+                "to publish them"
+            } else {
+                "and --backlog to publish them with any rows that the adoption skipped"
+            };
+            let message = format!("{} of {source} never reached the outbox", counted(count, "row"));
+            let fix = format!("{again} {publish}, or with --no-backlog to leave them");
+            self.findings.insert(0, Finding::error(CHECK, message, fix));
+        }
+        if rows.has_unmarked(session).await? {
+            let cause = obstacles.against_mark().map(|it| format!(", because of {it}")).unwrap_or_default();
+            let message = format!("forwarded rows of {source} are not marked as sent{cause}");
+            let fix = if adoption.version == 0 { &again } else { "keep the old relay stopped" };
+            self.findings.push(Finding::warning(CHECK, message, fix));
+        }
+        Ok(())
+    }
+
+    async fn check_types(
+        &mut self,
+        session: &mut Session,
+        source: &Name,
+        adoption: &Adoption,
+        table: &Table,
+        code: &str,
+    ) -> Result<(), Fault> {
+        let dialect = session.dialect;
+        for column in table.columns.iter().filter(|column| adoption.columns.contains(&column.name)) {
+            let mut result = check_type(column, dialect);
+            if result.is_ok()
+                && code.contains(&format!("convert_to(NEW.{}::text", dialect.quote(&column.name)))
+            {
+                result = check_payload(session, source, column).await?;
+            }
+            if let Err(failure) = result {
+                let message = format!("{source} is adopted, but {}", failure.text());
+                let fix =
+                    format!("{}; then run `posthaste adopt --from {source}` again", failure.hint_or(""));
+                self.findings.insert(0, Finding::error(CHECK, message, fix));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The faults that the triggers of 0.1.2 have on this table, and those that a change of the table has caused since.
+fn outdated(
+    adoption: &Adoption,
+    table: &Table,
+    columns: &Columns,
+    obstacles: &Obstacles,
+    code: &str,
+) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if let Some(obstacle) =
+        obstacles.refuses_mark.as_ref().filter(|_| !code.contains("EXCEPTION WHEN OTHERS"))
+    {
+        reasons.push(format!("{obstacle} can make its trigger fail the producer's INSERT"));
+    }
+    if adoption.version > 0 {
+        return reasons;
+    }
+    if adoption.publishes_reused(&columns.key) && !adoption.keeps_rows {
+        reasons.push("its trigger deletes the row with the highest id, so SQLite reuses that id".to_owned());
+    }
+    if adoption.marks_rows && !obstacles.partition_keys.is_empty() {
+        reasons.push("its trigger locks every partition for each INSERT".to_owned());
+    }
+    if let Some(obstacle) = obstacles.skips_delete.as_ref().filter(|_| !adoption.keeps_rows) {
+        reasons.push(format!("{obstacle} can stop the deletion of all idempotency keys"));
+    }
+    if let Some(column) = table.column(TRACE_CONTEXT)
+        && (adoption.columns.contains(&column.name) || table.column("aggregatetype").is_some())
+    {
+        reasons.push(format!("the trace context in {:?} is not sent as trace headers", column.name));
+    }
+    reasons
+}
+
+/// The columns that identify and mark a row. `None` if they are not known.
+fn recorded_columns(adoption: &Adoption, table: &Table, dialect: Dialect, code: &str) -> Option<Columns> {
+    let find = |name: &String| table.columns.iter().find(|column| column.name == *name).cloned();
+    let mut columns = Columns { key: find(adoption.columns.last()?)?, ..Columns::default() };
+    if !adoption.marks_rows {
+        return Some(columns);
+    }
+    let (column, values) = match find(&adoption.sent_column) {
+        Some(column) => (column, adoption.sent_values.clone()),
+        None => table.columns.iter().find_map(|it| Some((it.clone(), sent_values(it, dialect, code)?)))?,
+    };
+    if values.is_empty() {
+        columns.sent_at = Some(column);
+    } else {
+        let sent =
+            values.iter().map(|value| status_literal(&column, value, dialect).ok()).collect::<Option<_>>()?;
+        columns.status = Some(Status { column, values, sent, dead: Vec::new() });
+    }
+    Some(columns)
+}
+
+/// The values of a column that mean "sent" to a trigger of 0.1.2, which did not record them. Empty for a time.
+fn sent_values(column: &Column, dialect: Dialect, code: &str) -> Option<Vec<String>> {
+    let (_, rest) = code.split_once(&format!("CASE WHEN NEW.{} ", dialect.quote(&column.name)))?;
+    let (condition, _) = rest.split_once(" THEN 1")?;
+    if condition == "IS NOT NULL" {
+        return Some(Vec::new());
+    }
+    let value = |literal: &str| {
+        let text = if column.kind == Kind::Integer {
+            literal
+        } else {
+            literal.strip_prefix('\'')?.strip_suffix('\'')?
+        };
+        (!text.contains(['\'', '\\'])).then(|| text.to_owned())
+    };
+    condition.strip_prefix("IN (")?.strip_suffix(')')?.split(", ").map(value).collect()
+}

@@ -1,0 +1,167 @@
+//! The kinds of table and column that are supported, refused, or worth a warning.
+
+use serde_json::json;
+
+use super::client::{Db, Engine, field};
+
+#[track_caller]
+fn warnings(db: &Db, options: &str) -> String {
+    let result = db.run(&format!("adopt --dry-run {options}"));
+    assert_eq!(result.code, 0, "{result:?}");
+    result.stderr
+}
+
+pub(super) fn unsupported_columns_are_refused_by_name(db: &Db) {
+    let time = db.pick("TEXT", "timestamptz", "DATETIME");
+    let mut cases = vec![
+        (format!("{time} NOT NULL"), "--sent-at-column c", "is NOT NULL"),
+        (
+            "INT GENERATED ALWAYS AS (id + 1) STORED".to_owned(),
+            "--status-column c --sent-value 1",
+            "is generated",
+        ),
+    ];
+    let short = ("VARCHAR(4)", "--status-column c --sent-value PUBLISHED", "cannot hold");
+    let own = db.pick(
+        Vec::new(),
+        vec![
+            short,
+            ("oid", "--payload-column c", "large object"),
+            ("oid", "--headers-column c", "large object"),
+            ("text[]", "--payload-column c", "type text[]"),
+            ("money", "--key-column c", "type money"),
+        ],
+        vec![short, ("POINT", "--payload-column c", "type point"), ("BIT(8)", "--key-column c", "type bit")],
+    );
+    cases.extend(own.iter().map(|&(kind, option, expected)| (kind.to_owned(), option, expected)));
+    for (kind, option, expected) in cases {
+        db.sql(&format!("CREATE TABLE t (id INT PRIMARY KEY, payload TEXT, c {kind})"));
+        db.run(&format!("adopt --from t --event-type e {option}")).failed_with(2, &["\"c\"", expected]);
+        assert_eq!(db.findings(), "");
+        // A column that is not forwarded may have any type.
+        warnings(db, "--from t --event-type e");
+        db.sql("DROP TABLE t");
+    }
+}
+
+#[test]
+fn postgres_tables_whose_rows_can_go_elsewhere_are_refused() {
+    let db = Db::new(Engine::Postgres);
+    for (change, expected) in [
+        ("CREATE TABLE child () INHERITS (t)", "other tables inherit from"),
+        ("CREATE RULE own AS ON INSERT TO t DO INSTEAD NOTHING", "redirects INSERTs"),
+        ("DROP TABLE t; CREATE MATERIALIZED VIEW t AS SELECT 1 AS id", "a materialized view"),
+    ] {
+        db.sql(&format!(
+            "DROP TABLE IF EXISTS t CASCADE; CREATE TABLE t (id int PRIMARY KEY, payload text); {change}"
+        ));
+        db.run("adopt --from t --event-type e").failed_with(2, &[expected]);
+    }
+}
+
+#[test]
+fn postgres_large_objects_are_also_found_in_text_and_in_an_adopted_table() {
+    let db = Db::new(Engine::Postgres);
+    db.sql("CREATE TABLE t (id int PRIMARY KEY, payload text); INSERT INTO t VALUES (1, '7')");
+    db.adopt("--from t --event-type e --backlog");
+    let object = db.value("INSERT INTO t VALUES (2, lo_from_bytea(0, 'content')) RETURNING payload");
+    let (result, findings) = (db.run("adopt --from t --event-type e"), db.findings());
+    db.sql(&format!("SELECT lo_unlink({object}); ALTER TABLE t ALTER payload TYPE oid USING payload::oid"));
+    result.failed_with(2, &["large object", "@Lob"]);
+    for findings in [findings, db.findings()] {
+        assert!(findings.starts_with("error") && findings.contains("large object"), "{findings}");
+    }
+}
+
+#[test]
+fn a_postgres_domain_counts_as_its_base_type() {
+    let db = Db::new(Engine::Postgres);
+    db.sql(
+        "CREATE DOMAIN bytes AS bytea; CREATE DOMAIN body AS bytes; CREATE TYPE kind AS ENUM ('paid'); \
+         CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), topic kind, payload body)",
+    );
+    db.adopt("--from t --topic-column topic");
+    db.sql("INSERT INTO t (topic, payload) VALUES ('paid', 'text')");
+    let published = db.fixture.drain();
+    assert_eq!([&published[0]["event_type"], &published[0]["payload"]], ["paid", "text"]);
+}
+
+pub(super) fn an_unknown_order_of_the_backlog_is_reported(db: &Db) {
+    let time = db.pick("TEXT", "timestamp(0)", "DATETIME");
+    let serial = db.pick("INT", "serial", "INT AUTO_INCREMENT UNIQUE INVISIBLE");
+    db.sql(&format!(
+        "CREATE TABLE t (id VARCHAR(9) PRIMARY KEY, n {serial}, k INT, payload TEXT, at {time})"
+    ));
+    let insert = |id: &str, n: u8, key: u8| {
+        db.sql(&format!("INSERT INTO t (id, n, k, at) VALUES ('{id}', {n}, {key}, '2020-01-01 00:00:00')"));
+    };
+    let options = "--from t --topic-column n --key-column k --created-at-column at --backlog";
+    insert("c", 1, 1);
+    insert("x", 9, 2);
+    assert_eq!(warnings(db, options), warnings(db, &format!("{options} --order-column n")));
+    insert("b", 2, 1);
+    insert("a", 3, 1);
+    let (found, offer) = (warnings(db, options), db.pick("with a column", "\"n\"", "`n`"));
+    assert!(found.contains(&format!("order is unknown; pass --order-column {offer}")), "{found}");
+    assert!(!warnings(db, &format!("{options} --order-column n")).contains("unknown"));
+    db.adopt(&format!("{options} --order-column n"));
+    let published = db.fixture.drain();
+    let types: Vec<_> = field(&published, "event_type").into_iter().filter(|it| *it != "9").collect();
+    assert_eq!(types, ["1", "2", "3"]);
+
+    db.sql("CREATE TABLE random (id BIGINT PRIMARY KEY, payload TEXT)");
+    db.sql("INSERT INTO random VALUES (81, 'a'), (17, 'a')");
+    assert!(
+        warnings(db, "--from random --event-type e --key-column payload --backlog")
+            .contains("order is unknown")
+    );
+}
+
+pub(super) fn debezium_trace_context_becomes_headers(db: &Db) {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    db.sql(
+        "CREATE TABLE t (id INT PRIMARY KEY, aggregatetype TEXT, aggregateid VARCHAR(9) NOT NULL, payload TEXT, \
+         tracingspancontext VARCHAR(256))",
+    );
+    let both =
+        format!("#Mon Jan 01 00:00:00 UTC 2024\r\ntracestate=a\\=b\\:c,d\\=\\\\\r\ntraceparent={PARENT}\r\n");
+    let cases = [
+        (format!("'{both}'"), json!({ "traceparent": PARENT, "tracestate": "a=b:c,d=\\" })),
+        (format!("'traceparent={PARENT}'"), json!({ "traceparent": PARENT })),
+        ("'#traceparent=comment\n'".to_owned(), json!({})),
+        ("NULL".to_owned(), json!({})),
+    ];
+    for option in ["", "--header-column tracingspancontext", "--headers-column tracingspancontext"] {
+        db.sql("DELETE FROM t");
+        db.adopt(&format!("--from t --layout debezium --id-column= {option}"));
+        for (id, (context, _)) in cases.iter().enumerate() {
+            db.sql(&format!("INSERT INTO t VALUES ({id}, 'order', '7', '1', {context})"));
+        }
+        let headers: Vec<_> = db.fixture.drain().iter().map(|message| message["headers"].clone()).collect();
+        assert_eq!(headers, cases.clone().map(|(_, headers)| headers), "{option}");
+    }
+    db.adopt("--from t --event-type e --header-column tracingspancontext=traceparent");
+    db.sql(&format!("INSERT INTO t VALUES (9, '', '', '1', '{PARENT}')"));
+    assert_eq!(db.fixture.drain()[0]["headers"], json!({ "traceparent": PARENT }));
+}
+
+pub(super) fn keys_that_debezium_encodes_differently_are_reported(db: &Db) {
+    let mut cases = vec![
+        ("VARCHAR(36)", "VARCHAR(9) NOT NULL", None),
+        ("VARCHAR(36)", "VARCHAR(9)", Some("may be NULL, so with key_format=json_schema")),
+        ("VARCHAR(36)", "BIGINT NOT NULL", Some("so with key_format=json or json_schema")),
+    ];
+    cases.extend(db.pick(
+        None,
+        Some(("uuid", "uuid NOT NULL", Some("uuid, so with key_format=json_schema"))),
+        Some(("BINARY(16)", "VARCHAR(9) NOT NULL", Some("the header \"id\" in Base64"))),
+    ));
+    for (id, key, expected) in cases {
+        db.sql(&format!(
+            "CREATE TABLE t (id {id} PRIMARY KEY, aggregatetype TEXT, aggregateid {key}, payload JSON)"
+        ));
+        let found = warnings(db, "--from t --layout debezium");
+        assert!(expected.map_or(!found.contains("Debezium"), |it| found.contains(it)), "{key}: {found}");
+        db.sql("DROP TABLE t");
+    }
+}
