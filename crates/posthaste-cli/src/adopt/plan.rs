@@ -449,7 +449,7 @@ async fn find(session: &mut Session, from: &str) -> Result<(Name, Table), Failur
     Err(if is_own {
         Failure::bad_input(format!("--from {from} has the name of Posthaste's own outbox or of one of its tables")).hint(
             "give the outbox another name: run `posthaste migrate --table posthaste_outbox`, and pass that --table \
-             to this and every other command",
+             to this and every other command; a table of velmie/outbox keeps its name, and needs only `posthaste migrate`",
         )
     } else {
         Failure::failed(format!("there is no table {from:?}"))
