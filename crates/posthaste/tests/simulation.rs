@@ -60,6 +60,20 @@ fn spreading_traffic_over_many_outboxes_changes_no_outcome_and_little_waiting() 
 }
 
 #[test]
+fn a_drain_waits_for_a_throttled_message_although_another_fails_meanwhile() {
+    for (weather, seed) in
+        [(Weather::Rough, 11_000_519), (Weather::Rough, 11_001_924), (Weather::Storm, 12_001_987)]
+    {
+        check(seed..seed + 1, |seed| simulate(weather, seed));
+    }
+}
+
+#[test]
+fn due_messages_of_keys_with_their_own_cursor_hide_no_other() {
+    check(11_000_026..11_000_027, |seed| simulate(Weather::Rough, seed));
+}
+
+#[test]
 fn a_seed_replays_exactly() {
     for weather in [Weather::Rough, Weather::Storm] {
         check(few_seeds(), |seed| check_replay(weather, seed));

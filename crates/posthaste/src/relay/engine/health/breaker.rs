@@ -205,7 +205,9 @@ impl Breaker {
         let is_new_evidence =
             !is_running && (was_probe || attempt.start.number > self.paused_at && now >= self.probe_at(true));
         let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
-        if is_new_evidence || trip.basis >= self.basis {
+        // A late failure does not change why the destination asked for a pause.
+        let is_outranked = trip.basis == self.basis && self.is_requested && !is_longer;
+        if is_new_evidence || trip.basis >= self.basis && !is_outranked {
             trip.error.reason().clone_into(&mut self.reason);
             (self.class, self.basis) = (trip.class, trip.basis);
         }
