@@ -402,7 +402,10 @@ impl LaneReader {
     }
 
     fn after_keys(&mut self, keys: &[Key], window_rows: usize) {
-        self.exclusions.release_due(Cursor::Key(None), usize::MAX);
+        // Releasing them after every fetch would keep the search from getting past them.
+        if keys.iter().any(|key| !matches!(self.deferred.find(key), Some((Cursor::Key(_), _)))) {
+            self.exclusions.release_due(Cursor::Key(None), usize::MAX);
+        }
         for key in keys {
             if self.deferred.find(key).is_some() {
                 continue;
