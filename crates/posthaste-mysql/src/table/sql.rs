@@ -124,8 +124,8 @@ mod tests {
     fn every_statement_has_a_comment_and_is_filled_in() {
         let table = MySqlTable::parse("app.events").unwrap();
         let mut files = sql_files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
-        // The procedure is not a `Statement`.
-        files.retain(|path| !path.ends_with("enqueue_procedure.sql"));
+        // The procedure and the uninstall script are not `Statement`s.
+        files.retain(|path| !path.ends_with("enqueue_procedure.sql") && !path.ends_with("uninstall.sql"));
         assert!(files.len() > 100, "{files:?}");
         for path in files {
             let (name, template) = (path.display(), std::fs::read_to_string(&path).unwrap());
