@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use posthaste::fan_out::is_branch_table;
+
 use crate::pattern::Pattern;
 
 /// A wildcard matches only tables that have [`MIN_SIDE_TABLES`] of these. An outbox of the first schema version that
@@ -51,9 +53,9 @@ impl Catalog {
                     let side_tables = SIDE_TABLES.iter().filter_map(|it| side_table(schema, table, it));
                     side_tables.filter(|name| tables.contains(name)).count() >= MIN_SIDE_TABLES
                 };
-                let existing = tables
-                    .iter()
-                    .filter(|it| pattern.matches_table(it) && (literal.is_some() || is_outbox(it)));
+                let existing = tables.iter().filter(|it| {
+                    pattern.matches_table(it) && (literal.is_some() || is_outbox(it) && !is_branch_table(it))
+                });
                 let mut found: Vec<_> = existing.map(|table| (table.clone(), true)).collect();
                 if found.is_empty() {
                     found.extend(literal.clone().map(|table| (table, false)));

@@ -44,6 +44,7 @@
 
 mod connection;
 mod error;
+mod fan_out;
 mod lease;
 mod maintenance;
 mod ops;

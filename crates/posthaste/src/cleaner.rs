@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::admin::{Admin, Expiry};
 use crate::error::{Error, ErrorKind};
+use crate::fan_out::Branches;
 use crate::internal::maintenance::{BATCH_DELAY, BATCH_ROWS, warn_about_locked_rows};
 use crate::store::{RelayId, Store, UpkeepRequest};
 
@@ -94,7 +95,7 @@ impl Cleaner {
             keep_inbox: None,
             lock_name: None,
         };
-        Self { store, admin, settings }
+        Self { store, admin: Arc::new(Branches::new(admin)), settings }
     }
 
     /// Sets the time from the end of one pass to the start of the next. Default: one hour.

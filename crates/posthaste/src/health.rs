@@ -123,6 +123,13 @@ impl RelayReport {
         self.destinations.iter().find(|destination| destination.name == name)
     }
 
+    /// Adds the report of the same relay on another branch.
+    pub(crate) fn append(&mut self, other: Self) {
+        self.destinations.extend(other.destinations);
+        self.unsettled.extend(other.unsettled);
+        self.unsettled.truncate(Self::MAX_LISTED);
+    }
+
     /// How many of `lanes` lanes a relay with this report may hold for a destination, for implementations of
     /// [`Store::renew`](crate::Store::renew).
     ///

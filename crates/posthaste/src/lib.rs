@@ -9,7 +9,7 @@
 //!
 //! - Enqueueing: [`Outbox`], [`Message`], [`MessageId`], [`Receipt`], [`Rules`], and the module named after your driver.
 //! - Publishing: [`Relay`], [`RelayBuilder`], [`RelayHandle`], [`Destination`], [`Route`], [`RetryPolicy`],
-//!   [`publish_fn`], [`Record`].
+//!   [`publish_fn`], [`Record`], and [`fan_out`] for several destinations per message.
 //! - Deduplicating in a consumer: [`Inbox`].
 //! - Monitoring: [`Observer`], [`Event`], [`Snapshot`], [`RelayReport`], [`Diagnose`].
 //! - Administration: [`Admin`] for migrations, statistics and pausing; [`ops::Operations`] for searching, explaining and
@@ -37,6 +37,7 @@
 //! - Settling: [`BeginAttempt`], [`SettleRequest`], [`Settlement`], [`RecordRef`], [`Outcome`], [`SettleReport`].
 //! - Maintenance: [`UpkeepRequest`], [`UpkeepReport`], [`Expiry`].
 //! - Notifications: [`Waker`].
+//! - Fan-out: [`fan_out::Branching`].
 //! - Searches and repairs: [`ops::store`].
 //!
 //! ## Driver adapter authors
@@ -52,6 +53,7 @@
 
 mod addition;
 mod admin;
+mod branching;
 mod cleaner;
 mod clock;
 mod diagnostics;
@@ -60,6 +62,7 @@ pub mod driver;
 mod drivers;
 mod error;
 pub mod failpoint;
+pub mod fan_out;
 mod fetch;
 mod glob;
 mod headers;
@@ -79,6 +82,7 @@ mod relay;
 mod retry;
 mod route;
 mod store;
+mod support;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
 mod validate;

@@ -1,5 +1,6 @@
 //! A stored message as the relay reads it.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,6 +16,9 @@ use crate::id::MessageId;
 
 /// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
 const ADOPTED: &str = "x-outbox-adopted";
+
+/// See [`Transfer::POSITION_HEADER`](crate::fan_out::Transfer::POSITION_HEADER).
+pub(crate) const SOURCE_POSITION: &str = "x-outbox-source-position";
 
 /// The outbox that a relay reads. Every record points to it.
 #[derive(Debug)]
@@ -95,21 +99,9 @@ impl Record {
     /// The record with the values that it had in an adopted table, or `None` if it was not forwarded from one. The relay
     /// orders and routes the stored record, and publishes this one.
     pub(crate) fn restored(&self) -> Option<Self> {
-        let mut headers = match self.headers.get("headers") {
-            // SQLite stores text that is not UTF-8. The whole object is then read as this one header, and repaired.
-            Some(json) if self.headers.len() == 1 => headers_from_json(json.as_bytes()),
-            _ if self.headers.contains_key(ADOPTED) => self.headers.clone(),
-            _ => return None,
-        };
-        let mut original = headers_from_json(headers.remove(ADOPTED)?.as_bytes());
-        original.remove("from")?;
+        let (headers, mut original) = split_adopted(&self.headers)?;
         let mut take = |name: &str| original.remove(name);
         let mut record = Self { headers, ..self.clone() };
-        for name in ["headers", "columns"] {
-            record
-                .headers
-                .extend(take(name).map(|json| headers_from_json(json.as_bytes())).unwrap_or_default());
-        }
         record.event_type = take("event_type").unwrap_or(record.event_type);
         record.content_type = take("content_type").or(record.content_type);
         record.idempotency_key = take("message_id").or(record.idempotency_key);
@@ -127,6 +119,32 @@ impl Record {
     pub fn is_adopted(&self) -> bool {
         self.aggregate.is_adopted
     }
+}
+
+type Headers = BTreeMap<String, String>;
+
+/// The headers that a forwarded row is published with, and its other original values. `None` for any other row.
+fn split_adopted(stored: &Headers) -> Option<(Headers, Headers)> {
+    let mut headers = match stored.get("headers") {
+        // SQLite stores text that is not UTF-8. The whole object is then read as this one header, and repaired.
+        Some(json) if stored.keys().all(|name| name == "headers" || name == SOURCE_POSITION) => {
+            headers_from_json(json.as_bytes())
+        }
+        _ if stored.contains_key(ADOPTED) => stored.clone(),
+        _ => return None,
+    };
+    let mut original = headers_from_json(headers.remove(ADOPTED)?.as_bytes());
+    original.remove("from")?;
+    for name in ["headers", "columns"] {
+        headers
+            .extend(original.remove(name).map(|json| headers_from_json(json.as_bytes())).unwrap_or_default());
+    }
+    Some((headers, original))
+}
+
+/// The headers that a row with these stored ones is published with.
+pub(crate) fn published_headers(stored: &Headers) -> Cow<'_, Headers> {
+    split_adopted(stored).map_or(Cow::Borrowed(stored), |(headers, _)| Cow::Owned(headers))
 }
 
 fn from_hex(digits: &str) -> Option<Bytes> {

@@ -10,6 +10,7 @@ use crate::fetch::{FetchRequest, Fetched, Page, ReadRequest};
 use crate::health::{DEFAULT_DESTINATION, RelayReport, StoredReport};
 use crate::id::MessageId;
 use crate::record::{Lane, Position};
+use crate::support::FanOutSupport;
 
 /// The relay's interface to a database.
 ///
@@ -106,6 +107,12 @@ pub trait Store: Send + Sync + 'static {
     /// This method is cancel safe. A notification that arrives between calls is kept for the next call.
     #[doc(alias = "notified")]
     async fn rung(&self);
+
+    /// This store, if its outbox can have [branches](crate::fan_out). Default: `None`. A store that wraps another should
+    /// forward it.
+    fn fan_out(&self) -> Option<FanOutSupport> {
+        None
+    }
 
     /// Whether producers in other processes can wake the relay now. `None` if the database has no notifications.
     #[doc(hidden)]

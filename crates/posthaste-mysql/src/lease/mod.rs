@@ -167,11 +167,7 @@ impl Leaser {
             names.iter().map(|row| get(row, "name")).collect::<Result<_, Failure>>()?;
         let new: BTreeSet<_> = request.destinations.iter().filter(|name| !names.contains(*name)).collect();
         if !new.is_empty() {
-            let names = new.iter().map(|name| bytes(name.as_bytes()));
-            let register = |name| self.sql.register_destination.bind(&[("name", name)]) + ";";
-            let register: String = names.clone().map(register).collect();
-            let create = self.sql.create_lane_rows.bind(&[("names", list(names))]);
-            session.query(&format!("START TRANSACTION;{register}{create};COMMIT")).await?;
+            session.query(&self.register_sql(&Vec::from_iter(new.into_iter().cloned()))).await?;
         }
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
         let total = first(&counts, "total")?;
@@ -207,6 +203,21 @@ impl Leaser {
     }
 
     /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
+    fn register_sql(&self, names: &[String]) -> String {
+        let names = || names.iter().map(|name| bytes(name.as_bytes()));
+        let register: String =
+            names().map(|name| self.sql.register_destination.bind(&[("name", name)]) + ";").collect();
+        let create = self.sql.create_lane_rows.bind(&[("names", list(names()))]);
+        format!("START TRANSACTION;{register}{create};COMMIT")
+    }
+
+    pub(crate) async fn register(&self, names: &[String]) -> Result<(), Error> {
+        self.table
+            .execute(Purpose::Other, "registering a destination", &self.register_sql(names))
+            .await
+            .map(drop)
+    }
+
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let operation = "reading paused destinations";
         let rows = self.table.query(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;

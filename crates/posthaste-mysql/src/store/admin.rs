@@ -1,6 +1,7 @@
 //! The operator's interface, and the health checks.
 
 use async_trait::async_trait;
+use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -44,6 +45,10 @@ impl Admin for MySqlStore {
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         additions::apply(self, &self.0.table, &self.0.catalog, self.0.options.migration_timeout, name).await
+    }
+
+    fn branching(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {

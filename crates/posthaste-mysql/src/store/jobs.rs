@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use posthaste::dialect::MySqlTable;
+use posthaste::fan_out::OpenBranches;
 use posthaste::internal::maintenance::Maintenance;
 use posthaste::{Error, Inbox, Outbox, Waker};
 
@@ -34,7 +35,9 @@ pub(super) struct Jobs {
     pub(super) warnings: Arc<Warnings>,
     pub(super) repairer: Repairer,
     /// Keeps the pool available to further stores.
-    _pool: MySqlPool,
+    pub(super) pool: MySqlPool,
+    /// By table.
+    pub(super) branches: OpenBranches<Arc<Jobs>>,
 }
 
 impl Jobs {
@@ -67,7 +70,8 @@ impl Jobs {
             large_json,
             leaser,
             warnings,
-            _pool: pool.clone(),
+            pool: pool.clone(),
+            branches: OpenBranches::default(),
         })
     }
 }

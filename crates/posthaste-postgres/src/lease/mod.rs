@@ -85,6 +85,11 @@ impl Leaser {
     }
 
     /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
+    pub(crate) async fn register(&self, names: &[String]) -> Result<(), Error> {
+        let (sql, operation) = (&self.sql.register_destinations, "registering a destination");
+        self.table.query(Purpose::Other, operation, sql, &[(&names, Type::TEXT_ARRAY)]).await.map(drop)
+    }
+
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let sql = &self.sql.paused_destinations;
         let rows = self.table.query(Purpose::Lease, "reading paused destinations", sql, &[]).await?;

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::dialect::checks;
+use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -41,6 +42,10 @@ impl Admin for PostgresStore {
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let jobs = self.jobs().await?;
         additions::apply(self, &jobs.table, jobs.lock, name).await
+    }
+
+    fn branching(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {

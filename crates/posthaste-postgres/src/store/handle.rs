@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use posthaste::dialect::PostgresTable;
 use posthaste::dialect::checks::Routine;
+use posthaste::fan_out::OpenBranches;
 use posthaste::internal::maintenance::Retention;
 use posthaste::internal::schema::INBOX;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
@@ -39,6 +40,8 @@ struct Shared {
     configured: Table,
     /// Unset until the outbox's schema is known.
     jobs: OnceLock<Jobs>,
+    /// By table.
+    branches: OpenBranches<PostgresStore>,
 }
 
 impl PostgresStore {
@@ -71,6 +74,7 @@ impl PostgresStore {
             pool: pool.clone(),
             waker,
             jobs: OnceLock::new(),
+            branches: OpenBranches::default(),
         }));
         if has_schema {
             store.0.jobs.get_or_init(|| store.build_jobs(name, None));
@@ -270,6 +274,16 @@ impl PostgresStore {
     /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
         partitions::interval(self.table().await?).await
+    }
+
+    /// The store of a branch. It is in this store's pool, unless that is private.
+    pub(super) fn open_branch(&self, table: &str) -> Result<Self, Error> {
+        self.0.branches.get(table, || {
+            let options = PostgresOptions { partition: None, wake_trigger: false, ..self.options().clone() }
+                .table(table);
+            let is_shared = self.0.configured.connections().is_shared();
+            if is_shared { Self::in_pool(options, &self.0.pool) } else { Self::new(options) }
+        })
     }
 
     pub(super) fn options(&self) -> &PostgresOptions {

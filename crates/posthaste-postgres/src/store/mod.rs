@@ -5,6 +5,7 @@
 
 mod admin;
 mod discovery;
+mod fan_out;
 mod handle;
 mod jobs;
 mod relay;

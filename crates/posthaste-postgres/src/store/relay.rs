@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::dialect::Selection;
+use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::refused_outcome;
 use posthaste::{
     BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
@@ -60,6 +61,10 @@ impl Store for PostgresStore {
 
     async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
         self.jobs().await?.notifier.set_idle(relay, idle).await
+    }
+
+    fn fan_out(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 
     async fn rung(&self) {

@@ -94,6 +94,12 @@ impl Leaser {
     }
 
     /// The names of the paused destinations.
+    pub(crate) fn register(&self, session: &mut Session, names: &[String]) -> Result<(), Error> {
+        self.table.write(session, "registering a destination", |tx| {
+            names.iter().try_for_each(|name| tx.execute(&self.sql.register_destination, [name]).map(drop))
+        })
+    }
+
     pub(crate) fn paused(&self, session: &mut Session) -> Result<Vec<String>, Error> {
         self.table.read(session, "reading paused destinations", |tx| {
             tx.all(&self.sql.paused_destinations, [], |row| row.get(0))

@@ -1,6 +1,7 @@
 //! The operator's interface, and the health checks.
 
 use async_trait::async_trait;
+use posthaste::fan_out::FanOutSupport;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -34,6 +35,10 @@ impl Admin for SqliteStore {
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let name = name.to_owned();
         self.run_checkpointed(move |jobs, session| additions::apply(&jobs.table, session, &name)).await
+    }
+
+    fn branching(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::dialect::SqliteTable;
+use posthaste::fan_out::OpenBranches;
 use posthaste::{Error, Inbox, Outbox, Waker};
 
 use super::jobs::Jobs;
@@ -26,6 +27,8 @@ pub struct SqliteStore {
     pub(super) waker: Waker,
     outbox: Outbox,
     inbox: Inbox,
+    /// By table.
+    branches: Arc<OpenBranches<SqliteStore>>,
 }
 
 impl SqliteStore {
@@ -49,7 +52,13 @@ impl SqliteStore {
         let outbox = Outbox::new(&options.table)?.with_waker(waker.clone()).with_clock(Arc::clone(&clock));
         let inbox = Inbox::new(&options.table)?.with_clock(Arc::clone(&clock));
         let table = Table::new(connections, name, clock);
-        Ok(Self { jobs: Arc::new(Jobs::new(Arc::new(table))), waker, outbox, inbox })
+        Ok(Self {
+            jobs: Arc::new(Jobs::new(Arc::new(table))),
+            waker,
+            outbox,
+            inbox,
+            branches: Arc::default(),
+        })
     }
 
     /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
@@ -123,6 +132,13 @@ impl SqliteStore {
              WHEN {adopted}\n    THEN 'a table is adopted, so run posthaste adopt with the undo option first'\n    END);\n{}",
             table.fill(include_str!("../schema/uninstall.sql"))
         )
+    }
+
+    /// The store of a branch, on this store's connections.
+    pub(super) fn open_branch(&self, table: &str) -> Result<Self, Error> {
+        let (connections, clock) = self.jobs.table.shared();
+        let options = SqliteOptions { clock, ..SqliteOptions::default() }.table(table);
+        self.branches.get(table, || Self::with_connections(connections, options))
     }
 
     pub(super) fn connections(&self) -> &Connections {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod discovery;
+mod fan_out;
 mod handle;
 mod jobs;
 mod relay;

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::dialect::Selection;
+use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::refused_outcome;
 use posthaste::{
     BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
@@ -78,6 +79,10 @@ impl Store for SqliteStore {
     /// Does nothing: SQLite has no way to wake another process, so relays there find new messages by polling.
     async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
         Ok(())
+    }
+
+    fn fan_out(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 
     async fn rung(&self) {

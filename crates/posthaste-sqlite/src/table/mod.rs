@@ -54,6 +54,11 @@ impl Table {
         &self.connections
     }
 
+    /// The connections and the clock, for another outbox in the same file.
+    pub(crate) fn shared(&self) -> (Arc<Connections>, Arc<dyn Clock>) {
+        (self.connections.clone(), self.clock.clone())
+    }
+
     /// Runs a transaction that reads one snapshot. Errors are prefixed with `operation`.
     pub(crate) fn read<T>(
         &self,

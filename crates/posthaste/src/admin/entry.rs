@@ -25,6 +25,8 @@ pub struct Entry {
     pub is_delayed: bool,
     /// Whether it is dead and blocks the later messages of its key.
     pub parks_key: bool,
+    /// The destination in whose [branch](crate::fan_out) this copy is. `None` for a message in the outbox itself.
+    pub destination: Option<String>,
 }
 
 impl Entry {
@@ -38,6 +40,7 @@ impl Entry {
             blocked_by: None,
             is_delayed: false,
             parks_key: false,
+            destination: None,
         }
     }
 

@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::glob::Glob;
 use crate::health::StoredReport;
 use crate::id::MessageId;
+use crate::support::FanOutSupport;
 
 /// The administrative interface of a store: migrations, statistics and repairs.
 ///
@@ -164,6 +165,12 @@ pub trait Admin: Send + Sync + 'static {
     /// Estimates how many messages were enqueued since the call that returned `mark`. Without a mark the count is 0.
     async fn count_enqueued(&self, _mark: Option<i64>) -> Result<Enqueued, Error> {
         Err(unsupported("counting enqueued messages"))
+    }
+
+    /// This store, if its outbox can have branches. Applications use [`Branches`](crate::fan_out::Branches) instead.
+    /// Default: `None`.
+    fn branching(&self) -> Option<FanOutSupport> {
+        None
     }
 }
 

@@ -9,6 +9,7 @@ use crate::addition::Addition;
 use crate::admin::{Admin, Migration, Stats};
 use crate::diagnostics::Finding;
 use crate::error::{Error, ErrorKind};
+use crate::fan_out::Branches;
 use crate::ops::{Health, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
@@ -267,6 +268,8 @@ pub fn partitions(ahead: Option<Duration>) -> Finding {
 
 /// Checks that relays are running, and reports their outages, and the messages and destinations that wait for an operator.
 pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
+    let branches = admin.branching().map(|support| Branches::new(support.store()));
+    let admin = branches.as_ref().map_or(admin, |branches| branches);
     let stats = match admin.stats(Some(MAX_COUNTED)).await {
         Ok(stats) => stats,
         Err(error) => return vec![incomplete("relays", &error)],

@@ -17,6 +17,7 @@ use crate::health::StoredReport;
 use crate::id::MessageId;
 use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use crate::ops::{self, Action};
+use crate::support::FanOutSupport;
 
 #[async_trait]
 impl Admin for MemoryStore {
@@ -27,6 +28,10 @@ impl Admin for MemoryStore {
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
         Ok(Vec::new())
+    }
+
+    fn branching(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {

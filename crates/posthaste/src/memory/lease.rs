@@ -86,9 +86,7 @@ impl LeaseTable {
         }
         let (mut lanes, mut shares) = (Vec::new(), Vec::new());
         for (destination, name) in request.destinations.iter().enumerate() {
-            let count = i64::try_from(self.destinations.len()).unwrap_or(i64::MAX);
-            let first_token = count.saturating_mul(TOKENS_PER_DESTINATION);
-            self.destinations.entry(name.clone()).or_insert(Destination { first_token, paused_at: None });
+            self.register(name);
             let share = self.share(request.relay, report.unwrap_or(&RelayReport::default()), name, now);
             let is_free = |lane| !request.give_back.contains(&Hold { lane, destination });
             let from_expired = self.acquire_free_lanes(request.relay, name, share, is_free, now);
@@ -101,6 +99,12 @@ impl LeaseTable {
             shares.push(share);
         }
         Leases { lanes, shares, total: self.lanes.len() }
+    }
+
+    pub(super) fn register(&mut self, name: &str) {
+        let count = i64::try_from(self.destinations.len()).unwrap_or(i64::MAX);
+        let first_token = count.saturating_mul(TOKENS_PER_DESTINATION);
+        self.destinations.entry(name.to_owned()).or_insert(Destination { first_token, paused_at: None });
     }
 
     fn share(&self, me: RelayId, report: &RelayReport, destination: &str, now: SystemTime) -> usize {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod enqueue;
+mod fan_out;
 mod fetch;
 mod lease;
 mod ops;
@@ -10,6 +11,7 @@ mod row;
 mod store;
 mod table;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -48,6 +50,8 @@ pub struct MemoryStore {
     clock: Arc<dyn Clock>,
     rules: Rules,
     waker: Waker,
+    /// By destination.
+    branches: Arc<Mutex<BTreeMap<String, MemoryStore>>>,
 }
 
 impl MemoryStore {
@@ -58,6 +62,7 @@ impl MemoryStore {
             clock: Arc::new(SystemClock),
             rules: Rules::default(),
             waker: Waker::default(),
+            branches: Arc::default(),
         }
     }
 

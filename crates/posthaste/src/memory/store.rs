@@ -13,6 +13,7 @@ use crate::store::{
     BeginAttempt, LeaseRequest, Leases, Outcome, RecordRef, RelayId, SettleReport, SettleRequest, Store,
     UpkeepReport, UpkeepRequest,
 };
+use crate::support::FanOutSupport;
 
 #[async_trait]
 impl Store for MemoryStore {
@@ -101,5 +102,9 @@ impl Store for MemoryStore {
 
     async fn rung(&self) {
         self.waker.woken().await;
+    }
+
+    fn fan_out(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
     }
 }

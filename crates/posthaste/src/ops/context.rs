@@ -1,12 +1,15 @@
 //! Finds the causes that keep one message from being published, and the commands that resolve them.
 
+use std::collections::{BTreeMap, HashMap};
+
 use super::command::format_aggregate;
 use super::filter::Filter;
 use super::finding::{Cause, Finding};
 use super::health::{Health, resume, unsettled};
 use super::time::clamp_time;
 use crate::admin::{Action, Entry};
-use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, Route, State, Stats};
+use crate::fan_out::{Branches, COPIER};
+use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
 
 /// Without a destination, the relay would consume the backlog by printing it.
 const START_RELAY: &str = "relay --to DESTINATION";
@@ -39,7 +42,8 @@ fn stored_cause(entry: &Entry) -> Option<Finding> {
         State::Dead => &[Action::Redrive, Action::Discard],
         State::Ready | State::Waiting => &[Action::Retry, Action::Cancel],
     };
-    let commands = actions.iter().map(|action| Filter::by_ids([info.id]).command(action.as_str())).collect();
+    let filter = Filter { destination: entry.destination.clone(), ..Filter::by_ids([info.id]) };
+    let commands = actions.iter().map(|action| filter.command(action.as_str())).collect();
     Some(Finding { cause, summary: format!("Message {} {text}", info.id), commands })
 }
 
@@ -48,10 +52,14 @@ pub(super) struct Context<'a> {
     stats: Stats,
     health: Health,
     routes: &'a [Route],
+    /// The destinations that have a branch.
+    branches: Vec<String>,
+    /// The headers of the messages for which they were loaded.
+    headers: HashMap<MessageId, BTreeMap<String, String>>,
 }
 
 impl<'a> Context<'a> {
-    pub(super) async fn load(admin: &dyn Admin, routes: &'a [Route]) -> Result<Self, Error> {
+    pub(super) async fn load(admin: &Branches, routes: &'a [Route]) -> Result<Self, Error> {
         let mut stats = admin.stats(Some(0)).await?;
         stats.relays.retain(|relay| relay.lease_left.is_some());
         // A relay for the default destination takes every message, whatever the routes say.
@@ -62,7 +70,25 @@ impl<'a> Context<'a> {
             stats.destinations.retain(|destination| is_default(destination) == takes_all);
         }
         let routes = if takes_all { &[] } else { routes };
-        Ok(Self { health: Health::load(admin, &stats).await, stats, routes })
+        let branches = admin.recent().await?.into_iter().map(|branch| branch.destination).collect();
+        Ok(Self {
+            health: Health::load(admin, &stats).await,
+            stats,
+            routes,
+            branches,
+            headers: HashMap::new(),
+        })
+    }
+
+    /// Loads the headers of a message, if its route may depend on them.
+    pub(super) async fn load_headers(&mut self, admin: &dyn Admin, entry: &Entry) -> Result<(), Error> {
+        if entry.destination.is_none()
+            && self.routes.iter().any(Route::has_headers)
+            && let Some(message) = admin.show(entry.info.id).await?
+        {
+            self.headers.insert(entry.info.id, message.headers);
+        }
+        Ok(())
     }
 
     /// Whether a message can wait for an earlier one although the table does not show it.
@@ -114,20 +140,31 @@ impl<'a> Context<'a> {
         findings
     }
 
-    fn delivery_causes(&self, Entry { info, .. }: &Entry) -> Vec<Finding> {
+    fn delivery_causes(&self, Entry { info, destination, .. }: &Entry) -> Vec<Finding> {
         let refused = self.health.unsettled.iter().find(|message| message.id == info.id);
         let mut findings = Vec::from_iter(refused.map(unsettled));
-        let mut routes = self.routes.iter();
-        match routes.find_map(|route| route.destination_for(&info.event_type, &info.aggregate_type)) {
-            Some(name) => findings.extend(self.destination_causes(name, "")),
-            None if !self.routes.is_empty() => {
+        let headers = self.headers.get(&info.id);
+        let route = self.routes.iter().find(|route| {
+            route.matches_types(&info.event_type, &info.aggregate_type)
+                && headers.is_none_or(|headers| route.matches_headers(headers))
+        });
+        match (destination, route) {
+            (Some(name), _) => findings.extend(self.destination_causes(name, "")),
+            (None, Some(route)) if route.has_headers() && headers.is_none() => {}
+            (None, Some(route)) => {
+                let is_copied =
+                    route.to.len() > 1 || route.to.iter().any(|name| self.branches.contains(name));
+                let name = route.to.first().filter(|_| !is_copied).map_or(COPIER, String::as_str);
+                findings.extend(self.destination_causes(name, ""));
+            }
+            (None, None) if !self.routes.is_empty() => {
                 let summary = format!(
                     "There is no route for event type {:?} and aggregate type {:?}. Add one and restart the relay, or cancel the message.",
                     info.event_type, info.aggregate_type
                 );
                 findings.push(Finding::new(Cause::NoRoute, summary, &format!("cancel {}", info.id)));
             }
-            None => findings.extend(self.possible_causes()),
+            (None, None) => findings.extend(self.possible_causes()),
         }
         findings.extend(self.no_relay());
         findings
@@ -139,8 +176,9 @@ impl<'a> Context<'a> {
             " Whether that affects this message depends on the routes in the relay's configuration file.";
         let Stats { destinations, relays, .. } = &self.stats;
         let caveat = if destinations.len() > 1 { CAVEAT } else { "" };
-        let mut findings: Vec<_> =
-            destinations.iter().flat_map(|it| self.destination_causes(&it.name, caveat)).collect();
+        // The state of a destination with a branch holds up only that branch.
+        let direct = destinations.iter().filter(|it| !self.branches.contains(&it.name));
+        let mut findings: Vec<_> = direct.flat_map(|it| self.destination_causes(&it.name, caveat)).collect();
         if relays.iter().any(|relay| relay.unrouted > 0) {
             let summary = format!("A relay reports messages with no route.{CAVEAT}");
             findings.push(Finding::new(Cause::NoRoute, summary, "status"));

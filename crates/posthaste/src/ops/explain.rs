@@ -6,7 +6,7 @@ use super::filter::{Filter, StateFilter};
 use super::finding::{Cause, Finding};
 use super::scanner::Reader;
 use crate::admin::Entry;
-use crate::{Error, Key, MessageId, Route};
+use crate::{Error, Key};
 
 /// Why a message or a key is in its state.
 #[derive(Debug, Clone)]
@@ -21,15 +21,45 @@ pub struct Explanation {
     pub findings: Vec<Finding>,
     /// Whether the time limit ended the search for the key's other messages.
     pub timed_out: bool,
+    /// In an outbox with [branches](crate::fan_out), the `message` of each branch that has one, by destination. The other
+    /// fields are about the one that most needs attention, but the findings cover all.
+    pub copies: Vec<Entry>,
+}
+
+impl Explanation {
+    /// Combines the explanations from an outbox and its branches. Each finding from a branch names its destination.
+    pub(super) fn merge(mut all: Vec<Self>) -> Option<Self> {
+        let entries = all.iter().filter_map(|it| it.message.clone());
+        let copies = entries.filter(|entry| entry.destination.is_some()).collect();
+        let timed_out = all.iter().any(|it| it.timed_out);
+        all.sort_by_key(|it| match it.findings.first().map(|finding| finding.cause) {
+            Some(Cause::Idle) => 4,
+            Some(Cause::Unknown) => 3,
+            Some(Cause::Published) => 2,
+            Some(Cause::Ready) => 1,
+            _ => 0,
+        });
+        let mut findings = Vec::new();
+        for (index, explanation) in all.iter().enumerate() {
+            let destination = explanation.message.as_ref().map(|entry| &entry.destination);
+            for finding in explanation.findings.iter().filter(|_| index == 0 || destination.is_some()) {
+                let prefix = destination.into_iter().flatten().map(|name| format!("At {name}: "));
+                findings.push(Finding {
+                    summary: prefix.collect::<String>() + &finding.summary,
+                    ..finding.clone()
+                });
+            }
+        }
+        Some(Self { findings, timed_out, copies, ..all.into_iter().next()? })
+    }
 }
 
 pub(super) async fn message(
     reader: Reader<'_>,
-    routes: &[Route],
-    id: MessageId,
-) -> Result<Option<Explanation>, Error> {
-    let Some(entry) = reader.find(Some(id)).await? else { return Ok(None) };
-    let context = Context::load(reader.admin, routes).await?;
+    context: &mut Context<'_>,
+    entry: Entry,
+) -> Result<Explanation, Error> {
+    context.load_headers(reader.admin, &entry).await?;
     let (mut blocker, mut timed_out) = (reader.find(entry.blocked_by).await?, false);
     // The table does not show that an earlier message waits for another destination, or cannot be settled.
     if blocker.is_none()
@@ -42,11 +72,14 @@ pub(super) async fn message(
             first(reader, &entry.aggregate(), StateFilter::Pending, |other| context.is_stuck(other)).await?;
         blocker = blocker.filter(|other| other.order() < entry.order() && context.is_stuck(other));
     }
-    Ok(Some(describe(&context, entry, blocker, timed_out)))
+    Ok(describe(context, entry, blocker, timed_out))
 }
 
-pub(super) async fn key(reader: Reader<'_>, routes: &[Route], key: &Key) -> Result<Explanation, Error> {
-    let context = Context::load(reader.admin, routes).await?;
+pub(super) async fn key(
+    reader: Reader<'_>,
+    context: &mut Context<'_>,
+    key: &Key,
+) -> Result<Explanation, Error> {
     let (mut entry, mut timed_out) =
         first(reader, key, StateFilter::Pending, |entry| context.is_stuck(entry)).await?;
     if entry.is_none() && !timed_out {
@@ -54,7 +87,8 @@ pub(super) async fn key(reader: Reader<'_>, routes: &[Route], key: &Key) -> Resu
     }
     if let Some(entry) = entry {
         let blocker = reader.find(entry.blocked_by).await?;
-        return Ok(describe(&context, entry, blocker, timed_out));
+        context.load_headers(reader.admin, &entry).await?;
+        return Ok(describe(context, entry, blocker, timed_out));
     }
     let name = format_aggregate(key);
     let (cause, summary) = if timed_out {
@@ -64,7 +98,7 @@ pub(super) async fn key(reader: Reader<'_>, routes: &[Route], key: &Key) -> Resu
     };
     let commands = vec![Filter { aggregate: Some(key.clone()), ..Filter::default() }.command("list")];
     let findings = vec![Finding { cause, summary, commands }];
-    Ok(Explanation { message: None, blocker: None, findings, timed_out })
+    Ok(Explanation { message: None, blocker: None, findings, timed_out, copies: Vec::new() })
 }
 
 /// A key's first preferred message in a state, or else its first one, and whether the scan timed out.
@@ -99,5 +133,5 @@ fn describe(context: &Context<'_>, entry: Entry, blocker: Option<Entry>, timed_o
             findings.push(own);
         }
     }
-    Explanation { message: Some(entry), blocker, findings, timed_out }
+    Explanation { message: Some(entry), blocker, findings, timed_out, copies: Vec::new() }
 }

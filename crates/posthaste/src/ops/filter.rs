@@ -33,6 +33,8 @@ pub struct Filter {
     pub error: Option<String>,
     /// The whole last error, compared exactly. An empty string selects messages without an error.
     pub exact_error: Option<String>,
+    /// Only the copies in this destination's [branch](crate::fan_out).
+    pub destination: Option<String>,
 }
 
 impl Filter {
@@ -58,8 +60,18 @@ impl Filter {
     }
 
     fn arguments(&self) -> Vec<String> {
-        let Self { ids, state, aggregate, event_type, idempotency_key, since, until, error, exact_error } =
-            self;
+        let Self {
+            ids,
+            state,
+            aggregate,
+            event_type,
+            idempotency_key,
+            since,
+            until,
+            error,
+            exact_error,
+            destination,
+        } = self;
         let time = |at| humantime::format_rfc3339(clamp_time(at)).to_string();
         let options = [
             ("state", state.map(|state| state.to_string())),
@@ -70,6 +82,7 @@ impl Filter {
             ("until", until.map(time)),
             ("error", error.clone()),
             ("exact-error", exact_error.clone()),
+            ("destination", destination.clone()),
         ];
         let options = options.into_iter().filter_map(|(name, value)| {
             let value = value?;

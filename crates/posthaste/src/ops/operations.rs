@@ -12,11 +12,14 @@ use super::finding::Finding;
 use super::plan::Plan;
 use super::ranking::{self, BlockingKey, ErrorGroup, Ranking};
 use super::repair::Repair;
-use super::scanner::{Limits, Reader};
+use super::scanner::{Limits, Part};
 use super::search::{self, Search, SearchPage};
+use crate::fan_out::Branches;
 use crate::{Admin, Error, Key, MessageId, Route};
 
 /// Search, explanation and repair for one outbox. Cheap to clone.
+///
+/// They cover its [branches](crate::fan_out) too, so a message can appear once for each destination.
 ///
 /// Tables are read in short queries, so a result is not a snapshot. All methods only read and are cancel safe.
 #[derive(Clone)]
@@ -58,7 +61,7 @@ impl Operations {
     /// [`InvalidInput`](crate::ErrorKind::InvalidInput) for a zero limit, a NUL character in the filter or a reversed
     /// time range. Otherwise the store's error.
     pub async fn search(&self, search: &Search) -> Result<SearchPage, Error> {
-        search::run(self.reader(), search).await
+        search::run_all(&self.parts(&search.filter).await?, self.limits, search).await
     }
 
     /// Groups the matching dead letters by error and returns the `limit` largest groups.
@@ -66,7 +69,11 @@ impl Operations {
     /// # Errors
     /// As [`search`](Self::search). A state other than dead or cancelled is invalid.
     pub async fn dead_letters(&self, filter: &Filter, limit: usize) -> Result<Ranking<ErrorGroup>, Error> {
-        ranking::dead_letters(self.reader(), filter, limit).await
+        let mut rankings = Vec::new();
+        for part in self.parts(filter).await? {
+            rankings.push(ranking::dead_letters(part.reader(self.limits), filter, limit).await?);
+        }
+        Ok(Ranking::merge(rankings, limit, |group| group.count))
     }
 
     /// Returns the `limit` keys that have the most blocked messages.
@@ -74,7 +81,11 @@ impl Operations {
     /// # Errors
     /// The store's error.
     pub async fn blocking_keys(&self, limit: usize) -> Result<Ranking<BlockingKey>, Error> {
-        ranking::blocking_keys(self.reader(), &self.routes, limit).await
+        let (context, mut rankings) = (self.context().await?, Vec::new());
+        for part in self.parts(&Filter::default()).await? {
+            rankings.push(ranking::blocking_keys(part.reader(self.limits), &context, limit).await?);
+        }
+        Ok(Ranking::merge(rankings, limit, |key| key.blocked))
     }
 
     /// Explains the state of a message. Returns `None` if no message has this id.
@@ -82,7 +93,17 @@ impl Operations {
     /// # Errors
     /// The store's error.
     pub async fn explain(&self, id: MessageId) -> Result<Option<Explanation>, Error> {
-        explain::message(self.reader(), &self.routes, id).await
+        let (mut context, mut all) = (None, Vec::new());
+        for part in self.parts(&Filter::default()).await? {
+            let reader = part.reader(self.limits);
+            let Some(entry) = reader.find(Some(id)).await? else { continue };
+            let context = match &mut context {
+                Some(context) => context,
+                None => context.insert(self.context().await?),
+            };
+            all.push(explain::message(reader, context, entry).await?);
+        }
+        Ok(Explanation::merge(all))
     }
 
     /// Explains what the pending messages of a key wait for.
@@ -90,7 +111,11 @@ impl Operations {
     /// # Errors
     /// As [`search`](Self::search).
     pub async fn explain_key(&self, key: &Key) -> Result<Explanation, Error> {
-        explain::key(self.reader(), &self.routes, key).await
+        let (mut context, mut all) = (self.context().await?, Vec::new());
+        for part in self.parts(&Filter::default()).await? {
+            all.push(explain::key(part.reader(self.limits), &mut context, key).await?);
+        }
+        Explanation::merge(all).ok_or_else(|| unreachable!("the outbox itself is always a part"))
     }
 
     /// Lists what delays messages regardless of their key: pauses, missing relays and routes, and the failures that relays
@@ -99,7 +124,7 @@ impl Operations {
     /// # Errors
     /// The store's error.
     pub async fn explain_outbox(&self) -> Result<Vec<Finding>, Error> {
-        Ok(Context::load(&*self.admin, &self.routes).await?.outbox_findings())
+        Ok(self.context().await?.outbox_findings())
     }
 
     /// Finds the messages that a repair would change, without changing them. `progress` receives the number found so far.
@@ -108,7 +133,7 @@ impl Operations {
     /// As [`search`](Self::search). A state to which the action does not apply is invalid, and so is a filter that selects
     /// more than [`Plan::MAX_MESSAGES`].
     pub async fn plan(&self, repair: &Repair, progress: impl FnMut(u64) + Send) -> Result<Plan, Error> {
-        Plan::new(self.admin.clone(), self.limits, repair, progress).await
+        Plan::new(self.parts(&repair.filter).await?, self.limits, repair, progress).await
     }
 
     /// Creates a counter for estimating the enqueue rate.
@@ -116,8 +141,21 @@ impl Operations {
         EnqueueCounter { admin: self.admin.clone(), mark: None }
     }
 
-    fn reader(&self) -> Reader<'_> {
-        Reader::new(&*self.admin, self.limits)
+    async fn context(&self) -> Result<Context<'_>, Error> {
+        Context::load(&Branches::new(self.admin.clone()), &self.routes).await
+    }
+
+    /// The outbox and then its branches, as far as the filter allows. A message moves in that direction, so reading them in
+    /// this order misses none.
+    async fn parts(&self, filter: &Filter) -> Result<Vec<Part>, Error> {
+        filter.check()?;
+        let branches = Branches::new(self.admin.clone()).all().await?.into_iter();
+        let branches =
+            branches.map(|branch| Part { admin: branch.admin, destination: Some(branch.destination) });
+        let parts = [Part { admin: self.admin.clone(), destination: None }].into_iter().chain(branches);
+        Ok(parts
+            .filter(|part| filter.destination.is_none() || part.destination == filter.destination)
+            .collect())
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::Arc;
+use std::ops::Range;
 
 use super::filter::Filter;
 use super::repair::Repair;
-use super::scanner::{Limits, Reader};
+use super::scanner::{Limits, Part, Reader};
 use crate::admin::{Action, Entry, Target};
-use crate::{Admin, Error, MessageId, State};
+use crate::{Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;
 const SAMPLE_SIZE: usize = 10;
@@ -30,7 +30,10 @@ pub struct Skipped {
 /// The list is fixed, so each message is changed at most once, and messages that match only later are not changed.
 #[non_exhaustive]
 pub struct Plan {
-    admin: Arc<dyn Admin>,
+    /// The outbox and its branches.
+    parts: Vec<Part>,
+    /// The index of a part and its range of `targets`, in ascending order of the ranges.
+    segments: Vec<(usize, Range<usize>)>,
     action: Action,
     /// In the order of application. The dead messages come last.
     targets: Vec<Target>,
@@ -51,14 +54,14 @@ impl Plan {
     pub const MAX_MESSAGES: usize = 20_000_000;
 
     pub(super) async fn new(
-        admin: Arc<dyn Admin>,
+        parts: Vec<Part>,
         limits: Limits,
         repair: &Repair,
         mut progress: impl FnMut(u64) + Send,
     ) -> Result<Self, Error> {
-        let reader = Reader::new(&*admin, limits);
         let mut plan = Self {
-            admin: admin.clone(),
+            parts: parts.clone(),
+            segments: Vec::new(),
             action: repair.action,
             targets: Vec::new(),
             dead: 0,
@@ -69,28 +72,35 @@ impl Plan {
             done: 0,
             changed: 0,
         };
-        let (limit, mut blocked) = (repair.limit.unwrap_or(usize::MAX), Blocked::new());
+        let mut limits_left = vec![repair.limit.unwrap_or(usize::MAX); parts.len()];
         for state in repair.states()? {
-            let (filter, first) =
-                (Filter { state: Some(state), ..repair.filter.clone() }, plan.targets.len());
-            let mut scanner = reader.scan(&filter).await?;
-            scanner.request.older_than = repair.older_than;
-            while !scanner.is_finished && plan.targets.len() < limit {
-                let mut rows = scanner.step().await?;
-                rows.retain(|(_, entry)| repair.applies_to(entry));
-                rows.sort_unstable_by_key(|(_, entry)| entry.order());
-                rows.truncate(limit - plan.targets.len());
-                rows.into_iter().try_for_each(|(_, entry)| plan.add(entry, &mut blocked))?;
-                progress(plan.total());
+            let filter = Filter { state: Some(state), ..repair.filter.clone() };
+            for (index, (part, left)) in parts.iter().zip(&mut limits_left).enumerate() {
+                let (reader, first, mut blocked) = (part.reader(limits), plan.targets.len(), Blocked::new());
+                let (mut scanner, in_flight) = (reader.scan(&filter).await?, plan.in_flight);
+                scanner.request.older_than = repair.older_than;
+                while !scanner.is_finished && *left > 0 {
+                    let mut rows = scanner.step().await?;
+                    rows.retain(|(_, entry)| repair.applies_to(entry));
+                    rows.sort_unstable_by_key(|(_, entry)| entry.order());
+                    rows.truncate(*left);
+                    *left -= rows.len();
+                    rows.into_iter().try_for_each(|(_, entry)| plan.add(entry, &mut blocked))?;
+                    progress(plan.total());
+                }
+                plan.targets[first..].sort_unstable();
+                plan.assess(reader, first, blocked).await?;
+                if plan.in_flight > in_flight && part.admin.stats(Some(0)).await?.lanes_leased == 0 {
+                    plan.in_flight = in_flight;
+                }
+                if plan.action == Action::Cancel {
+                    // Cancelling a blocker first would release the messages that later batches are to cancel.
+                    plan.targets[first..].reverse();
+                }
+                plan.segments.push((index, first..plan.targets.len()));
             }
-            plan.targets[first..].sort_unstable();
         }
-        plan.assess(reader, blocked).await?;
-        plan.find_skipped(reader, repair).await?;
-        if plan.action == Action::Cancel {
-            // Cancelling a blocker first would release the messages that later batches are to cancel.
-            plan.targets.reverse();
-        }
+        plan.find_skipped(limits, repair).await?;
         Ok(plan)
     }
 
@@ -113,34 +123,34 @@ impl Plan {
         Ok(())
     }
 
-    /// Counts the messages on which the repair may not have the intended effect.
-    async fn assess(&mut self, reader: Reader<'_>, blocked: Blocked) -> Result<(), Error> {
+    /// Counts the messages from `first` on for which the repair may not have the intended effect.
+    async fn assess(&mut self, reader: Reader<'_>, first: usize, blocked: Blocked) -> Result<(), Error> {
         let ids: Vec<_> = blocked.keys().copied().collect();
         for entry in reader.lookup(&ids, None).await? {
             let count = blocked.get(&entry.info.id).copied().unwrap_or_default();
             match (self.action, entry.info.state == State::Ready) {
                 // Relays read a due message together with its successors.
                 (Action::Cancel, true) => self.in_flight += count,
-                (Action::Retry, false) if self.targets.binary_search(&target(&entry)).is_err() => {
+                (Action::Retry, false) if self.targets[first..].binary_search(&target(&entry)).is_err() => {
                     self.still_blocked += count;
                 }
                 _ => {}
             }
         }
-        if self.in_flight > 0 && self.admin.stats(Some(0)).await?.lanes_leased == 0 {
-            self.in_flight = 0;
-        }
         Ok(())
     }
 
-    async fn find_skipped(&mut self, reader: Reader<'_>, repair: &Repair) -> Result<(), Error> {
+    async fn find_skipped(&mut self, limits: Limits, repair: &Repair) -> Result<(), Error> {
         if repair.filter.ids.is_empty() {
             return Ok(());
         }
         let mut seen: HashSet<_> = self.targets.iter().map(|target| target.id).collect();
         let ids: Vec<_> = repair.filter.ids.iter().copied().filter(|id| seen.insert(*id)).collect();
-        let entries: HashMap<_, _> =
-            reader.lookup(&ids, None).await?.into_iter().map(|entry| (entry.info.id, entry)).collect();
+        let mut entries = HashMap::new();
+        for part in &self.parts {
+            let found = part.reader(limits).lookup(&ids, None).await?;
+            entries.extend(found.into_iter().map(|entry| (entry.info.id, entry)));
+        }
         self.skipped.extend(ids.into_iter().map(|id| match entries.get(&id) {
             Some(entry) => Skipped { id, state: Some(entry.info.state), reason: repair.skip_reason(entry) },
             None => Skipped { id, state: None, reason: "was not found".to_owned() },
@@ -219,17 +229,33 @@ impl Plan {
     /// # Cancel safety
     /// The batch is applied completely or not at all. The next call repeats it.
     pub async fn apply_batch(&mut self, max_rows: usize) -> Result<u64, Error> {
-        let first_dead = self.targets.len() - self.dead;
-        let (action, end) = match self.action {
-            _ if self.is_finished() => return Ok(0),
-            Action::Purge if self.done < first_dead => (Action::Purge, first_dead),
-            Action::Purge => (Action::Discard, self.targets.len()),
-            action => (action, self.targets.len()),
+        let Some((index, segment)) = self.segments.iter().find(|(_, segment)| segment.contains(&self.done))
+        else {
+            return Ok(0);
         };
-        let end = end.min(self.done + max_rows.clamp(1, MAX_BATCH));
-        let changed = self.admin.repair_messages(action, &self.targets[self.done..end]).await?;
+        let is_dead = self.done >= self.targets.len() - self.dead;
+        let action = if self.action == Action::Purge && is_dead { Action::Discard } else { self.action };
+        let end = segment.end.min(self.done + max_rows.clamp(1, MAX_BATCH));
+        let (part, targets) = (&self.parts[*index], &self.targets[self.done..end]);
+        let mut changed = part.admin.repair_messages(action, targets).await?;
+        if action == Action::Cancel && part.destination.is_none() && changed < targets.len() as u64 {
+            changed += self.cancel_moved(targets).await?;
+        }
         self.done = end;
         self.changed += changed;
+        Ok(changed)
+    }
+
+    /// Cancels the copies of messages that have moved into branches since they were selected.
+    async fn cancel_moved(&self, targets: &[Target]) -> Result<u64, Error> {
+        let (ids, mut changed) = (Vec::from_iter(targets.iter().map(|target| target.id)), 0);
+        for branch in self.parts.iter().filter(|part| part.destination.is_some()) {
+            let copies = branch.reader(Limits::UNTIMED).lookup(&ids, None).await?;
+            let pending: Vec<_> = copies.iter().filter(|entry| entry.is_pending()).map(target).collect();
+            if !pending.is_empty() {
+                changed += branch.admin.repair_messages(Action::Cancel, &pending).await?;
+            }
+        }
         Ok(changed)
     }
 

@@ -9,7 +9,7 @@ use super::filter::{Filter, StateFilter};
 use super::finding::Finding;
 use super::scanner::Reader;
 use crate::admin::Entry;
-use crate::{Error, Key, MessageId, Route};
+use crate::{Error, Key, MessageId};
 
 /// The largest groups of messages.
 #[derive(Debug, Clone)]
@@ -37,6 +37,8 @@ pub struct ErrorGroup {
     pub last_at: SystemTime,
     /// The oldest of them.
     pub example: MessageId,
+    /// The destination in whose [branch](crate::fan_out) they are.
+    pub destination: Option<String>,
 }
 
 /// A key with blocked messages.
@@ -51,6 +53,18 @@ pub struct BlockingKey {
     pub blocker: Entry,
     /// Why the blocker is not published.
     pub finding: Finding,
+}
+
+impl<T> Ranking<T> {
+    /// Combines the rankings of an outbox and its branches.
+    pub(super) fn merge(rankings: Vec<Self>, limit: usize, size: impl Fn(&T) -> u64) -> Self {
+        let (total, timed_out) =
+            (rankings.iter().map(|it| it.total).sum(), rankings.iter().any(|it| it.timed_out));
+        let mut items: Vec<_> = rankings.into_iter().flat_map(|it| it.items).collect();
+        items.sort_by_key(|item| Reverse(size(item)));
+        items.truncate(limit);
+        Self { items, total, timed_out }
+    }
 }
 
 pub(super) async fn dead_letters(
@@ -73,6 +87,7 @@ pub(super) async fn dead_letters(
             first_at: at,
             last_at: at,
             example: info.id,
+            destination: reader.destination.map(str::to_owned),
         };
         let group = groups.entry(info.last_error.unwrap_or_default()).or_insert_with_key(new);
         group.count += 1;
@@ -88,7 +103,7 @@ pub(super) async fn dead_letters(
 
 pub(super) async fn blocking_keys(
     reader: Reader<'_>,
-    routes: &[Route],
+    context: &Context<'_>,
     limit: usize,
 ) -> Result<Ranking<BlockingKey>, Error> {
     let mut counts = HashMap::<MessageId, u64>::new();
@@ -98,7 +113,6 @@ pub(super) async fn blocking_keys(
     let mut ids: Vec<_> = counts.keys().copied().collect();
     ids.sort_by_cached_key(|id| (Reverse(counts[id]), *id));
     ids.truncate(limit);
-    let context = Context::load(reader.admin, routes).await?;
     // A blocker may have been published since the scan.
     let blockers =
         reader.lookup(&ids, None).await?.into_iter().filter(|entry| entry.is_pending() || entry.parks_key);

@@ -14,7 +14,7 @@ pub struct Repair {
     pub action: Action,
     /// The messages. An empty filter selects all to which the action applies.
     pub filter: Filter,
-    /// The maximum number of messages. The oldest are selected.
+    /// The maximum number of messages in the outbox, and in each of its branches. The oldest are selected.
     pub limit: Option<usize>,
     /// Only messages that were settled longer ago than this. Must not be zero.
     pub older_than: Option<Duration>,

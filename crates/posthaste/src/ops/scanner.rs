@@ -1,6 +1,7 @@
 //! Reads the rows that match a filter, in bounded steps.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -24,17 +25,41 @@ impl Limits {
     pub(super) const UNTIMED: Self = Self { time: Duration::MAX, rows: 32_000 };
 }
 
+/// The outbox or one of its branches.
+#[derive(Clone)]
+pub(super) struct Part {
+    pub(super) admin: Arc<dyn Admin>,
+    /// Set for a branch.
+    pub(super) destination: Option<String>,
+}
+
+impl Part {
+    pub(super) fn reader(&self, limits: Limits) -> Reader<'_> {
+        Reader { destination: self.destination.as_deref(), ..Reader::new(&*self.admin, limits) }
+    }
+}
+
 /// The store and the time budget of one operation.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a> {
     pub(super) admin: &'a dyn Admin,
+    /// Set if the store is that of a branch.
+    pub(super) destination: Option<&'a str>,
     limits: Limits,
     started: Instant,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(admin: &'a dyn Admin, limits: Limits) -> Self {
-        Self { admin, limits, started: Instant::now() }
+        Self { admin, destination: None, limits, started: Instant::now() }
+    }
+
+    async fn scan_messages(self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        let mut page = self.admin.scan_messages(request).await?;
+        for (_, entry) in &mut page.rows {
+            entry.destination = self.destination.map(str::to_owned);
+        }
+        Ok(page)
     }
 
     /// The messages with these ids, each once, in no particular order.
@@ -48,7 +73,7 @@ impl<'a> Reader<'a> {
         for chunk in ids.chunks(IDS_PER_QUERY) {
             let source = Source::Ids(chunk.to_vec());
             let request = ScanRequest { source, rows: IDS_PER_QUERY, older_than, ..ScanRequest::default() };
-            let page = self.admin.scan_messages(&request).await?;
+            let page = self.scan_messages(&request).await?;
             entries.extend(page.rows.into_iter().map(|(_, entry)| entry));
         }
         Ok(entries)
@@ -133,7 +158,7 @@ impl Scanner<'_> {
             Source::Ids(ids) => {
                 ScanPage::by_sequence(request, self.reader.lookup(ids, request.older_than).await?, None)
             }
-            _ => self.reader.admin.scan_messages(request).await?,
+            _ => self.reader.scan_messages(request).await?,
         };
         self.examined = self.examined.saturating_add(request.rows);
         self.is_finished = edge.is_none();

@@ -1,10 +1,11 @@
 //! Search with keyset paging.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use super::filter::Filter;
-use super::scanner::{Reader, Scanner};
+use super::scanner::{Limits, Part, Reader, Scanner};
 use crate::admin::Entry;
 use crate::{Error, Position};
 
@@ -60,13 +61,29 @@ pub struct Cursor {
     after: Option<Position>,
     /// Within a segment that was sorted into publishing order: its last scan key, and the last message returned.
     segment: Option<(Position, Position)>,
+    /// In an outbox with branches, the cursor of each part instead. The outbox itself has an empty name. A part without an
+    /// entry starts at its beginning, and one with `None` has no more matches.
+    parts: BTreeMap<String, Option<Cursor>>,
+}
+
+impl Cursor {
+    fn at(after: Option<Position>, segment: Option<(Position, Position)>) -> Self {
+        Self { after, segment, parts: BTreeMap::new() }
+    }
+
+    fn of_parts(parts: BTreeMap<String, Option<Self>>) -> Self {
+        Self { parts, ..Self::at(None, None) }
+    }
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let positions = self.after.into_iter().chain(self.segment.into_iter().flat_map(<[_; 2]>::from));
         let parts: Vec<_> = positions.map(|at| format!("{:x}-{:032x}", at.major, at.minor)).collect();
-        f.write_str(&parts.join("_"))
+        f.write_str(&parts.join("_"))?;
+        self.parts.iter().try_for_each(|(name, cursor)| {
+            write!(f, "p~{name}~{}~", cursor.as_ref().map(Self::to_string).unwrap_or_default())
+        })
     }
 }
 
@@ -79,13 +96,65 @@ impl FromStr for Cursor {
             let major = u64::from_str_radix(major, 16).ok()?.cast_signed();
             Some(Position { major, minor: u128::from_str_radix(minor, 16).ok()? })
         };
+        let fields: Vec<_> = text.trim().split('~').collect();
+        if let ([_, ..], [""]) = fields.as_chunks::<3>() {
+            let part = |[_, name, cursor]: &[&str; 3]| {
+                Ok(((*name).to_owned(), (!cursor.is_empty()).then(|| cursor.parse()).transpose()?))
+            };
+            return fields.as_chunks().0.iter().map(part).collect::<Result<_, _>>().map(Self::of_parts);
+        }
         match text.trim().splitn(3, '_').map(position).collect::<Option<Vec<_>>>().as_deref() {
-            Some(&[after]) => Ok(Self { after: Some(after), segment: None }),
-            Some(&[end, last]) => Ok(Self { after: None, segment: Some((end, last)) }),
-            Some(&[after, end, last]) => Ok(Self { after: Some(after), segment: Some((end, last)) }),
+            Some(&[after]) => Ok(Self::at(Some(after), None)),
+            Some(&[end, last]) => Ok(Self::at(None, Some((end, last)))),
+            Some(&[after, end, last]) => Ok(Self::at(Some(after), Some((end, last)))),
             _ => Err(Error::invalid_input("invalid cursor; use the one that the previous page returned")),
         }
     }
+}
+
+/// Searches the parts one after another, and merges their matches by time without changing the order within a part.
+pub(super) async fn run_all(parts: &[Part], limits: Limits, search: &Search) -> Result<SearchPage, Error> {
+    if let [only] = parts {
+        return run(only.reader(limits), search).await;
+    }
+    let mut positions = search.after.clone().map(|cursor| cursor.parts).unwrap_or_default();
+    let mut pages = Vec::new();
+    for part in parts {
+        let name = part.destination.clone().unwrap_or_default();
+        if positions.get(&name).is_none_or(Option::is_some) {
+            let own = Search { after: positions.get(&name).cloned().flatten(), ..search.clone() };
+            pages.push((name, run(part.reader(limits), &own).await?, 0));
+        }
+    }
+    let (mut messages, mut cursors) = (Vec::new(), Vec::new());
+    while messages.len() < search.limit {
+        let heads = pages.iter_mut().filter(|(_, page, taken)| *taken < page.messages.len());
+        let Some((name, page, taken)) = heads.min_by(|(_, a, from_a), (_, b, from_b)| {
+            let [a, b] =
+                [&a.messages[*from_a].info, &b.messages[*from_b].info].map(|it| (it.enqueued_at, it.id));
+            if search.newest_first { b.cmp(&a) } else { a.cmp(&b) }
+        }) else {
+            break;
+        };
+        messages.push(page.messages[*taken].clone());
+        positions.insert(name.clone(), Some(page.cursors[*taken].clone()));
+        cursors.push(Cursor::of_parts(positions.clone()));
+        *taken += 1;
+    }
+    let mut has_more = false;
+    for (name, page, taken) in &pages {
+        has_more |= *taken < page.messages.len() || page.next.is_some();
+        if *taken == page.messages.len() {
+            positions.insert(name.clone(), page.next.clone());
+        }
+    }
+    Ok(SearchPage {
+        messages,
+        cursors,
+        next: has_more.then(|| Cursor::of_parts(positions)),
+        timed_out: pages.iter().any(|(_, page, _)| page.timed_out),
+        suggested_index: pages.iter().find_map(|(_, page, _)| page.suggested_index),
+    })
 }
 
 pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPage, Error> {
@@ -106,7 +175,7 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
             found.extend(sorted_segment(&mut scanner, segment.take()).await?);
         } else {
             let rows = scanner.step().await?.into_iter();
-            found.extend(rows.map(|(key, entry)| (Cursor { after: Some(key), segment: None }, entry)));
+            found.extend(rows.map(|(key, entry)| (Cursor::at(Some(key), None), entry)));
         }
     }
     let has_more = found.len() > search.limit;
@@ -114,7 +183,7 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
     found.truncate(search.limit);
     let next = match found.last() {
         Some((cursor, _)) if has_more => Some(cursor.clone()),
-        _ => timed_out.then_some(Cursor { after: scanner.request.after, segment: None }),
+        _ => timed_out.then_some(Cursor::at(scanner.request.after, None)),
     };
     let (cursors, messages) = found.into_iter().unzip();
     Ok(SearchPage {
@@ -150,8 +219,5 @@ async fn sorted_segment(
         });
     }
     rows.sort_unstable_by(|a, b| scanner.request.compare(a.1.order(), b.1.order()));
-    Ok(rows
-        .into_iter()
-        .map(|(_, entry)| (Cursor { after, segment: Some((end, entry.order())) }, entry))
-        .collect())
+    Ok(rows.into_iter().map(|(_, entry)| (Cursor::at(after, Some((end, entry.order()))), entry)).collect())
 }

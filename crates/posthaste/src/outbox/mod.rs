@@ -8,7 +8,7 @@ mod due;
 mod failure;
 mod inbox;
 mod mysql;
-mod name;
+pub(crate) mod name;
 mod postgres;
 mod script;
 mod sqlite;

@@ -32,7 +32,7 @@ pub trait Publisher: Send + Sync + 'static {
     /// Publishes one record. The relay calls it concurrently, but never for two records of the same key.
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError>;
 
-    /// The batches that [`publish_batch`](Self::publish_batch) takes. The relay asks once, when it is built. With the
+    /// The batches that [`publish_batch`](Self::publish_batch) takes. The relay asks only before it starts. With the
     /// default, `None`, it publishes one record at a time.
     fn batching(&self) -> Option<Batching> {
         None

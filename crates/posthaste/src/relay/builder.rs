@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::config::Config;
+use super::blueprint::Blueprint;
 use super::destination::Destination;
-use super::driver::{self, Shared};
 use super::engine::protocol::Goal;
 use super::events::{Hooks, Observer, Sampling};
-use super::group::{Member, RelayGroup};
+use super::group::RelayGroup;
 use super::handle::RelayHandle;
-use super::routing::Routing;
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use super::snapshot::Summary;
+use super::{routing, runner};
 use crate::admin::Admin;
 use crate::error::Error;
+use crate::fan_out::Branches;
 use crate::glob::Glob;
 use crate::health::DEFAULT_DESTINATION;
 use crate::publisher::{FailureClass, PublishError, Publisher};
@@ -50,7 +50,8 @@ use crate::store::Store;
 /// # Ok(()) }
 /// ```
 pub struct Relay {
-    shared: Arc<Shared>,
+    blueprint: Arc<Blueprint>,
+    handle: RelayHandle,
 }
 
 impl Relay {
@@ -71,7 +72,7 @@ impl Relay {
 
     /// A handle to stop the relay and to read its state.
     pub fn handle(&self) -> RelayHandle {
-        RelayHandle { shared: self.shared.clone() }
+        self.handle.clone()
     }
 
     /// Runs until `shutdown` completes. It then finishes and settles what is in flight, within the drain timeout, and
@@ -86,7 +87,7 @@ impl Relay {
     /// only when the lease expires. Use `shutdown` or the handle instead.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Summary, Error> {
         let handle = self.handle();
-        let run = driver::run(self.shared, Goal::UntilStopped);
+        let run = runner::run(self.blueprint, self.handle, Goal::UntilStopped);
         tokio::pin!(run, shutdown);
         tokio::select! {
             biased;
@@ -107,7 +108,7 @@ impl Relay {
     /// # Cancel safety
     /// As [`run_until`](Self::run_until).
     pub async fn drain(self) -> Result<Summary, Error> {
-        driver::run(self.shared, Goal::Drain).await
+        runner::run(self.blueprint, self.handle, Goal::Drain).await
     }
 
     /// Runs one round: acquires free lanes, publishes and settles up to 2,048 messages, and releases the lanes.
@@ -118,13 +119,13 @@ impl Relay {
     /// # Cancel safety
     /// As [`run_until`](Self::run_until).
     pub async fn run_once(self) -> Result<Summary, Error> {
-        driver::run(self.shared, Goal::OneRound).await
+        runner::run(self.blueprint, self.handle, Goal::OneRound).await
     }
 }
 
 impl std::fmt::Debug for Relay {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Relay").field("settings", &self.shared.config.settings).finish_non_exhaustive()
+        f.debug_struct("Relay").field("settings", &self.blueprint.settings).finish_non_exhaustive()
     }
 }
 
@@ -183,7 +184,8 @@ impl RelayBuilder {
         self.route_by(Route::to(destination).event_type(event_type))
     }
 
-    /// Like [`route`](Self::route), but can also match on the aggregate type.
+    /// Like [`route`](Self::route), but can also match on the aggregate type and on headers, and name several
+    /// destinations.
     pub fn route_by(mut self, route: Route) -> Self {
         self.routes.push(route);
         self
@@ -224,6 +226,13 @@ impl RelayBuilder {
     /// Default: `false`.
     pub fn fixed_concurrency(mut self, is_fixed: bool) -> Self {
         self.settings.fixed_concurrency = is_fixed;
+        self
+    }
+
+    /// Adds the header `x-outbox-position` to each message, so that a consumer can discard stale ones. It is an integer that
+    /// ascends within a key, has gaps, and is the same at every delivery. Default: `false`.
+    pub fn send_position(mut self, sends: bool) -> Self {
+        self.settings.send_position = sends;
         self
     }
 
@@ -354,7 +363,7 @@ impl RelayBuilder {
     /// `admin` is normally the relay's store. Counting runs in the background and stops at 100,000 messages per state. A
     /// short [`drain`](Relay::drain) can end before the first sample.
     pub fn sample_pending(mut self, admin: Arc<dyn Admin>, interval: Duration) -> Self {
-        self.hooks.sampling = Some(Sampling { admin, interval });
+        self.hooks.sampling = Some(Sampling { admin: Arc::new(Branches::new(admin)), interval });
         self
     }
 
@@ -409,11 +418,11 @@ impl RelayBuilder {
             group,
             is_one_of_several,
         } = self;
-        let (destinations, routing) = match publisher {
+        let destinations = match publisher {
             Some(publisher) if destinations.is_empty() && routes.is_empty() => {
                 let mut only = Destination::elsewhere(DEFAULT_DESTINATION);
                 only.publisher = Some(publisher);
-                (vec![only], Routing::default())
+                vec![only]
             }
             Some(_) => {
                 let message = "the relay has both a single publisher and destinations or routes: choose one";
@@ -424,20 +433,25 @@ impl RelayBuilder {
             }
             None => {
                 check_destinations(&destinations, &settings)?;
-                let routing = Routing::new(routes, &destinations)?;
-                (destinations, routing)
+                routing::check(&routes, &destinations)?;
+                destinations
             }
         };
-        let (destinations, publishers): (Vec<_>, _) =
-            destinations.into_iter().filter_map(|one| one.resolve(&settings)).unzip();
         for one in &destinations {
-            one.batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
+            let batching = one.publisher.as_ref().and_then(Publisher::batching);
+            batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
         let is_one_of_several = is_one_of_several || group.is_some();
         let outbox = outbox.map(|name| Arc::new(Origin { name, is_one_of_several }));
-        let config = Config { settings, destinations, routing, outbox, member: Member::new(group) };
-        let shared = Shared::new(config, store, publishers, hooks);
-        Ok(Relay { shared: Arc::new(shared) })
+        let blueprint =
+            Blueprint { store, destinations, routes, settings, hooks: Arc::new(hooks), outbox, group };
+        if !blueprint.required_branches().is_empty() && blueprint.store.fan_out().is_none() {
+            return Err(Error::invalid_input(
+                "the routes need fan-out, which the relay's store does not support",
+            ));
+        }
+        let handle = RelayHandle::new(blueprint.direct([].into()));
+        Ok(Relay { blueprint: Arc::new(blueprint), handle })
     }
 }
 

@@ -21,7 +21,7 @@ const MAX_NAME_CHARS: usize = 64;
 ///
 /// Destinations do not block each other: each has its own concurrency limit, rate limit, retry policy, timeout, circuit
 /// breaker and share of the relay's buffer. Only per-key order spans destinations: a message waits for earlier messages
-/// of its key, whatever their destination.
+/// of its key, whatever their destination. A message in a [branch](crate::fan_out) holds up only that branch.
 ///
 /// ```
 /// use std::time::Duration;
@@ -33,6 +33,7 @@ const MAX_NAME_CHARS: usize = 64;
 ///     .rate_limit(50, Duration::from_secs(1))
 ///     .retry(RetryPolicy::fixed(Duration::from_mins(1)).max_attempts(30));
 /// ```
+#[derive(Clone)]
 #[must_use]
 pub struct Destination {
     pub(super) name: String,
@@ -45,6 +46,8 @@ pub struct Destination {
     publish_timeout: Option<Duration>,
     grace_period: Option<Duration>,
     fixed_concurrency: Option<bool>,
+    send_position: Option<bool>,
+    pub(super) has_branch: bool,
 }
 
 impl Destination {
@@ -67,6 +70,8 @@ impl Destination {
             publish_timeout: None,
             grace_period: None,
             fixed_concurrency: None,
+            send_position: None,
+            has_branch: false,
         }
     }
 
@@ -114,6 +119,19 @@ impl Destination {
         self
     }
 
+    /// See [`RelayBuilder::send_position`](super::RelayBuilder::send_position). Default: the relay's.
+    pub fn send_position(mut self, sends: bool) -> Self {
+        self.send_position = Some(sends);
+        self
+    }
+
+    /// Gives the destination a [branch](crate::fan_out), even if no route lists it with others. Its messages then hold up
+    /// no other destination. It also needs no route, so it can receive what is left in its branch. Default: `false`.
+    pub fn branch(mut self, has_branch: bool) -> Self {
+        self.has_branch = has_branch;
+        self
+    }
+
     pub(super) fn check(&self) -> Result<(), Error> {
         let name = &self.name;
         let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
@@ -155,6 +173,7 @@ impl Destination {
             grace_period: self.grace_period.unwrap_or(settings.grace_period),
             latency_limit: latency_limit.map(|limit| limit.min(publish_timeout)),
             batching: publisher.batching(),
+            send_position: self.send_position.unwrap_or(settings.send_position),
             instance: publisher.instance(),
             targets: Targets(publisher.clone()),
         };
@@ -180,6 +199,7 @@ pub(super) struct DestinationConfig {
     /// Set if concurrency adapts.
     pub(super) latency_limit: Option<Duration>,
     pub(super) batching: Option<Batching>,
+    pub(super) send_position: bool,
     /// Identifies the publisher within the process.
     pub(super) instance: usize,
     pub(super) targets: Targets,

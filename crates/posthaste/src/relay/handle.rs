@@ -1,6 +1,6 @@
 //! The handle that controls a running relay.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::driver::{Shared, Stop};
 use super::snapshot::{Snapshot, Summary};
@@ -8,18 +8,57 @@ use super::snapshot::{Snapshot, Summary};
 /// Stops a relay and reads its state. Clones refer to the same relay.
 #[derive(Clone)]
 pub struct RelayHandle {
-    pub(super) shared: Arc<Shared>,
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    /// The part for the outbox, and then those for its branches.
+    parts: Vec<Arc<Shared>>,
+    /// The totals of the parts that were replaced.
+    earlier: Summary,
+    stop: Stop,
 }
 
 impl RelayHandle {
+    pub(super) fn new(part: Arc<Shared>) -> Self {
+        let state = State { parts: vec![part], earlier: Summary::default(), stop: Stop::No };
+        Self { state: Arc::new(Mutex::new(state)) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn parts(&self) -> Vec<Arc<Shared>> {
+        self.state().parts.clone()
+    }
+
+    /// Replaces the parts, which are not running. An earlier request to stop applies to the new ones.
+    pub(super) fn replace(&self, parts: Vec<Arc<Shared>>) {
+        let mut state = self.state();
+        parts.iter().for_each(|part| part.request_stop(state.stop));
+        state.earlier = state.summary();
+        state.parts = parts;
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.state().stop != Stop::No
+    }
+
+    fn request_stop(&self, urgency: Stop) {
+        let mut state = self.state();
+        state.stop = state.stop.max(urgency);
+        state.parts.iter().for_each(|part| part.request_stop(urgency));
+    }
+
     /// Stops the relay after it has finished and settled what is in flight.
     pub fn stop(&self) {
-        self.shared.request_stop(Stop::Gracefully);
+        self.request_stop(Stop::Gracefully);
     }
 
     /// Stops the relay immediately. The next relay may publish what was in flight again.
     pub fn abandon(&self) {
-        self.shared.request_stop(Stop::Now);
+        self.request_stop(Stop::Now);
     }
 
     /// Abandons the relay of an outbox that is gone, without logging the errors that follow. Returns `false` if the relay has
@@ -27,24 +66,26 @@ impl RelayHandle {
     #[doc(hidden)]
     pub fn discard(&self) -> bool {
         self.abandon();
-        self.shared.set_missing()
+        let parts = self.parts();
+        parts[1..].iter().for_each(|branch| _ = branch.set_missing());
+        parts[0].set_missing()
     }
 
     /// The relay's polling interval while it is idle.
     #[doc(hidden)]
     pub fn idle_poll(&self) -> std::time::Duration {
-        self.shared.config.settings.idle_poll
+        self.state().parts[0].config.settings.idle_poll
     }
 
     /// Whether producers can wake the relay, if its store supports that.
     #[doc(hidden)]
     pub fn receives_notifications(&self) -> Option<bool> {
-        self.shared.store.receives_notifications()
+        self.parts()[0].store.receives_notifications()
     }
 
     /// What the relay has done so far.
     pub fn summary(&self) -> Summary {
-        self.shared.summary()
+        self.state().summary()
     }
 
     /// Whether the relay's loop runs, its lease is valid, and its reads and settles succeed. A relay on standby, or one
@@ -55,7 +96,14 @@ impl RelayHandle {
 
     /// The current state of the relay's lease, lanes and destinations.
     pub fn snapshot(&self) -> Snapshot {
-        self.shared.snapshot()
+        let parts = self.parts();
+        parts[1..].iter().map(|part| part.snapshot()).fold(parts[0].snapshot(), Snapshot::add)
+    }
+}
+
+impl State {
+    fn summary(&self) -> Summary {
+        self.parts.iter().map(|part| part.summary()).fold(self.earlier, Summary::add)
     }
 }
 

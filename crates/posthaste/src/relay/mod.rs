@@ -1,10 +1,13 @@
 //! The relay: reads committed messages, publishes them in order per key, and settles the outcomes.
 //!
-//! `engine` makes the decisions and `driver` performs the I/O. The other modules are the public interface.
+//! `engine` makes the decisions and `driver` performs the I/O, for the outbox or for one of its branches. `blueprint`
+//! builds these parts, `copier` fills the branches, and `runner` runs them. The other modules are the public interface.
 
+mod blueprint;
 mod builder;
 mod capacity;
 mod config;
+mod copier;
 mod destination;
 mod driver;
 mod engine;
@@ -13,6 +16,7 @@ mod group;
 mod handle;
 mod rate_limit;
 mod routing;
+mod runner;
 mod settings;
 mod snapshot;
 

@@ -24,19 +24,18 @@ pub(super) struct Routing {
 }
 
 impl Routing {
-    /// Resolves the routes. The served destinations are indexed in configuration order.
-    pub(super) fn new(routes: Vec<Route>, destinations: &[Destination]) -> Result<Self, Error> {
-        let served = || destinations.iter().filter(|destination| destination.publisher.is_some());
-        let resolve = |route: Route| match served().position(|destination| destination.name == route.to) {
-            Some(number) => Ok((route, Routed::To(number))),
-            None if destinations.iter().any(|one| one.name == route.to) => Ok((route, Routed::Elsewhere)),
-            None => Err(unknown(&route.to, destinations)),
+    /// Resolves each route to the served destination that `name_of` returns for it. They are indexed in the given order.
+    pub(super) fn new(
+        routes: &[Route],
+        destinations: &[Destination],
+        name_of: impl Fn(&Route) -> &str,
+    ) -> Self {
+        let resolve = |route: &Route| {
+            let mut served = destinations.iter().filter(|destination| destination.publisher.is_some());
+            let index = served.position(|destination| destination.name == name_of(route));
+            (route.clone(), index.map_or(Routed::Elsewhere, Routed::To))
         };
-        let routes: Vec<_> = routes.into_iter().map(resolve).collect::<Result<_, _>>()?;
-        if let Some(idle) = served().find(|one| routes.iter().all(|(route, _)| route.to != one.name)) {
-            return Err(Error::invalid_input(format!("no route refers to the destination `{}`", idle.name)));
-        }
-        Ok(Self { routes })
+        Self { routes: routes.iter().map(resolve).collect() }
     }
 
     /// Whether this relay may skip records.
@@ -48,15 +47,32 @@ impl Routing {
         if self.routes.is_empty() {
             return Routed::To(0);
         }
-        let (event_type, aggregate_type) = (&record.event_type, record.aggregate.aggregate_type());
-        let found =
-            self.routes.iter().find(|(route, _)| route.destination_for(event_type, aggregate_type).is_some());
-        found.map_or(Routed::Unrouted, |(_, routed)| *routed)
+        self.routes
+            .iter()
+            .find(|(route, _)| route.matches(record))
+            .map_or(Routed::Unrouted, |(_, routed)| *routed)
     }
 }
 
-fn unknown(to: &str, destinations: &[Destination]) -> Error {
-    let known: Vec<_> = destinations.iter().map(|one| format!("`{}`", one.name)).collect();
-    let known = known.join(", ");
-    Error::invalid_input(format!("a route refers to `{to}`, which is not one of the destinations: {known}"))
+/// Checks that the routes name known destinations, and that they use every served one.
+pub(super) fn check(routes: &[Route], destinations: &[Destination]) -> Result<(), Error> {
+    if routes.iter().any(|route| route.to.is_empty()) {
+        return Err(Error::invalid_input("a route has an empty list of destinations"));
+    }
+    let named = || routes.iter().flat_map(|route| &route.to);
+    if let Some(to) = named().find(|to| destinations.iter().all(|one| one.name != **to)) {
+        let known: Vec<_> = destinations.iter().map(|one| format!("`{}`", one.name)).collect();
+        let known = known.join(", ");
+        let text = format!("a route refers to `{to}`, which is not one of the destinations: {known}");
+        return Err(Error::invalid_input(text));
+    }
+    // One with a branch may still have messages to deliver.
+    let mut served = destinations.iter().filter(|one| one.publisher.is_some() && !one.has_branch);
+    match served.find(|one| named().all(|to| *to != one.name)) {
+        Some(idle) => {
+            Err(Error::invalid_input(format!("no route refers to the destination `{}`", idle.name)))
+        }
+        None if routes.is_empty() => Err(Error::invalid_input("the relay has destinations but no route")),
+        None => Ok(()),
+    }
 }

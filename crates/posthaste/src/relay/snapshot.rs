@@ -113,3 +113,43 @@ pub struct Summary {
     /// Outcomes that were not persisted when the relay stopped. Their records may be published again.
     pub unsettled: u64,
 }
+
+impl Summary {
+    pub(super) fn add(self, other: Self) -> Self {
+        Self {
+            published: self.published + other.published,
+            retried: self.retried + other.retried,
+            dead: self.dead + other.dead,
+            stale: self.stale + other.stale,
+            abandoned: self.abandoned + other.abandoned,
+            unsettled: self.unsettled + other.unsettled,
+        }
+    }
+}
+
+impl Snapshot {
+    /// Adds the state of a branch. The worse of two signs of health applies.
+    pub(super) fn add(mut self, other: Self) -> Self {
+        let older = |a: Option<Duration>, b: Option<Duration>| Some(a?.max(b?));
+        self.destinations.extend(other.destinations);
+        self.report.append(other.report);
+        Self {
+            ready: self.ready && other.ready,
+            store_error: self.store_error.or(other.store_error),
+            last_turn: older(self.last_turn, other.last_turn),
+            lease_left: self.lease_left.min(other.lease_left),
+            leases_lapsed: self.leases_lapsed + other.leases_lapsed,
+            lanes_lost: self.lanes_lost + other.lanes_lost,
+            lanes_held: self.lanes_held + other.lanes_held,
+            lanes_total: self.lanes_total + other.lanes_total,
+            last_read: self.last_read.into_iter().chain(other.last_read).min(),
+            last_settle: self.last_settle.into_iter().chain(other.last_settle).min(),
+            queued: self.queued + other.queued,
+            unsettled: self.unsettled + other.unsettled,
+            retries_known: self.retries_known + other.retries_known,
+            unrouted: self.unrouted + other.unrouted,
+            destinations: self.destinations,
+            report: self.report,
+        }
+    }
+}

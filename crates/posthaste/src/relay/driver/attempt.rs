@@ -12,10 +12,12 @@ use super::shared::Shared;
 use super::tasks::store_call;
 use crate::failpoint;
 use crate::publisher::{BatchOutcome, FailureClass, HANDLER_PANICKED, PublishError, Publisher, no_results};
-use crate::record::Record;
+use crate::record::{Record, SOURCE_POSITION};
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
 use crate::relay::group::PATIENCE;
 use crate::store::{BeginAttempt, RelayId};
+
+const POSITION_HEADER: &str = "x-outbox-position";
 
 pub(super) struct Attempted {
     pub(super) attempt: Attempt,
@@ -38,7 +40,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
         return Attempted { attempt, result, took: began.elapsed(), has_able_peer: None };
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
-    let restore = |it: &Attempt| it.record.restored().map_or_else(|| it.record.clone(), Arc::new);
+    let restore = |it: &Attempt| outgoing(&shared, it);
     let (record, followers) = (restore(&attempt), attempt.followers.iter().map(restore).collect::<Vec<_>>());
     let destination = &shared.config.destinations[attempt.dest];
     #[cfg(feature = "opentelemetry-0_33")]
@@ -72,6 +74,29 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
             Some(Box::pin(shared.peers.can_deliver(&shared.store, relay, &destination.name)).await);
     }
     Attempted { attempt, result, took, has_able_peer }
+}
+
+/// The record as its publisher receives it.
+fn outgoing(shared: &Shared, Attempt { record, dest, .. }: &Attempt) -> Arc<Record> {
+    let sends_position = shared.config.destinations[*dest].send_position;
+    if shared.role.is_copier(*dest) {
+        return record.clone();
+    }
+    if !sends_position && !shared.role.is_branch() {
+        return record.restored().map_or_else(|| record.clone(), Arc::new);
+    }
+    let mut stored = Record::clone(record);
+    let position = if shared.role.is_branch() {
+        stored.headers.remove(SOURCE_POSITION)
+    } else {
+        Some(stored.position.major.to_string())
+    };
+    let mut outgoing = stored.restored().unwrap_or(stored);
+    if let Some(position) = position.filter(|_| sends_position) {
+        outgoing.headers.retain(|name, _| !name.eq_ignore_ascii_case(POSITION_HEADER));
+        outgoing.headers.insert(POSITION_HEADER.to_owned(), position);
+    }
+    Arc::new(outgoing)
 }
 
 fn may_count_in_outage(result: &AttemptResult) -> bool {

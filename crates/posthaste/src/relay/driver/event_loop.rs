@@ -73,7 +73,7 @@ impl EventLoop {
         tokio::select! {
             biased;
             _ = shared.settling.lock() => {}
-            _ = stop.wait_for(|stop| *stop != Stop::No) => {}
+            _ = stop.wait_for(|stop| *stop >= Stop::Gracefully) => {}
         }
         let mut pauses = shared.pauses.subscribe();
         stop.mark_changed();
@@ -91,6 +91,7 @@ impl EventLoop {
                 biased;
                 _ = stop.changed() => match *stop.borrow_and_update() {
                     Stop::No => {}
+                    Stop::WhenDrained => self.input(Input::Drain),
                     Stop::Gracefully => self.input(Input::Stop),
                     Stop::Now => self.input(Input::Abort),
                 },
@@ -195,11 +196,11 @@ impl EventLoop {
         let span = tracing::debug_span!("settle", outcomes = settlements.len());
         let delete_processed = self.shared.config.settings.retain == Retain::DeleteOnSettle;
         let request = SettleRequest { relay: self.relay, delete_processed, settlements };
-        let (store, guard) = (self.shared.store.clone(), self.shared.settling.clone().try_lock_owned());
+        let (shared, guard) = (self.shared.clone(), self.shared.settling.clone().try_lock_owned());
         let settle = async move {
             let (_guard, began) = (guard, Instant::now());
             failpoint::hit(failpoint::BEFORE_SETTLE);
-            let result = store.settle(&request).await;
+            let result = shared.settle(request).await;
             failpoint::hit(failpoint::AFTER_SETTLE);
             Ok((result?, began.elapsed()))
         };

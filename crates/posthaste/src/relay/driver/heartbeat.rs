@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::pause_polling;
 use super::shared::Shared;
 use super::tasks::store_call;
 use crate::error::Error;
@@ -118,6 +119,12 @@ impl Heartbeat {
         match result {
             Ok((mut leases, failed_before)) => {
                 shared.lease_renewed();
+                shared.role.on_lease(&leases);
+                // Other relays may have begun to use a branch while this one had no lease.
+                let has_expired = self.grant.borrow().until.is_some_and(|until| until < Instant::now());
+                if has_expired && !shared.role.is_branch() {
+                    let _ = pause_polling::poll(shared).await;
+                }
                 self.grant.send_modify(|grant| {
                     carry_over_expired(&mut leases, &grant.leases, failed_before);
                     grant.leases = leases.clone();

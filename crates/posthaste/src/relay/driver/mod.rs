@@ -10,6 +10,7 @@ mod pauses;
 mod peers;
 mod publish;
 mod report;
+mod role;
 mod sampling;
 mod shared;
 mod tasks;
@@ -17,30 +18,28 @@ mod tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use self::event_loop::EventLoop;
 use self::heartbeat::Heartbeat;
+pub(super) use self::role::Role;
 pub(super) use self::shared::{Shared, Stop};
+pub(super) use self::tasks::store_call;
 use self::tasks::supervise;
 use super::engine::protocol::Goal;
-use super::snapshot::Summary;
 use crate::error::{Error, ErrorKind};
 use crate::store::RelayId;
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a relay. A future is compiled in each crate that polls it, so this one is boxed to compile it here, once.
-#[inline(never)]
-pub(super) fn run(shared: Arc<Shared>, goal: Goal) -> BoxFuture<'static, Result<Summary, Error>> {
+/// Runs one part of a relay.
+pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<(), Error> {
     let span = shared.span();
-    Box::pin(run_tasks(shared, goal).instrument(span))
+    run_tasks(shared, relay, goal).instrument(span).await
 }
 
-async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
-    let relay = RelayId::random();
+async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<(), Error> {
     let heartbeat = Arc::new(Heartbeat::new(relay));
     match heartbeat.renew(&shared).await {
         Err(error) if is_fatal(&error) => return Err(error),
@@ -51,6 +50,10 @@ async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
                 return Err(error);
             }
         }
+    }
+    if shared.role.is_outdated() {
+        leave(&shared, &heartbeat).await;
+        return Ok(());
     }
     tracing::info!(%relay, name = shared.config.settings.name, "relay started");
     let (mut background, lease) = (JoinSet::new(), heartbeat.clone());
@@ -68,7 +71,7 @@ async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
     if !shared.is_missing() {
         tracing::info!(%relay, ?summary, "relay stopped");
     }
-    Ok(summary)
+    Ok(())
 }
 
 /// Releases all lanes, without letting an unresponsive database delay the exit.
@@ -84,7 +87,7 @@ async fn leave(shared: &Shared, heartbeat: &Heartbeat) {
 }
 
 /// Whether an error at start-up is permanent.
-fn is_fatal(error: &Error) -> bool {
+pub(super) fn is_fatal(error: &Error) -> bool {
     !matches!(
         error.kind(),
         ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::ReadOnly | ErrorKind::Database

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::shared::Shared;
+use super::role::Role;
+use super::shared::{Shared, Stop};
 use super::tasks::store_call;
 use crate::error::Error;
 use crate::relay::engine::protocol::Status;
@@ -15,8 +16,19 @@ use crate::relay::engine::protocol::Status;
 const INTERVAL: Duration = Duration::from_millis(750);
 
 pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
-    let store = shared.store.clone();
-    let read = store_call(async move { store.paused().await });
+    let store = match &shared.role {
+        Role::Outbox { .. } => shared.store.clone(),
+        Role::Branch(outbox) => outbox.clone(),
+    };
+    let read = async {
+        let paused = store_call(async move { store.paused().await }).await?;
+        shared.role.on_paused(&paused);
+        // This precedes the result, so that no message overtakes those in a new branch.
+        if shared.role.is_outdated() {
+            shared.request_stop(Stop::Gracefully);
+        }
+        Ok(paused)
+    };
     shared.pauses.update(read).await.inspect_err(|error| shared.store_failed("paused", error))
 }
 

@@ -33,14 +33,20 @@ pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
     let Attempted { ref attempt, ref mut result, took, .. } = *attempted;
     let (counters, destination) =
         (&shared.counters.by_dest[attempt.dest], &shared.config.destinations[attempt.dest].name);
+    // Moving a message into its branches is not a publish for the user's hooks.
+    let is_publish = !shared.role.is_copier(attempt.dest);
     let published = |record: &Record| {
         counters.published.add(1);
-        shared.hooks.emit(&Event::Published { destination, record, took });
-        tracing::trace!(id = %record.id, event_type = record.event_type, "published");
+        if is_publish {
+            shared.hooks.emit(&Event::Published { destination, record, took });
+            tracing::trace!(id = %record.id, event_type = record.event_type, "published");
+        }
     };
     let failed = |record: &Record, error: &mut PublishError| {
         counters.failed.add(1);
-        shared.hooks.failed(record, error);
+        if is_publish {
+            shared.hooks.failed(record, error);
+        }
     };
     let records = attempt.members().map(|member| &*member.record);
     match result {

@@ -12,6 +12,7 @@ use tracing::Span;
 use super::freshness::{Freshness, is_missing};
 use super::pauses::Pauses;
 use super::peers::Peers;
+use super::role::Role;
 use crate::error::Error;
 use crate::health::{DestinationReport, Outage, RelayReport};
 use crate::publisher::Publisher;
@@ -19,7 +20,7 @@ use crate::relay::config::Config;
 use crate::relay::engine::protocol::Status;
 use crate::relay::events::{Event, Hooks};
 use crate::relay::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};
-use crate::store::Store;
+use crate::store::{SettleReport, SettleRequest, Store};
 
 /// A relay whose loop has not run for this long is not ready.
 const MAX_STALL: Duration = Duration::from_secs(5);
@@ -28,6 +29,8 @@ const MAX_STALL: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stop {
     No,
+    /// When nothing in the table is deliverable.
+    WhenDrained,
     Gracefully,
     Now,
 }
@@ -82,7 +85,8 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     /// By destination.
     pub(super) publishers: Vec<Arc<dyn Publisher>>,
-    pub(super) hooks: Hooks,
+    pub(super) hooks: Arc<Hooks>,
+    pub(crate) role: Role,
     pub(super) counters: Counters,
     pub(super) pauses: Pauses,
     pub(super) freshness: Arc<Freshness>,
@@ -98,21 +102,41 @@ impl Shared {
         config: Config,
         store: Arc<dyn Store>,
         publishers: Vec<Arc<dyn Publisher>>,
-        hooks: Hooks,
+        hooks: Arc<Hooks>,
+        role: Role,
     ) -> Self {
         let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
         let counters = Counters { by_dest, ..Counters::default() };
         let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
         let (config, pauses, freshness) = (Arc::new(config), Pauses::default(), Arc::default());
         let peers = Peers::default();
-        Self { config, store, publishers, hooks, counters, pauses, freshness, peers, settling, health, stop }
+        Self {
+            config,
+            store,
+            publishers,
+            hooks,
+            role,
+            counters,
+            pauses,
+            freshness,
+            peers,
+            settling,
+            health,
+            stop,
+        }
     }
 
     #[cfg(test)]
     pub(super) fn for_tests() -> Arc<Self> {
         let publisher = Arc::new(crate::publish_fn(async |_| Ok::<_, crate::BoxError>(())));
         let store = Arc::new(crate::MemoryStore::new(1));
-        Arc::new(Self::new(Config::with_window(8), store, vec![publisher], Hooks::default()))
+        Arc::new(Self::new(
+            Config::with_window(8),
+            store,
+            vec![publisher],
+            Arc::default(),
+            Role::outbox([].into(), None),
+        ))
     }
 
     pub(super) fn random(&self) -> fastrand::Rng {
@@ -127,17 +151,27 @@ impl Shared {
     /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
     pub(super) fn span(&self) -> Span {
         let origin = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
-        origin.map_or_else(
-            Span::none,
-            |origin| tracing::error_span!(parent: None, "relay", outbox = origin.name),
-        )
+        let outbox = origin.map(|origin| &origin.name);
+        let branch = self.role.is_branch().then(|| &self.config.destinations[0].name);
+        match outbox.or(branch) {
+            Some(_) => tracing::error_span!(parent: None, "relay", outbox, branch),
+            None => Span::none(),
+        }
+    }
+
+    /// Persists outcomes.
+    pub(super) async fn settle(&self, mut request: SettleRequest) -> Result<SettleReport, Error> {
+        let moved = self.role.take_moved(&mut request.settlements);
+        let is_done = moved > 0 && request.settlements.is_empty();
+        let report = if is_done { SettleReport::default() } else { self.store.settle(&request).await? };
+        Ok(SettleReport { applied: report.applied + moved, ..report })
     }
 
     pub(crate) fn request_stop(&self, urgency: Stop) {
         self.stop.send_if_modified(|stop| std::mem::replace(stop, urgency.max(*stop)) < urgency);
     }
 
-    pub(super) fn stop_requests(&self) -> watch::Receiver<Stop> {
+    pub(crate) fn stop_requests(&self) -> watch::Receiver<Stop> {
         self.stop.subscribe()
     }
 
@@ -156,7 +190,7 @@ impl Shared {
         health.is_missing &= *self.stop.borrow() == Stop::Now;
     }
 
-    pub(super) fn store_failed(&self, operation: &'static str, error: &Error) {
+    pub(crate) fn store_failed(&self, operation: &'static str, error: &Error) {
         let cause = error as &dyn std::error::Error;
         if is_missing(error) && self.set_missing() {
             tracing::warn!(operation, error = cause, "the outbox no longer exists, or is incomplete");
@@ -179,8 +213,9 @@ impl Shared {
 
     pub(crate) fn summary(&self) -> Summary {
         let counters = &self.counters;
+        let delivering = counters.by_dest.iter().enumerate().filter(|(dest, _)| !self.role.is_copier(*dest));
         Summary {
-            published: counters.by_dest.iter().map(|dest| dest.published.get()).sum(),
+            published: delivering.map(|(_, dest)| dest.published.get()).sum(),
             retried: counters.retried.get(),
             dead: counters.by_dest.iter().map(|dest| dest.dead.get()).sum(),
             stale: counters.by_dest.iter().map(|dest| dest.stale.get()).sum(),

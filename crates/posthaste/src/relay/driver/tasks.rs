@@ -16,7 +16,7 @@ const RESTART_DELAY: Duration = Duration::from_millis(100);
 /// A store call on its own task, so that its future is never dropped halfway and a panic becomes an error.
 pub(super) type Call<T> = Option<JoinHandle<Result<T, Error>>>;
 
-pub(super) async fn store_call<T: Send + 'static>(
+pub(crate) async fn store_call<T: Send + 'static>(
     call: impl Future<Output = Result<T, Error>> + Send + 'static,
 ) -> Result<T, Error> {
     result_of(&mut Some(tokio::spawn(call))).await

@@ -132,6 +132,10 @@ impl Engine {
             Input::AblePeer(dest, exists) => self.dispatcher.health_mut(dest).has_able_peer = exists,
             Input::Reconfigured(dest) => self.dispatcher.health_mut(dest).end_pauses(now),
             Input::Notified => self.fetcher.notify(now),
+            Input::Drain if matches!(self.lifecycle, Lifecycle::Running) => {
+                self.lifecycle = Lifecycle::Draining(Box::default());
+            }
+            Input::Drain => {}
             Input::Stop => self.stop(now + self.config.settings.drain_timeout),
             Input::Abort => self.stop(now),
         }

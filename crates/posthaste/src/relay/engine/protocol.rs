@@ -41,6 +41,8 @@ pub(crate) enum Input {
     Reconfigured(usize),
     /// The store hinted that there may be new records.
     Notified,
+    /// Changes [`Goal::UntilStopped`] to [`Goal::Drain`].
+    Drain,
     Stop,
     Abort,
 }

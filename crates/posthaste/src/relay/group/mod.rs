@@ -19,6 +19,7 @@ pub(super) use self::isolation::{Order, PATIENCE, Participant, Want};
 pub(super) use self::ledger::{Ledger, Pause};
 pub(super) use self::turns::Place;
 use self::turns::Turns;
+use crate::fan_out::COPIER;
 
 /// Makes the relays of several outboxes in one process apply their limits to their combined use, and divide them fairly.
 ///
@@ -117,7 +118,8 @@ impl Member {
     }
 
     pub(super) fn turns(&self, destination: &str) -> Arc<Turns> {
-        self.group.turns.get(destination.to_owned())
+        // Each outbox copies over its own connection, so a locked one must not use up the slots of the others.
+        if destination == COPIER { Arc::default() } else { self.group.turns.get(destination.to_owned()) }
     }
 
     /// `publisher` is its [`instance`](crate::Publisher::instance).

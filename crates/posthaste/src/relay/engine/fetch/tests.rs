@@ -22,7 +22,7 @@ impl Harness {
     fn new() -> Self {
         let destination =
             Destination::new("tested", crate::publish_fn(async |_| Ok::<_, crate::BoxError>(())));
-        let routing = Routing::new(vec![Route::to("tested").event_type("tested")], &[destination]).unwrap();
+        let routing = Routing::new(&[Route::to("tested").event_type("tested")], &[destination], |_| "tested");
         let (config, now) =
             (Arc::new(Config { routing, ..Config::with_window(8) }), crate::clock::test_instant());
         let (buffer, dispatcher) = (Buffer::new(&config), Dispatcher::new(config.clone(), now));

@@ -1,0 +1,35 @@
+//! The interface for fan-out.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use posthaste::Error;
+use posthaste::fan_out::{Branch, Branching, Transfer};
+
+use crate::fan_out;
+use crate::options::{MySqlOptions, Payload};
+use crate::store::handle::MySqlStore;
+
+#[async_trait]
+impl Branching for MySqlStore {
+    /// A branch stores payloads as bytes, so that it changes none. It is in this store's pool, unless that is private.
+    fn branch(&self, destination: &str) -> Result<Branch, Error> {
+        let jobs = &self.0;
+        let table = fan_out::table_of(&jobs.table, destination)?.qualified("");
+        let store = Self(jobs.branches.get(&table, || {
+            let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() }
+                .table(&table);
+            let is_shared = jobs.table.connections.is_shared();
+            Ok(if is_shared { Self::in_pool(options, &jobs.pool) } else { Self::new(options) }?.0)
+        })?);
+        Ok(Branch::new(destination, table, Arc::new(store.clone()), store.waker().clone()))
+    }
+
+    async fn register(&self, names: &[String]) -> Result<(), Error> {
+        self.0.leaser.register(names).await
+    }
+
+    async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
+        fan_out::transfer(&self.0.table, &self.0.order, transfer).await
+    }
+}

@@ -1,0 +1,46 @@
+//! Moves messages into branches, with one statement.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use posthaste::dialect::PostgresTable;
+use posthaste::fan_out::{Transfer, branch_table};
+use posthaste::{Error, Record};
+use tokio_postgres::types::{ToSql, Type};
+use uuid::Uuid;
+
+use crate::connection::Purpose;
+use crate::table::Table;
+use crate::table::sql::fill;
+use crate::table::value::count;
+
+/// The table of a destination's branch, in the outbox's schema.
+pub(crate) fn table_of(outbox: &PostgresTable, destination: &str) -> Result<PostgresTable, Error> {
+    PostgresTable::new(outbox.schema(), &branch_table(&outbox.derived(""), destination))
+}
+
+pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize, Error> {
+    let (mut sql, mut calls) = (fill(table.name(), include_str!("take.sql"), &[]), String::new());
+    let mut branches = Vec::new();
+    for (number, destination) in (3..).zip(transfer.copies.keys()) {
+        let branch = table_of(table.name(), destination)?;
+        let insert = fill(&branch, &include_str!("insert.sql").replace("$ids", &format!("${number}")), &[]);
+        let _ = write!(sql, ", copied_{number} AS ({insert})");
+        let _ = write!(calls, ", {}", fill(&branch, include_str!("notify.sql"), &[]));
+        branches.push(branch.to_string());
+    }
+    let _ = write!(sql, " SELECT (SELECT count(*) FROM moved){calls}");
+    let (all, copies) = (ids(&transfer.records), Vec::from_iter(transfer.copies.values().map(|it| ids(it))));
+    let mut params: Vec<(&(dyn ToSql + Sync), Type)> =
+        vec![(&all, Type::UUID_ARRAY), (&Transfer::POSITION_HEADER, Type::TEXT)];
+    params.extend(copies.iter().map(|ids| (ids as _, Type::UUID_ARRAY)));
+    let operation = format!("moving messages into {}", branches.join(", "));
+    Ok(count(table.query_one(Purpose::Settle, &operation, &sql, &params).await?.get(0)))
+}
+
+/// In ascending order, so that concurrent transfers lock rows in the same order.
+fn ids(records: &[Arc<Record>]) -> Vec<Uuid> {
+    let mut ids: Vec<_> = records.iter().map(|record| *record.id.as_uuid()).collect();
+    ids.sort_unstable();
+    ids
+}

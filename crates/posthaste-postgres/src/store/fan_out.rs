@@ -1,0 +1,27 @@
+//! The interface for fan-out.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use posthaste::Error;
+use posthaste::fan_out::{Branch, Branching, Transfer};
+
+use super::handle::PostgresStore;
+use crate::fan_out;
+
+#[async_trait]
+impl Branching for PostgresStore {
+    fn branch(&self, destination: &str) -> Result<Branch, Error> {
+        let table = fan_out::table_of(&self.offline_name(), destination)?.to_string();
+        let store = self.open_branch(&table)?;
+        Ok(Branch::new(destination, table, Arc::new(store.clone()), store.waker().clone()))
+    }
+
+    async fn register(&self, names: &[String]) -> Result<(), Error> {
+        self.jobs().await?.leaser.register(names).await
+    }
+
+    async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
+        fan_out::transfer(self.table().await?, transfer).await
+    }
+}

@@ -1,0 +1,62 @@
+//! Moves messages into branches, in one transaction.
+
+use std::collections::HashSet;
+
+use posthaste::Error;
+use posthaste::dialect::SqliteTable;
+use posthaste::fan_out::{Transfer, branch_table};
+use rusqlite::{ErrorCode, params};
+
+use crate::connection::Session;
+use crate::table::value::message_id;
+use crate::table::{Table, Transaction};
+
+pub(crate) fn table_of(outbox: &SqliteTable, destination: &str) -> Result<SqliteTable, Error> {
+    SqliteTable::new(&branch_table(outbox.as_str(), destination))
+}
+
+pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer) -> Result<usize, Error> {
+    let branches: Vec<_> =
+        transfer.copies.keys().map(|name| table_of(table.name(), name)).collect::<Result<_, _>>()?;
+    let names: Vec<_> = branches.iter().map(SqliteTable::as_str).collect();
+    let source = table.name().fill(include_str!("source.sql"));
+    table.write(session, &format!("moving messages into {}", names.join(", ")), |tx| {
+        let mut pending = HashSet::new();
+        for record in &transfer.records {
+            let seq = record.position.major;
+            pending.extend(
+                tx.with_pending_id(seq, |id| Ok(message_id(id) == record.id))?
+                    .and_then(|is| is.then_some(seq)),
+            );
+        }
+        for (branch, records) in branches.iter().zip(transfer.copies.values()) {
+            let mut insert = tx.prepare(&format!("{}\n{source}", branch.fill(include_str!("insert.sql"))))?;
+            for record in records.iter().filter(|record| pending.contains(&record.position.major)) {
+                let (seq, mut headers) = (record.position.major, record.headers.clone());
+                headers.insert(Transfer::POSITION_HEADER.to_owned(), seq.to_string());
+                let headers = serde_json::Value::from_iter(headers).to_string();
+                despite_checks(tx, || insert.execute(params![seq, headers]))?;
+            }
+        }
+        let mut delete = tx.prepare(&table.name().fill(include_str!("delete.sql")))?;
+        pending.into_iter().map(|seq| delete.execute([seq])).sum()
+    })
+}
+
+/// A producer can store a row that breaks the checks, and the relay publishes it. So a branch must accept it too.
+fn despite_checks(
+    tx: &Transaction<'_>,
+    mut insert: impl FnMut() -> rusqlite::Result<usize>,
+) -> rusqlite::Result<usize> {
+    match insert() {
+        Err(error) if error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation) => {
+            let was_ignored: bool =
+                tx.connection.pragma_query_value(None, "ignore_check_constraints", |row| row.get(0))?;
+            tx.connection.pragma_update(None, "ignore_check_constraints", true)?;
+            let result = insert();
+            tx.connection.pragma_update(None, "ignore_check_constraints", was_ignored)?;
+            result
+        }
+        result => result,
+    }
+}

@@ -1,0 +1,179 @@
+//! Creates, lists and removes the branches of an outbox.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::names::{marked, marker};
+use crate::admin::{Admin, Migration, Stats, unsupported};
+use crate::branching::{Branch, Branching, Transfer};
+use crate::error::{Error, ErrorKind};
+use crate::id::MessageId;
+use crate::record::{Lane, Position};
+use crate::store::{Outcome, RecordRef, RelayId, SettleRequest, Settlement};
+use crate::support::FanOutSupport;
+
+/// An outbox together with its branches.
+///
+/// It is also an [`Admin`] whose statistics, reports and purges cover all of them. The store's own cover only the messages
+/// that have not been moved to a branch, and list each branch as a paused destination named `branch:NAME`.
+#[non_exhaustive]
+pub struct Branches {
+    pub(super) source: Arc<dyn Admin>,
+    pub(super) branching: Option<Arc<dyn Branching>>,
+    /// The branches that the last statistics named. The calls that usually follow them then need no query of their own.
+    pub(super) known: Mutex<Option<Vec<String>>>,
+}
+
+impl Branches {
+    /// The branches of a store's outbox.
+    pub fn new(admin: Arc<dyn Admin>) -> Self {
+        let branching = admin.branching().map(FanOutSupport::store);
+        let source = branching.clone().map_or(admin, |store| store as Arc<dyn Admin>);
+        Self { source, branching, known: Mutex::default() }
+    }
+
+    /// Creates or upgrades the tables of a destination's branch. The first relay that needs the branch puts it into use.
+    ///
+    /// # Errors
+    /// As [`Admin::migrate`], or [`ErrorKind::NotMigrated`] if the outbox does not exist.
+    pub async fn create(&self, destination: &str) -> Result<Vec<Migration>, Error> {
+        self.list().await?;
+        self.open(destination)?.admin.migrate().await
+    }
+
+    /// The destinations whose branch is in use, sorted by name.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn list(&self) -> Result<Vec<String>, Error> {
+        let Some(branching) = &self.branching else { return Ok(Vec::new()) };
+        Ok(marked(&branching.paused().await?).into_iter().collect())
+    }
+
+    /// The branch of a destination. Its tables need not exist.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] if the store does not support fan-out.
+    pub fn open(&self, destination: &str) -> Result<Branch, Error> {
+        self.support()?.branch(destination)
+    }
+
+    fn support(&self) -> Result<&dyn Branching, Error> {
+        self.branching.as_deref().ok_or_else(|| unsupported("fan-out"))
+    }
+
+    /// Checks that a relay of this user could fill and publish a destination's branch. It changes nothing.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotMigrated`] or [`ErrorKind::PermissionDenied`] with the fix, or the store's error.
+    pub async fn check(&self, destination: &str) -> Result<(), Error> {
+        let branch = self.open(destination)?;
+        let statements = async {
+            if !branch.admin.pending_migrations().await?.is_empty() {
+                return Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"));
+            }
+            let (relay, id) = (RelayId::random(), MessageId::generate());
+            let record = RecordRef { id, position: Position::from_sequence(0), lane: Lane(0), token: 0 };
+            let settlements = vec![Settlement { record, outcome: Outcome::Processed }];
+            branch.store.settle(&SettleRequest { relay, delete_processed: false, settlements }).await?;
+            branch.store.paused().await?;
+            branch.store.leave(relay).await?;
+            let copies = [(destination.to_owned(), Vec::new())].into();
+            self.support()?.transfer(&Transfer { records: Vec::new(), copies }).await.map(drop)
+        };
+        statements.await.map_err(|error| branch.explain(error))
+    }
+
+    /// The statistics of each branch that is in use, as [`Admin::stats`] counts them.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn stats_by_branch(&self, cap: Option<u64>) -> Result<Vec<(String, Stats)>, Error> {
+        let mut all = Vec::new();
+        for branch in self.recent().await? {
+            let stats = branch.admin.stats(cap).await.map_err(|error| branch.explain(error))?;
+            all.push((branch.destination, stats));
+        }
+        Ok(all)
+    }
+
+    /// Takes a branch out of use, so that relays publish to its destination directly again. Its tables stay. Returns
+    /// `false` if it was not in use.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] if a relay is running, or the branch has pending or dead messages.
+    pub async fn remove(&self, destination: &str) -> Result<bool, Error> {
+        if !self.list().await?.iter().any(|name| name == destination) {
+            return Ok(false);
+        }
+        let refuse =
+            |why: String| Error::invalid_input(format!("the branch of {destination} stays in use: {why}"));
+        let relays = self.source.stats(Some(0)).await?.relays;
+        if let Some(relay) = relays.iter().find(|relay| relay.lease_left.is_some()) {
+            return Err(refuse(format!(
+                "the relay {} is running; stop the relays of this outbox first",
+                relay.name
+            )));
+        }
+        let branch = self.open(destination)?;
+        // If its table is gone, nothing is left to lose.
+        if !branch.admin.pending_migrations().await?.iter().any(|migration| migration.version == 1) {
+            let Stats { ready, waiting, dead, .. } = branch.admin.stats(Some(1)).await?;
+            if ready.count + waiting.count + dead.count > 0 {
+                return Err(refuse(format!(
+                    "it has pending or dead messages; deliver them, or run `posthaste cancel --destination {destination}` \
+                     and `posthaste discard --destination {destination}`"
+                )));
+            }
+        }
+        self.source.set_paused(&marker(destination), false).await
+    }
+
+    /// Describes each branch with pending messages that the running relays leave alone.
+    pub(super) async fn stranded(&self) -> Result<Vec<String>, Error> {
+        let has_relay = |stats: &Stats| stats.relays.iter().any(|relay| relay.lease_left.is_some());
+        let mut warnings = Vec::new();
+        for (name, stats) in self.stats_by_branch(Some(1)).await? {
+            if stats.ready.count + stats.waiting.count > 0
+                && !has_relay(&stats)
+                && has_relay(&self.source.stats(Some(0)).await?)
+            {
+                warnings.push(format!(
+                    "messages wait in the branch of {name}, which no relay serves; start a relay that defines it (with \
+                     `branch = true` if no route names it), or run `posthaste cancel --destination {name}`"
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// The branches that are in use.
+    pub(crate) async fn all(&self) -> Result<Vec<Branch>, Error> {
+        self.list().await?.iter().map(|name| self.open(name)).collect()
+    }
+
+    /// The branches that were in use at the last statistics, or else those that are now.
+    pub(crate) async fn recent(&self) -> Result<Vec<Branch>, Error> {
+        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match known {
+            Some(names) => names.iter().map(|name| self.open(name)).collect(),
+            None => self.all().await,
+        }
+    }
+
+    /// The branches to clean. A user that may only clean the outbox cannot list them.
+    pub(super) async fn cleanable(&self) -> Result<Vec<Branch>, Error> {
+        match self.all().await {
+            Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotMigrated) => {
+                Ok(Vec::new())
+            }
+            result => result,
+        }
+    }
+}
+
+impl fmt::Debug for Branches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Branches").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,62 @@
+//! The names that fan-out stores in a database. They must never change.
+
+use std::collections::BTreeSet;
+
+use crate::outbox::name::fnv1a;
+
+/// The destination under which relays move messages into branches. No user can choose this name.
+pub(crate) const COPIER: &str = "(fan-out)";
+pub(super) const MARKER_PREFIX: &str = "branch:";
+
+const TABLE_SUFFIX: &str = "__branch";
+/// The shortest limit of the three databases.
+const MAX_TABLE_BYTES: usize = 63;
+
+/// The pseudo-destination that is paused while a destination has a branch. Relays poll the pauses anyway, so they learn of
+/// a branch without a further query.
+pub(crate) fn marker(destination: &str) -> String {
+    format!("{MARKER_PREFIX}{destination}")
+}
+
+/// The destinations that have a branch, according to the paused ones.
+pub(crate) fn marked(paused: &[String]) -> BTreeSet<String> {
+    paused.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX)).map(str::to_owned).collect()
+}
+
+/// The unqualified table of a branch, such as `outbox_to_audit__branch`. A hash keeps it distinct if the destination's
+/// name needs quotes, or the whole is too long.
+pub fn branch_table(outbox: &str, destination: &str) -> String {
+    let plain = destination.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+    let stem = format!("{outbox}_to_{plain}");
+    if plain == destination && stem.len() + TABLE_SUFFIX.len() <= MAX_TABLE_BYTES {
+        return stem + TABLE_SUFFIX;
+    }
+    // SQLite ignores the case of a table's name.
+    let tail =
+        format!("_{:08x}{TABLE_SUFFIX}", fnv1a(&format!("{}\0{destination}", outbox.to_ascii_lowercase())));
+    format!("{}{tail}", &stem[..stem.floor_char_boundary(MAX_TABLE_BYTES - tail.len())])
+}
+
+/// Whether a table is a branch, and so not an outbox that a pattern should find.
+pub fn is_branch_table(table: &str) -> bool {
+    table.ends_with(TABLE_SUFFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_names_are_stable_distinct_and_short_enough() {
+        assert_eq!(branch_table("outbox", "audit"), "outbox_to_audit__branch");
+        let (long, wide) = ("x".repeat(63), "ü".repeat(31));
+        let mut names = BTreeSet::new();
+        for outbox in ["outbox", &long, &wide] {
+            for destination in ["a_b", "a-b", "a.b", "A_b", &long, &format!("{long}y")] {
+                let name = branch_table(outbox, destination);
+                assert!(name.len() <= MAX_TABLE_BYTES && is_branch_table(&name), "{name}");
+                assert!(names.insert(name.to_lowercase()), "{name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The [`Branching`] implementation.
+
+use std::sync::{Arc, PoisonError};
+
+use async_trait::async_trait;
+
+use super::MemoryStore;
+use super::row::{Row, Status};
+use crate::branching::{Branch, Branching, Transfer};
+use crate::error::Error;
+use crate::record::Record;
+
+impl MemoryStore {
+    /// The store of a destination's [branch](crate::fan_out), for assertions in tests. It needs no migration.
+    pub fn branch_store(&self, destination: &str) -> Self {
+        let mut branches = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
+        let branch = branches.entry(destination.to_owned()).or_insert_with(|| Self::new(self.lanes()));
+        Self { clock: self.clock.clone(), ..branch.clone() }
+    }
+}
+
+#[async_trait]
+impl Branching for MemoryStore {
+    fn branch(&self, destination: &str) -> Result<Branch, Error> {
+        let store = self.branch_store(destination);
+        Ok(Branch::new(destination, format!("branch of {destination}"), Arc::new(store.clone()), store.waker))
+    }
+
+    async fn register(&self, names: &[String]) -> Result<(), Error> {
+        names.iter().for_each(|name| self.table().leases.register(name));
+        Ok(())
+    }
+
+    async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
+        let branches: Vec<_> = transfer.copies.keys().map(|name| self.branch_store(name)).collect();
+        let mut source = self.table();
+        let is_pending =
+            |record: &Record, row: &Row| row.record.id == record.id && row.status == Status::Pending;
+        for (branch, records) in branches.iter().zip(transfer.copies.values()) {
+            let mut table = branch.table();
+            for record in records {
+                let row =
+                    source.rows.get(&(record.lane, record.position)).filter(|row| is_pending(record, row));
+                let Some(row) = row.filter(|_| !table.ids.contains_key(&record.id)) else { continue };
+                let mut copy = Record { position: table.next_position(), attempts: 0, ..row.record.clone() };
+                table.open_positions.remove(&copy.position);
+                copy.headers.insert(Transfer::POSITION_HEADER.to_owned(), record.position.major.to_string());
+                let (status, next_attempt_at) = (Status::Pending, row.next_attempt_at);
+                table.insert(Row {
+                    record: copy,
+                    status,
+                    next_attempt_at,
+                    first_due: None,
+                    settled_at: None,
+                    last_error: None,
+                });
+            }
+            branch.waker.wake();
+        }
+        let mut moved = 0;
+        for record in &transfer.records {
+            if source.rows.get(&(record.lane, record.position)).is_some_and(|row| is_pending(record, row)) {
+                source.remove((record.lane, record.position));
+                moved += 1;
+            }
+        }
+        Ok(moved)
+    }
+}

@@ -1,0 +1,126 @@
+//! The publisher that moves messages from an outbox into the branches of their destinations.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::time::Instant;
+
+use super::driver::store_call;
+use crate::branching::{Branch, Branching, Transfer};
+use crate::error::{Error, ErrorKind};
+use crate::health::DEFAULT_DESTINATION;
+use crate::publisher::{BatchKeys, BatchOutcome, Batching, PublishError, Publisher};
+use crate::record::Record;
+use crate::route::Route;
+use crate::store::RecordRef;
+
+/// The bytes of one transaction, so that it ends well within the statement timeout.
+const MAX_BYTES: usize = 8 * 1024 * 1024;
+/// How long it counts as known that no relay bypasses a branch.
+const CHECK_VALIDITY: Duration = Duration::from_secs(10);
+/// How often it asks again while one does.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct Copier {
+    source: Arc<dyn Branching>,
+    routes: Vec<Route>,
+    /// By destination.
+    branches: BTreeMap<String, Branch>,
+    checked_at: Mutex<Option<Instant>>,
+}
+
+impl Copier {
+    pub(super) fn new(
+        source: Arc<dyn Branching>,
+        routes: Vec<Route>,
+        branches: BTreeMap<String, Branch>,
+    ) -> Self {
+        Self { source, routes, branches, checked_at: Mutex::default() }
+    }
+
+    /// Waits for the relays that still publish to a destination directly. Their messages would overtake those in its branch.
+    async fn check_relays(&self) -> Result<(), PublishError> {
+        let checked_at = || self.checked_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if checked_at().is_some_and(|at| at.elapsed() < CHECK_VALIDITY) {
+            return Ok(());
+        }
+        let source = self.source.clone();
+        let stats =
+            store_call(async move { source.stats(Some(0)).await }).await.map_err(|error| failure(&error))?;
+        let bypasses = |name: &&String| *name == DEFAULT_DESTINATION || self.branches.contains_key(*name);
+        for relay in stats.relays.iter().filter(|relay| relay.lease_left.is_some()) {
+            if let Some(name) = relay.destinations.iter().find(bypasses) {
+                let reason = format!(
+                    "waiting for the relay {} to stop, which publishes to {name} directly",
+                    relay.name
+                );
+                return Err(PublishError::throttled(Some(CHECK_INTERVAL), reason));
+            }
+        }
+        *checked_at() = Some(Instant::now());
+        Ok(())
+    }
+
+    async fn transfer(&self, records: &[Arc<Record>]) -> Result<(), PublishError> {
+        self.check_relays().await?;
+        let mut transfer = Transfer { records: records.to_vec(), copies: BTreeMap::new() };
+        transfer.records.sort_unstable_by_key(|record| record.position);
+        for record in &transfer.records {
+            let route = self.routes.iter().find(|route| route.matches(record));
+            for name in route.into_iter().flat_map(|route| &route.to) {
+                transfer.copies.entry(name.clone()).or_default().push(record.clone());
+            }
+        }
+        let wakers: Vec<_> = transfer.copies.keys().filter_map(|name| self.branches.get(name)).collect();
+        store_call(run(self.source.clone(), transfer)).await.map_err(|error| failure(&error))?;
+        wakers.iter().for_each(|branch| branch.waker.wake());
+        Ok(())
+    }
+}
+
+async fn run(source: Arc<dyn Branching>, transfer: Transfer) -> Result<(), Error> {
+    if source.transfer(&transfer).await? == transfer.records.len() {
+        return Ok(());
+    }
+    // The others were cancelled or moved before, unless the database skipped them without an error.
+    for record in &transfer.records {
+        let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token: 0 };
+        if source.is_pending(&record).await? {
+            let text =
+                "a trigger or a row-level security policy skips the relay's DELETE; exempt the relay from it";
+            return Err(Error::new(ErrorKind::Database, text));
+        }
+    }
+    Ok(())
+}
+
+/// Only a statement that the database refuses may be the fault of one message.
+fn failure(error: &Error) -> PublishError {
+    match error.kind() {
+        ErrorKind::Database | ErrorKind::InvalidMessage | ErrorKind::PayloadTooLarge => {
+            PublishError::failed(error.to_string())
+        }
+        _ => PublishError::unavailable(error.to_string()),
+    }
+}
+
+#[async_trait]
+impl Publisher for Copier {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        self.transfer(&[record]).await
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        Some(Batching::new(Transfer::MAX_RECORDS, BatchKeys::Runs).max_bytes(MAX_BYTES))
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        self.transfer(records).await.into()
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        PublishError::unavailable("the database did not answer in time")
+    }
+}

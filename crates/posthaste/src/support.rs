@@ -1,0 +1,12 @@
+//! The value by which a store declares an optional ability.
+
+use std::any::Any;
+use std::sync::Arc;
+
+/// Declares that a store's outbox can have branches. It holds a [`Branching`](crate::fan_out::Branching).
+///
+/// **Audience:** store authors.
+// The content is erased, because `Branching` extends the two traits that return this.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct FanOutSupport(pub(crate) Arc<dyn Any + Send + Sync>);
