@@ -13,6 +13,7 @@ mod keys;
 mod nearest;
 mod outboxes;
 mod recipe;
+mod route_warnings;
 mod routes;
 mod routing;
 mod sources;
@@ -35,6 +36,7 @@ pub(crate) use self::nearest::nearest;
 pub(crate) use self::outboxes::outbox_key;
 pub(crate) use self::recipe::Recipe;
 pub(crate) use self::routes::Routes;
+pub(crate) use self::routing::{check_name as check_destination_name, parse_routes};
 pub(crate) use self::sources::Sources;
 
 /// Parses the command line, the environment, and the configuration file if either of them names one.

@@ -13,6 +13,7 @@ mod sqlite;
 mod url;
 
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
+use posthaste::fan_out::branch_table;
 use posthaste::{Admin, Error, ErrorKind, Migration};
 use posthaste_connect::pool::read_url;
 
@@ -66,6 +67,21 @@ impl Target {
     /// The same outbox with other settings.
     pub(crate) fn with(&self, settings: Settings) -> Self {
         Self { settings, ..self.clone() }
+    }
+
+    /// The branch of a destination, as an outbox. It does not connect.
+    pub(crate) fn branch(&self, destination: &str) -> Result<Self, Failure> {
+        let mut branch = self.clone();
+        (branch.settings.schema.partition, branch.settings.schema.wake_trigger) = (None, false);
+        branch.table = match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
+            None | Some(DatabaseUrl::Sqlite(_)) => branch_table(&self.table, destination),
+            Some(url) => {
+                branch.settings.schema.payload =
+                    matches!(url, DatabaseUrl::MySql(_)).then_some(Layout::Binary);
+                self.open_unchecked()?.branches.open(destination)?.table
+            }
+        };
+        Ok(branch)
     }
 
     /// Opens a database without checking its schema version.

@@ -130,14 +130,27 @@ impl Table {
     }
 
     /// Puts the column `outbox` before the others, unless the rows have no outbox. The table must have headings.
-    pub(crate) fn with_outboxes<'a>(mut self, outboxes: impl Iterator<Item = Option<&'a str>>) -> Self {
-        if let Some(names) = outboxes.collect::<Option<Vec<_>>>() {
-            let cells = names.into_iter().map(|name| (printable(name), Style::Plain));
-            for (row, cell) in
-                self.rows.iter_mut().zip([("outbox".to_owned(), Style::Heading)].into_iter().chain(cells))
-            {
-                row.insert(0, cell);
-            }
+    pub(crate) fn with_outboxes<'a>(self, outboxes: impl Iterator<Item = Option<&'a str>>) -> Self {
+        match outboxes.collect() {
+            Some(names) => self.with_column("outbox", names),
+            None => self,
+        }
+    }
+
+    /// Likewise for the column `destination`, if any row is a copy in a branch.
+    pub(crate) fn with_destinations<'a>(self, names: impl Iterator<Item = Option<&'a str>> + Clone) -> Self {
+        if names.clone().all(|name| name.is_none()) {
+            return self;
+        }
+        self.with_column("destination", names.map(|name| name.unwrap_or("-")).collect())
+    }
+
+    fn with_column(mut self, heading: &str, names: Vec<&str>) -> Self {
+        let cells = names.into_iter().map(|name| (printable(name), Style::Plain));
+        for (row, cell) in
+            self.rows.iter_mut().zip([(heading.to_owned(), Style::Heading)].into_iter().chain(cells))
+        {
+            row.insert(0, cell);
         }
         self
     }

@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Router, middleware};
+use posthaste::fan_out::Branches;
 use posthaste::{Admin, Error, Route};
 
 pub use self::access::User;
@@ -71,7 +72,7 @@ enum Source {
 impl Dashboard {
     /// Creates a dashboard for a store.
     pub fn new(admin: Arc<dyn Admin>) -> Self {
-        Self::with_source(Source::Single(admin), "outbox")
+        Self::with_source(Source::Single(Arc::new(Branches::new(admin))), "outbox")
     }
 
     /// Creates a dashboard that lists outboxes, the unhealthy ones first, and has the pages of each below

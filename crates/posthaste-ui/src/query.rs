@@ -87,6 +87,7 @@ fn set(filter: &mut Filter, name: &str, value: &str, now: SystemTime) -> Result<
         "idempotency_key" => filter.idempotency_key = Some(value.trim().to_owned()),
         "error" => filter.error = Some(value.trim().to_owned()),
         "exact_error" => filter.exact_error = Some(value.to_owned()),
+        "destination" => filter.destination = Some(value.trim().to_owned()),
         "since" => filter.since = Some(parse_time(value, now)?),
         "until" => filter.until = Some(parse_time(value, now)?),
         "after" | "order" | "confirmed" => {}

@@ -52,7 +52,7 @@ pub(crate) fn run(
     outboxes.names().iter().try_for_each(|name| plan.check_files(name))?;
     plan.validate(settings)?;
     crate::traces::check();
-    for warning in plan.warnings() {
+    for warning in plan.warnings().chain(config.route_warnings(&outboxes.names(), false)) {
         warn(&format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }
     let mut output = Output::new();

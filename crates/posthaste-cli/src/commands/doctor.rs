@@ -1,5 +1,6 @@
 //! `posthaste doctor`: check the database and the destinations of a relay.
 
+mod branches;
 mod findings;
 mod overview;
 
@@ -12,7 +13,6 @@ use self::overview::Report;
 use super::CommandFuture;
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
-use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
 use crate::outboxes::batch::{self, Missing};
@@ -62,8 +62,8 @@ pub(crate) fn run<'a>(
             outboxes.check()?;
         }
         let plan = Plan::new(&args.settings, config);
-        let work = async |Outbox { name, target }: &Outbox| {
-            let mut findings = database(target, args).await;
+        let work = async |outbox @ Outbox { name, target }: &Outbox| {
+            let mut findings = database(outbox, args, config).await;
             if let Ok(plan) = &plan {
                 let unrouted = plan.check_route(name).err();
                 findings.extend(
@@ -73,8 +73,13 @@ pub(crate) fn run<'a>(
             }
             Ok((target.table.clone(), findings))
         };
-        let (batch, destinations) =
+        let (batch, mut destinations) =
             tokio::join!(batch::run(&outboxes, config, Missing::Report, work), destinations(&plan, config));
+        let outcomes = batch.iter().flat_map(|batch| &batch.outcomes);
+        let names: Vec<_> = outcomes.clone().map(|outcome| outcome.name.clone()).collect();
+        let are_complete =
+            outboxes.is_many() && batch.is_ok() && outcomes.clone().all(|it| it.result.is_ok());
+        destinations.extend(config.route_warnings(&names, are_complete));
         let report = Report::new(batch, destinations, config);
         let printed =
             if outboxes.is_many() { report.print(args.json, config) } else { print(&report, args.json) };
@@ -82,7 +87,8 @@ pub(crate) fn run<'a>(
     })
 }
 
-async fn database(target: &Target, args: &Args) -> Vec<Finding> {
+async fn database(outbox: &Outbox, args: &Args, config: &Configuration) -> Vec<Finding> {
+    let target = &outbox.target;
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
     match target.open_unchecked() {
@@ -90,6 +96,7 @@ async fn database(target: &Target, args: &Args) -> Vec<Finding> {
             let mut findings = database.diagnostics.diagnose(&options).await;
             if !findings.iter().any(|it| it.check == "connection" && it.severity == Severity::Error) {
                 findings.extend(crate::adopt::diagnose(target).await);
+                findings.extend(branches::diagnose(outbox, &database, config).await);
             }
             findings
         }

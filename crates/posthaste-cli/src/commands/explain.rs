@@ -1,17 +1,18 @@
 //! `posthaste explain`: why a message or a key is not being published.
 
+use std::collections::HashSet;
 use std::io;
 use std::num::NonZeroUsize;
 
+use posthaste::Key;
 use posthaste::ops::{
-    BlockingKey, Cause, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
+    BlockingKey, Cause, Entry, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
 };
-use posthaste::{Key, MessageInfo};
 use posthaste_runtime::internal::printable;
 use serde_json::{Value, json};
 
 use super::CommandFuture;
-use super::filter::{FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
+use super::filter::{self, FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
@@ -51,7 +52,7 @@ pass the relay's --config: the database does not store routes.
 
 With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
 key has: aggregate, blocked, cause, findings[], blocker. A pause, outage or missing route follows the keys, \
-with the same fields and a null aggregate and blocker.
+with the same fields and a null aggregate and blocker. With fan-out, destinations[] has the message at each one.
 
 With many outboxes it covers those that have something to explain, and --limit applies to each. With --json, \
 every object then has `outbox`.
@@ -66,9 +67,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let (filter, limit) = (Filter::from(args.filter), args.limit.get());
         let mut other_conditions = filter.clone();
         let key = other_conditions.aggregate.take();
-        let open = async |Outbox { name, target }: &Outbox| {
-            let operations = args.timeout.operations(&target.open().await?);
-            Ok::<_, Failure>(operations.with_routes(config.routing.relay_routes(name)))
+        let open = async |outbox: &Outbox| {
+            let operations = args.timeout.operations(&filter::open(outbox, &filter).await?);
+            Ok::<_, Failure>(operations.with_routes(config.routing.relay_routes(&outbox.name)))
         };
         let mut printer = Printer { output: Output::new(), json: args.json, config, has_printed: false };
         if filter.is_empty() {
@@ -123,11 +124,13 @@ async fn explain(
         explanations.push(operations.explain_key(key).await?);
     } else {
         let mut search = Search::new(filter.clone());
-        search.limit = limit.max(filter.ids.len());
+        search.limit = if filter.ids.is_empty() { limit } else { usize::MAX - 1 };
         // As in `show`: a scan for one message should reach the recent ones before it times out.
         search.newest_first = filter.idempotency_key.is_some();
         let page = operations.search(&search).await?;
-        for entry in &page.messages {
+        // One explanation covers all copies of a message.
+        let mut seen = HashSet::new();
+        for entry in page.messages.iter().filter(|entry| seen.insert(entry.info.id)) {
             explanations.extend(operations.explain(entry.info.id).await?);
         }
         if page.timed_out {
@@ -170,20 +173,29 @@ impl Printer<'_> {
 
     fn explanation(&mut self, outbox: Option<&str>, mut explanation: Explanation) -> io::Result<()> {
         explanation.findings.iter_mut().for_each(|finding| self.select(outbox, finding));
-        let Explanation { message, blocker, findings, timed_out, .. } = &explanation;
+        let Explanation { message, blocker, findings, timed_out, copies, .. } = &explanation;
         if self.json {
-            let fields = json!({
+            let mut fields = json!({
                 "cause": findings.first().map(|finding| finding.cause.as_str()),
                 "findings": findings.iter().map(finding_json).collect::<Vec<_>>(),
-                "message": message.as_ref().map(|entry| InfoJson::new(&entry.info)),
-                "blocker": blocker.as_ref().map(|entry| InfoJson::new(&entry.info)),
+                "message": message.as_ref().map(InfoJson::of),
+                "blocker": blocker.as_ref().map(InfoJson::of),
                 "timed_out": timed_out,
             });
+            if !copies.is_empty() {
+                fields["destinations"] = json!(copies.iter().map(InfoJson::of).collect::<Vec<_>>());
+            }
             return self.output.json_of(outbox, &fields);
         }
         if let Some(info) = message.as_ref().map(|entry| &entry.info) {
-            let title =
-                format!("{}  {}  {}  {}", info.id, info.state.as_str(), info.event_type, key_text(info));
+            let own = copies.iter().filter(|copy| copy.info.id == info.id);
+            let states: Vec<_> = own
+                .map(|it| {
+                    format!("{} at {}", it.info.state.as_str(), it.destination.as_deref().unwrap_or_default())
+                })
+                .collect();
+            let state = if states.is_empty() { info.state.as_str().to_owned() } else { states.join(", ") };
+            let title = format!("{}  {state}  {}  {}", info.id, info.event_type, key_text(info));
             self.title(outbox, &title)?;
         }
         self.findings(findings)
@@ -203,12 +215,12 @@ impl Printer<'_> {
         for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
             let aggregate = format_aggregate(key);
             if self.json {
-                self.output.json_of(
-                    outbox,
-                    &blocking_json(Some(&aggregate), *blocked, finding, Some(&blocker.info)),
-                )?;
+                self.output
+                    .json_of(outbox, &blocking_json(Some(&aggregate), *blocked, finding, Some(blocker)))?;
             } else {
-                self.title(outbox, &format!("{aggregate}: {} blocked", messages(*blocked)))?;
+                let place =
+                    blocker.destination.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
+                self.title(outbox, &format!("{aggregate}: {} blocked{place}", messages(*blocked)))?;
                 self.findings(std::slice::from_ref(finding))?;
             }
         }
@@ -239,13 +251,13 @@ impl Printer<'_> {
     }
 }
 
-fn blocking_json(key: Option<&str>, blocked: u64, finding: &Finding, head: Option<&MessageInfo>) -> Value {
+fn blocking_json(key: Option<&str>, blocked: u64, finding: &Finding, head: Option<&Entry>) -> Value {
     json!({
         "aggregate": key,
         "blocked": blocked,
         "cause": finding.cause.as_str(),
         "findings": [finding_json(finding)],
-        "blocker": head.map(InfoJson::new),
+        "blocker": head.map(InfoJson::of),
     })
 }
 

@@ -9,14 +9,27 @@ use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 use crate::database::Database;
 use crate::durations::{self, OrForever};
 use crate::failure::{Failure, diagnostic, warn};
+use crate::outboxes::Outbox;
+use crate::scope;
 
 /// The id of the argument group, for rules such as `required_unless_present`.
 pub(super) const FILTER: &str = "filter";
 
 #[derive(Debug, clap::Args)]
-#[group(id = FILTER)]
 #[command(next_help_heading = "Filter (a message must meet every condition)")]
 pub(super) struct FilterArgs {
+    #[command(flatten)]
+    conditions: Conditions,
+
+    // It is outside the group, so that it can be combined with --all.
+    /// With fan-out, only the copies for this destination
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    destination: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(id = FILTER)]
+struct Conditions {
     /// Message ids
     #[arg(value_name = "ID", value_parser = message_id, value_delimiter = ',')]
     ids: Vec<MessageId>,
@@ -60,8 +73,9 @@ pub(super) struct FilterArgs {
 }
 
 impl From<FilterArgs> for Filter {
-    fn from(args: FilterArgs) -> Self {
+    fn from(FilterArgs { conditions: args, destination }: FilterArgs) -> Self {
         let mut filter = Self::default();
+        filter.destination = destination;
         filter.ids = [args.ids, args.id].concat();
         filter.state = args.state;
         filter.aggregate = args.aggregate;
@@ -89,6 +103,25 @@ fn state() -> impl TypedValueParser<Value = StateFilter> {
 
 fn time(text: &str) -> Result<SystemTime, Error> {
     parse_time(text, SystemClock.now()).inspect(|_| posthaste::internal::text::warn_about_months(text))
+}
+
+/// Opens an outbox for a search or a repair. The destination of a filter must have a branch, unless other outboxes may.
+pub(super) async fn open(outbox: &Outbox, filter: &Filter) -> Result<Database, Failure> {
+    let database = outbox.target.open().await?;
+    let Some(name) = &filter.destination else { return Ok(database) };
+    let branches = database.branches.list().await?;
+    if branches.contains(name) {
+        return Ok(database);
+    }
+    let text = format!("the destination {name} has no branch");
+    if scope::name().is_some() {
+        warn(&text);
+        return Ok(database);
+    }
+    Err(Failure::bad_input(text).hint(match branches.as_slice() {
+        [] => "--destination is for fan-out; select other messages with --event-type".to_owned(),
+        _ => format!("these have one: {}; select other messages with --event-type", branches.join(", ")),
+    }))
 }
 
 /// The time limit of a search.

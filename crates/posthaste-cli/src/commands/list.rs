@@ -10,7 +10,7 @@ use serde_json::json;
 
 use self::paging::{After, Merged};
 use super::CommandFuture;
-use super::filter::{FilterArgs, Timeout, note_omitted, warn_incomplete};
+use super::filter::{self, FilterArgs, Timeout, note_omitted, warn_incomplete};
 use super::message::{self, InfoJson};
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
@@ -56,7 +56,7 @@ for --after.
 
 With --json, each line has: id, state, event_type, aggregate_type, aggregate_id, attempts, \
 enqueued_at, next_attempt_at, settled_at, last_error. Absent values are null. A group has: error, \
-count, first_at, last_at, example_id.
+count, first_at, last_at, example_id. With fan-out, a message is listed for each destination, and has `destination`.
 
 With many outboxes it merges their messages by time, and each line also has its outbox. It exits with 1 if one \
 cannot be read.
@@ -71,7 +71,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     Box::pin(async move {
         let Args { limit, newest_first, after, group_by, json, timeout, filter } = args;
         let (filter, limit) = (Filter::from(filter), limit.get());
-        let open = async |outbox: &Outbox| Ok::<_, Failure>(timeout.operations(&outbox.target.open().await?));
+        let open = async |outbox: &Outbox| {
+            Ok::<_, Failure>(timeout.operations(&filter::open(outbox, &filter).await?))
+        };
         if group_by.is_some() {
             let work = async |outbox: &Outbox| {
                 let groups = open(outbox).await?.dead_letters(&filter, limit).await?;
@@ -99,9 +101,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
 fn print_page(page: &Merged<'_>, json: bool) -> Result<(), Failure> {
     let mut output = Output::new();
     if json {
-        page.messages
-            .iter()
-            .try_for_each(|(outbox, entry)| output.json_of(*outbox, &InfoJson::new(&entry.info)))?;
+        page.messages.iter().try_for_each(|(outbox, entry)| output.json_of(*outbox, &InfoJson::of(entry)))?;
     } else if !page.messages.is_empty() {
         output.table(&message::table(&page.messages))?;
     } else if !page.timed_out {
@@ -124,13 +124,14 @@ fn print_groups(rankings: &[Labelled<Ranking<ErrorGroup>>], limit: usize, json: 
     let mut output = Output::new();
     if json {
         for (outbox, group) in &groups {
-            let fields = json!({
+            let mut fields = json!({
                 "error": group.error,
                 "count": group.count,
                 "first_at": timestamp(group.first_at),
                 "last_at": timestamp(group.last_at),
                 "example_id": group.example.to_string(),
             });
+            group.destination.iter().for_each(|name| fields["destination"] = json!(name));
             output.json_of(*outbox, &fields)?;
         }
     } else if !groups.is_empty() {
@@ -143,6 +144,7 @@ fn print_groups(rankings: &[Labelled<Ranking<ErrorGroup>>], limit: usize, json: 
                 (group.error.clone(), Style::Plain),
             ]);
         }
+        let table = table.with_destinations(groups.iter().map(|(_, group)| group.destination.as_deref()));
         output.table(&table.with_outboxes(groups.iter().map(|(outbox, _)| *outbox)))?;
     } else if !rankings.iter().any(|(_, it)| it.timed_out) {
         output.line("no dead letters")?;

@@ -19,6 +19,9 @@ pub(crate) struct InfoJson<'a> {
     next_attempt_at: Option<String>,
     settled_at: Option<String>,
     last_error: Option<&'a str>,
+    /// Only for a copy in a branch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    destination: Option<&'a str>,
 }
 
 impl<'a> InfoJson<'a> {
@@ -34,7 +37,12 @@ impl<'a> InfoJson<'a> {
             next_attempt_at: info.next_attempt_at.map(timestamp),
             settled_at: info.settled_at.map(timestamp),
             last_error: info.last_error.as_deref(),
+            destination: None,
         }
+    }
+
+    pub(crate) fn of(entry: &'a Entry) -> Self {
+        Self { destination: entry.destination.as_deref(), ..Self::new(&entry.info) }
     }
 }
 
@@ -53,6 +61,7 @@ pub(super) fn table(entries: &[(Option<&str>, &Entry)]) -> Table {
             (remark(entry), Style::Faint),
         ]);
     }
+    let table = table.with_destinations(entries.iter().map(|(_, entry)| entry.destination.as_deref()));
     table.with_outboxes(entries.iter().map(|(outbox, _)| *outbox))
 }
 
@@ -74,7 +83,7 @@ pub(crate) fn state_style(state: State) -> Style {
     }
 }
 
-fn remark(entry: &Entry) -> String {
+pub(super) fn remark(entry: &Entry) -> String {
     let until = entry.info.next_attempt_at.filter(|_| entry.is_delayed);
     let parts = [
         entry.blocked_by.map(|id| format!("blocked by {id}")),

@@ -1,10 +1,12 @@
 //! `posthaste migrate`: create or upgrade the tables.
 
+mod branches;
 mod plan;
 mod script;
 
 use posthaste::{Addition, Admin};
 
+use self::branches::{BranchArgs, Wanted};
 use self::plan::{AUTOMATIC, SEQUENCE_IMPACT, describe, missing_additions};
 use super::CommandFuture;
 use crate::config::Configuration;
@@ -52,6 +54,9 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     schema: SchemaArgs,
+
+    #[command(flatten)]
+    branches: BranchArgs,
 }
 
 const EXAMPLES: &str = "\
@@ -75,6 +80,7 @@ Examples:
   posthaste migrate --database-url mysql://migrator@host/shop --payload binary
   posthaste migrate --dry-run
   posthaste migrate --outboxes 'tenant_*.outbox'
+  posthaste migrate --add-branch rabbit,audit
   posthaste migrate --partition day --lanes 128
   posthaste migrate --add idempotency-key-index
   posthaste migrate --check || echo 'run posthaste migrate'
@@ -117,7 +123,11 @@ pub(crate) fn run<'a>(
 ) -> CommandFuture<'a> {
     Box::pin(async move {
         let outboxes = outboxes.with(args.settings());
-        let work = async |outbox: &Outbox| run_one(&outbox.target, args).await;
+        let work = async |Outbox { name, target }: &Outbox| {
+            let branches =
+                if args.schema.inbox_only { None } else { Some(args.branches.wanted(name, config)?) };
+            run_one(target, args, branches.as_ref()).await
+        };
         let batch = batch::run(&outboxes, config, Missing::Include, work).await?;
         batch.print_failures("error", config);
         batch.check()?;
@@ -126,7 +136,8 @@ pub(crate) fn run<'a>(
     })
 }
 
-async fn run_one(target: &Target, args: &Args) -> Result<(), Failure> {
+/// `branches` is `None` if there is no outbox to have any.
+async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Result<(), Failure> {
     let url = target.url.as_deref().map(DatabaseUrl::parse).transpose()?;
     if matches!(url, Some(DatabaseUrl::Sqlite(_)))
         && args.add.iter().any(|name| name == Addition::ENQUEUE_FUNCTION)
@@ -141,13 +152,15 @@ async fn run_one(target: &Target, args: &Args) -> Result<(), Failure> {
             .hint("remove it; PostgreSQL and SQLite outboxes always have a sequence"));
     }
     if args.print {
-        print(target, url.as_ref(), args)
+        print(target, url.as_ref(), args)?;
+        let mut names = branches.into_iter().flat_map(|branches| &branches.names);
+        names.try_for_each(|name| print(&target.branch(name)?, url.as_ref(), args))
     } else if args.check {
-        check(target, &args.add).await
+        check(target, &args.add, branches).await
     } else if args.dry_run {
-        dry_run(target, &args.add).await
+        dry_run(target, &args.add, branches).await
     } else {
-        migrate(target, &args.add).await
+        migrate(target, &args.add, branches).await
     }
 }
 
@@ -237,18 +250,24 @@ fn install_script(target: &Target, extras: &Extras, args: &Args) -> Result<Strin
     Ok(scripts.join("\n"))
 }
 
-async fn check(target: &Target, additions: &[String]) -> Result<(), Failure> {
+async fn check(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
     let admin = target.open_unchecked()?.admin;
     let mut pending = admin.pending_migrations().await?;
     target.settings.schema.retain_selected(&mut pending);
     let mut lines = describe("pending", &pending);
     lines.extend(missing_additions(&*admin, additions).await?.iter().map(|name| format!("pending {name}")));
+    if let Some(branches) = branches {
+        lines.extend(branches.pending(target, "pending:").await?);
+    }
     report(&lines)?;
     if lines.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-async fn dry_run(target: &Target, additions: &[String]) -> Result<(), Failure> {
-    let lines = plan::preview(target, additions).await?;
+async fn dry_run(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
+    let mut lines = plan::preview(target, additions).await?;
+    if let Some(branches) = branches {
+        lines.extend(branches.pending(target, "would create").await?);
+    }
     if lines.is_empty() {
         report(&lines)?;
     }
@@ -256,7 +275,7 @@ async fn dry_run(target: &Target, additions: &[String]) -> Result<(), Failure> {
     Ok(lines.iter().try_for_each(|line| print_line(outbox_prefix() + &sanitize(line)))?)
 }
 
-async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
+async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
     if !schema.inbox_only {
@@ -270,7 +289,12 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
     };
-    report(&[describe("applied", &applied), add(&*database.admin, additions, &missing).await?].concat())?;
+    let mut lines =
+        [describe("applied", &applied), add(&*database.admin, additions, &missing).await?].concat();
+    if let Some(branches) = branches {
+        lines.extend(branches.apply(&database, additions).await?);
+    }
+    report(&lines)?;
     if !schema.inbox_only {
         database.print_warnings().await;
         report_additions(&database, &missing, applied.is_empty()).await;

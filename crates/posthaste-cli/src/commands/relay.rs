@@ -38,7 +38,8 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             }
             plan.traces = Traces::start();
             let result =
-                publish(outboxes.with(settings.database_settings()), &plan, args.options(), settings).await;
+                publish(outboxes.with(settings.database_settings()), &plan, args.options(), settings, config)
+                    .await;
             plan.traces.finish().await;
             result
         };
@@ -51,6 +52,7 @@ async fn publish(
     plan: &Plan,
     options: Options,
     settings: &RelayArgs,
+    config: &Configuration,
 ) -> Result<(), Failure> {
     plan.validate(settings)?;
     plan.check_routes(&outboxes)?;
@@ -65,7 +67,7 @@ async fn publish(
     if options.fail_fast {
         served.check().await?;
     }
-    let source = Configured::new(&outboxes, waiting, &served, settings);
+    let source = Configured::new(&outboxes, waiting, &served, settings, config);
     let (stop, stop_requests) = watch::channel(Stop::No);
     let control = async {
         let _reporting = (listener.map(|it| endpoints::serve(it, &monitor)), service::ready(monitor.clone()));

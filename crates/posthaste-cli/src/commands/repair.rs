@@ -16,7 +16,7 @@ pub(super) use self::options::Options;
 use self::report::Job;
 use self::report::Report;
 use super::CommandFuture;
-use super::filter::FilterArgs;
+use super::filter::{self, FilterArgs};
 use super::message;
 use crate::config::Configuration;
 use crate::confirm;
@@ -37,7 +37,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = super::filter::FILTER)]
     all: bool,
 
-    /// Change at most this many messages in each outbox, the oldest that match
+    /// Change at most this many messages in each outbox and branch, the oldest that match
     #[arg(long, value_name = "N", value_parser = at_least_one, allow_hyphen_values = true)]
     limit: Option<NonZeroUsize>,
 
@@ -88,7 +88,8 @@ pub(super) async fn execute(
     options: &Options,
     config: &Configuration,
 ) -> Result<(), Failure> {
-    let work = async |outbox: &Outbox| prepare(outbox.target.open().await?, repair, options).await;
+    let work =
+        async |outbox: &Outbox| prepare(filter::open(outbox, &repair.filter).await?, repair, options).await;
     let (mut jobs, is_many) =
         (batch::run(outboxes, config, Missing::Report, work).await?, outboxes.is_many());
     jobs.print_failures("error", config);

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use posthaste::MessageDetails;
-use posthaste::ops::Search;
+use posthaste::fan_out::Transfer;
+use posthaste::ops::{Entry, Search};
+use posthaste::{MessageDetails, State};
 use serde::Serialize;
 
 use super::CommandFuture;
-use super::filter::{FilterArgs, Timeout, not_found, warn_incomplete};
-use super::message::{InfoJson, key_text, state_style};
+use super::filter::{self, FilterArgs, Timeout, not_found, warn_incomplete};
+use super::message::{InfoJson, key_text, remark, state_style};
 use crate::config::Configuration;
+use crate::database::Database;
 use crate::failure::Failure;
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes};
@@ -35,7 +37,8 @@ The filter must match exactly one message. With many outboxes it searches all of
 With --json, the object has the fields of `posthaste list --json`, and: lane, content_type, \
 headers, idempotency_key, blocked_by (the earlier message of its key that it waits for), and \
 the payload as `payload` (its text) or `payload_base64` (where it is not UTF-8). A tombstone \
-has neither.
+has neither. With fan-out, destinations[] has the fields of `list` for each destination, and the other fields are those of the copy \
+that is furthest from being published.
 
 Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057
@@ -49,14 +52,18 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
                 .hint("give an ID, or a filter such as --idempotency-key"));
         }
         // A recent message is the most likely to be wanted, and a scan may time out.
-        (search.limit, search.newest_first) = (2, true);
+        search.newest_first = true;
         let work = async |outbox: &Outbox| {
-            let database = outbox.target.open().await?;
+            let (database, mut search) = (filter::open(outbox, &search.filter).await?, search.clone());
+            // This suffices to find a second message.
+            search.limit = database.branches.list().await?.len() + 2;
             let page = args.timeout.operations(&database).search(&search).await?;
             page.timed_out.then(|| warn_incomplete(page.suggested_index));
+            let mut copies = BTreeMap::<_, Vec<_>>::new();
+            page.messages.into_iter().for_each(|entry| copies.entry(entry.info.id).or_default().push(entry));
             let mut messages = Vec::new();
-            for entry in &page.messages {
-                messages.extend(database.admin.show(entry.info.id).await?);
+            for entries in copies.into_values() {
+                messages.extend(Message::load(&database, entries).await?);
             }
             Ok(messages)
         };
@@ -96,6 +103,34 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     })
 }
 
+struct Message {
+    /// With fan-out, those of the copy that is furthest from being published.
+    details: MessageDetails,
+    /// The copies in branches.
+    copies: Vec<Entry>,
+}
+
+impl Message {
+    /// Returns `None` if the message has just been deleted.
+    async fn load(database: &Database, mut copies: Vec<Entry>) -> Result<Option<Self>, Failure> {
+        let rank = |entry: &&Entry| match entry.info.state {
+            State::Dead => 0,
+            State::Waiting => 1,
+            State::Ready => 2,
+            State::Processed => 3,
+        };
+        let Some(Entry { info, destination, .. }) = copies.iter().min_by_key(rank) else { return Ok(None) };
+        let admin = match destination {
+            Some(name) => database.branches.open(name)?.admin,
+            None => database.admin.clone(),
+        };
+        let Some(mut details) = admin.show(info.id).await? else { return Ok(None) };
+        details.headers.remove(Transfer::POSITION_HEADER);
+        copies.retain(|entry| entry.destination.is_some());
+        Ok(Some(Self { details, copies }))
+    }
+}
+
 #[derive(Serialize)]
 struct DetailsJson<'a> {
     #[serde(flatten)]
@@ -107,10 +142,12 @@ struct DetailsJson<'a> {
     blocked_by: Option<String>,
     #[serde(flatten)]
     payload: PayloadFields<'a>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    destinations: Vec<InfoJson<'a>>,
 }
 
 impl<'a> DetailsJson<'a> {
-    fn new(message: &'a MessageDetails) -> Self {
+    fn new(Message { details: message, copies }: &'a Message) -> Self {
         Self {
             info: InfoJson::new(&message.info),
             lane: message.lane.0,
@@ -119,17 +156,34 @@ impl<'a> DetailsJson<'a> {
             idempotency_key: message.idempotency_key.as_deref(),
             blocked_by: message.blocked_by.map(|id| id.to_string()),
             payload: PayloadFields::new(message.payload.as_deref()),
+            destinations: copies.iter().map(InfoJson::of).collect(),
         }
     }
 }
 
-fn print(output: &mut Output, outbox: Option<&str>, message: &MessageDetails) -> std::io::Result<()> {
+fn print(
+    output: &mut Output,
+    outbox: Option<&str>,
+    Message { details: message, copies }: &Message,
+) -> std::io::Result<()> {
     let info = &message.info;
     let mut table = Table::new();
     outbox.into_iter().for_each(|name| table.field("outbox", name));
     table.field("id", info.id.to_string());
     let state = (info.state.as_str().to_owned(), state_style(info.state));
     table.row(vec![("state".into(), Style::Faint), state]);
+    for copy in copies {
+        let (name, own) = (copy.destination.as_deref().unwrap_or_default(), &copy.info);
+        let attempts = (own.attempts > 0).then(|| format!("attempts: {}", own.attempts));
+        let facts = [
+            Some(own.state.as_str().to_owned()),
+            own.settled_at.map(timestamp),
+            attempts,
+            Some(remark(copy)),
+        ];
+        let facts: Vec<_> = facts.into_iter().flatten().filter(|fact| !fact.is_empty()).collect();
+        table.row(vec![(format!("at {name}"), Style::Faint), (facts.join("; "), state_style(own.state))]);
+    }
     if let Some(id) = message.blocked_by {
         table.field("blocked by", format!("{id}, an earlier message of its key"));
     }

@@ -3,8 +3,10 @@
 mod overview;
 mod snapshot;
 
+use std::collections::BTreeMap;
+
 use posthaste::ops::{DeliveryState, Health, Problem, ProblemKind};
-use posthaste::{DestinationInfo, RelayInfo};
+use posthaste::{DestinationInfo, RelayInfo, Stats};
 use posthaste_connect::redact;
 
 use self::snapshot::{Snapshot, Status, count, unrouted};
@@ -45,7 +47,8 @@ With --json:
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
   destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes,
-                                 state, outage, failing_targets, targets[], failing_relays[]
+                                 state, outage, failing_targets, targets[], failing_relays[], and with
+                                 fan-out the counts of its branch
   in_flight                      publishes in flight at the relays' last reports (null if unknown)
   published, published_capped    published messages that are retained, and whether that is a lower bound
   unsettled[]                    id and reason of messages whose row the database refuses to update
@@ -87,7 +90,7 @@ pub(crate) fn run<'a>(
 
 fn print(
     output: &mut Output,
-    &Snapshot { ref stats, published, ref health, ref problems, .. }: &Snapshot,
+    &Snapshot { ref stats, ref branches, published, ref health, ref problems, .. }: &Snapshot,
 ) -> std::io::Result<()> {
     let mut table = Table::new();
     let mut row = |name: &str, value: String, style, remark: String| {
@@ -138,6 +141,7 @@ fn print(
     output.line("")?;
     print_findings(output, health, problems)?;
     print_destinations(output, &stats.destinations, health)?;
+    print_branches(output, branches)?;
     print_relays(output, &stats.relays)
 }
 
@@ -188,6 +192,20 @@ fn print_destinations(
             (destination.lanes.to_string(), Style::Plain),
             (state, style),
         ]);
+    }
+    output.table(&table)?;
+    output.line("")
+}
+
+fn print_branches(output: &mut Output, branches: &BTreeMap<String, Stats>) -> std::io::Result<()> {
+    if branches.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::with_headings(&["branch", "ready", "waiting", "dead", "oldest ready"]);
+    for (name, stats) in branches {
+        let oldest = stats.oldest_ready_age.map(human).unwrap_or_default();
+        let cells = [name.clone(), count(stats.ready), count(stats.waiting), count(stats.dead), oldest];
+        table.row(cells.map(|cell| (cell, Style::Plain)).to_vec());
     }
     output.table(&table)?;
     output.line("")

@@ -46,6 +46,10 @@ pub(crate) struct DestinationArgs {
     pub(crate) max_in_flight: Option<NonZeroUsize>,
     #[arg(long)]
     pub(crate) fixed_concurrency: Option<bool>,
+    #[arg(long)]
+    pub(crate) send_position: Option<bool>,
+    #[arg(long)]
+    pub(crate) branch: Option<bool>,
     /// Messages per second
     #[arg(long, value_parser = at_least_one_u32)]
     pub(crate) rate_limit: Option<NonZeroU32>,

@@ -4,6 +4,7 @@ use std::any::TypeId;
 use std::io;
 
 use clap::{Arg, ArgMatches, Command};
+use posthaste::Finding;
 use posthaste::internal::text::is_invisible;
 use posthaste::ops::shell_quote;
 use posthaste_connect::redact_url;
@@ -70,6 +71,14 @@ impl Configuration {
     /// Whether outboxes are configured by name or by pattern, as opposed to the single one of `--table`.
     pub(crate) fn has_outboxes(&self) -> bool {
         !self.outbox_names.is_empty() || !self.outbox_patterns().is_empty()
+    }
+
+    /// Describes the routes that can match nothing. `selected` are the command's own outboxes. Once they include those that
+    /// the patterns have found, they `are_complete`.
+    pub(crate) fn route_warnings(&self, selected: &[String], are_complete: bool) -> Vec<Finding> {
+        let patterns = if are_complete { Vec::new() } else { self.outbox_patterns() };
+        let routes = &self.routing.routes;
+        [routes.hidden(), routes.unmatched(&[selected, &self.outbox_names].concat(), &patterns)].concat()
     }
 
     /// The value of `--max-connections`.
@@ -140,7 +149,11 @@ fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
                 output.line(format_args!("{key} = {}", quoted(value)))?;
             }
         }
-        output.line(format_args!("to = {}", quoted(&route.to)))?;
+        for (name, pattern) in &route.headers {
+            output.line(format_args!("header.{} = {}", quoted_key(name), quoted(pattern)))?;
+        }
+        let to = route.to.join(",");
+        output.line(format_args!("to = {}", if route.to.len() > 1 { list(&to) } else { quoted(&to) }))?;
     }
     Ok(())
 }

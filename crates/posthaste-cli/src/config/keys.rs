@@ -34,6 +34,7 @@ pub(crate) const KEYS: &[Key] = &[
     relay("to"),
     relay("to_file"),
     relay("serve"),
+    relay("send_position"),
     relay("max_in_flight"),
     relay("fixed_concurrency"),
     relay("window_rows"),

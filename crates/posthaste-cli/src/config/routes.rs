@@ -1,12 +1,14 @@
 //! The routes from each outbox to the destinations.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use posthaste::Glob;
 
 use super::nearest::nearest;
 use crate::failure::Failure;
 
 /// In the destination of a route, this stands for the name of the outbox.
-const OUTBOX: &str = "{outbox}";
+pub(super) const OUTBOX: &str = "{outbox}";
 
 /// A route. An absent pattern matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,7 +16,9 @@ pub(crate) struct Route {
     pub(crate) outbox: Option<String>,
     pub(crate) event_type: Option<String>,
     pub(crate) aggregate_type: Option<String>,
-    pub(crate) to: String,
+    /// Patterns by the header's name.
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) to: Vec<String>,
 }
 
 /// The validated routes. There are none if everything goes to one destination.
@@ -23,18 +27,22 @@ pub(crate) struct Routes {
     routes: Vec<Route>,
     /// The names of the named destinations.
     destinations: Vec<String>,
+    /// Those that have `branch = true`.
+    with_branch: Vec<String>,
 }
 
 impl Routes {
-    pub(super) fn new(routes: Vec<Route>, destinations: Vec<String>) -> Result<Self, Failure> {
+    pub(super) fn new(
+        routes: Vec<Route>,
+        destinations: Vec<String>,
+        with_branch: Vec<String>,
+    ) -> Result<Self, Failure> {
         let names = || destinations.iter().map(String::as_str);
-        if let Some(route) = routes.iter().find(|route| !names().any(|name| route.may_name(name))) {
-            let failure =
-                Failure::bad_input(format!("a route refers to {}, which is not a destination", route.to));
-            let nearest = nearest(&route.to, names());
-            return Err(failure
+        let mut named = routes.iter().flat_map(|route| &route.to);
+        if let Some(to) = named.find(|to| !names().any(|name| may_name(to, name))) {
+            return Err(Failure::bad_input(format!("a route refers to {to}, which is not a destination"))
                 .hint("define it in a [destinations.NAME] table")
-                .suggest("destination", nearest));
+                .suggest("destination", nearest(to, names())));
         }
         if routes.is_empty() && destinations.len() > 1 {
             let failure = Failure::bad_input("there are several destinations but no routes");
@@ -42,7 +50,7 @@ impl Routes {
                 "add a [[routes]] table with `to`, and optionally `event_type`, `aggregate_type` or `outbox`",
             ));
         }
-        Ok(Self { routes, destinations })
+        Ok(Self { routes, destinations, with_branch })
     }
 
     /// The routes as they are configured.
@@ -50,43 +58,71 @@ impl Routes {
         self.routes.iter()
     }
 
-    /// The routes that apply to an outbox. One whose `{outbox}` results in an unknown destination does not.
-    pub(crate) fn of(&self, outbox: &str) -> Vec<posthaste::Route> {
-        self.resolve(|route, destination| route.leads(outbox, destination))
-    }
-
-    /// The routes of all outboxes that could exist.
-    pub(crate) fn of_any_outbox(&self) -> Vec<posthaste::Route> {
-        self.resolve(Route::may_name)
-    }
-
-    /// Whether an outbox uses a destination. One that no route names counts as used, so that a relay rejects it.
-    pub(crate) fn may_reach(&self, outbox: &str, destination: &str) -> bool {
-        self.iter().any(|route| route.leads(outbox, destination))
-            || !self.iter().any(|route| route.may_name(destination))
-    }
-
-    fn resolve(&self, leads: impl Fn(&Route, &str) -> bool) -> Vec<posthaste::Route> {
+    /// The routes that apply to an outbox, each with its destinations. One whose `{outbox}` results in an unknown
+    /// destination does not.
+    fn resolve(&self, outbox: &str) -> Vec<Route> {
         if let ([only], []) = (self.destinations.as_slice(), self.routes.as_slice()) {
-            return vec![posthaste::Route::to(only)];
+            return vec![Route { to: vec![only.clone()], ..Route::default() }];
         }
-        let pairs = self.iter().flat_map(|route| self.destinations.iter().map(move |to| (route, to)));
-        let convert = |(Route { event_type, aggregate_type, .. }, to): (&Route, &String)| {
-            let route = event_type.iter().fold(posthaste::Route::to(to), posthaste::Route::event_type);
-            aggregate_type.iter().fold(route, posthaste::Route::aggregate_type)
-        };
-        pairs.filter(|(route, to)| leads(route, to)).map(convert).collect()
+        let matching = self
+            .iter()
+            .filter(|it| it.outbox.as_ref().is_none_or(|pattern| Glob::new(pattern).matches(outbox)));
+        let resolved = matching.map(|route| Route {
+            to: route.to.iter().map(|to| to.replace(OUTBOX, outbox)).collect(),
+            ..route.clone()
+        });
+        resolved.filter(|route| route.to.iter().all(|to| self.destinations.contains(to))).collect()
+    }
+
+    /// The routes of an outbox, as a relay applies them.
+    pub(crate) fn of(&self, outbox: &str) -> Vec<posthaste::Route> {
+        self.resolve(outbox).iter().map(Route::convert).collect()
+    }
+
+    /// A route to each destination that some outbox could use.
+    pub(crate) fn of_any_outbox(&self) -> Vec<posthaste::Route> {
+        self.destinations.iter().filter(|name| self.is_named(name)).map(posthaste::Route::to).collect()
+    }
+
+    /// Whether a route names a destination for some outbox.
+    pub(crate) fn is_named(&self, destination: &str) -> bool {
+        self.routes.is_empty() || self.iter().flat_map(|route| &route.to).any(|to| may_name(to, destination))
+    }
+
+    /// Whether an outbox uses a destination. One that no route names counts as used, so that a relay rejects it or
+    /// serves its branch.
+    pub(crate) fn may_reach(&self, outbox: &str, destination: &str) -> bool {
+        self.routes.is_empty()
+            || self.resolve(outbox).iter().any(|route| route.to.iter().any(|to| to == destination))
+            || !self.is_named(destination)
+    }
+
+    /// The destinations that need a branch of an outbox.
+    pub(crate) fn branches(&self, outbox: &str) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for route in self.resolve(outbox) {
+            let is_list = route.is_list();
+            names.extend(route.to.into_iter().filter(|to| is_list || self.with_branch.contains(to)));
+        }
+        names
     }
 }
 
 impl Route {
-    fn leads(&self, outbox: &str, destination: &str) -> bool {
-        self.to.replace(OUTBOX, outbox) == destination
-            && self.outbox.as_ref().is_none_or(|pattern| Glob::new(pattern).matches(outbox))
+    /// Whether it has several destinations.
+    pub(crate) fn is_list(&self) -> bool {
+        self.to.iter().any(|to| *to != self.to[0])
     }
 
-    /// Whether it names a destination for some outbox.
-    fn may_name(&self, destination: &str) -> bool {
-        !self.to.contains(['*', '?']) && Glob::new(self.to.replace(OUTBOX, "?*")).matches(destination)
+    fn convert(&self) -> posthaste::Route {
+        let route =
+            self.event_type.iter().fold(posthaste::Route::to_each(&self.to), posthaste::Route::event_type);
+        let route = self.aggregate_type.iter().fold(route, posthaste::Route::aggregate_type);
+        self.headers.iter().fold(route, |route, (name, pattern)| route.header(name, pattern))
     }
+}
+
+/// Whether `to` names a destination for some outbox.
+fn may_name(to: &str, destination: &str) -> bool {
+    !to.contains(['*', '?']) && Glob::new(to.replace(OUTBOX, "?*")).matches(destination)
 }

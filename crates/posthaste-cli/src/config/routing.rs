@@ -23,6 +23,9 @@ pub(crate) struct Routing {
 /// The keys of a route.
 pub(super) const ROUTE_KEYS: [&str; 4] = ["outbox", "event_type", "aggregate_type", "to"];
 
+/// The spellings of a route's table of headers.
+const HEADER_KEYS: [&str; 2] = ["header", "headers"];
+
 /// Validates an entry of a destination or route. Returns `None` for any other entry.
 pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
     if let Some((name, key)) = locate(entry) {
@@ -35,11 +38,23 @@ pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
     }
     match entry.path.as_slice() {
         [table, _, key] if table == "routes" => Some(check_route(file, entry, key)),
+        [table, _, key, _, ..] if table == "routes" && HEADER_KEYS.contains(&key.as_str()) => {
+            let text = format!("{} must be one pattern; write a route for each value", entry.name());
+            Some(if matches!(entry.value, Value::List(_)) {
+                Err(file.error_at(entry.value_offset, &text))
+            } else {
+                Ok(())
+            })
+        }
         _ => None,
     }
 }
 
 fn check_route(file: &File, entry: &Entry, key: &str) -> Result<(), Failure> {
+    if HEADER_KEYS.contains(&key) {
+        let text = format!("{} needs the name of a header", entry.name());
+        return Err(file.error_at(entry.key_offset, &text).hint("write it as in header.region = \"eu\""));
+    }
     if !ROUTE_KEYS.contains(&key) {
         return Err(file.unknown_key(
             entry,
@@ -48,11 +63,12 @@ fn check_route(file: &File, entry: &Entry, key: &str) -> Result<(), Failure> {
     }
     match &entry.value {
         Value::Text(_) => Ok(()),
+        Value::List(_) if key == "to" => Ok(()),
         _ => Err(file.error_at(entry.value_offset, &format!("{} must be a string", entry.name()))),
     }
 }
 
-fn check_name(name: &str) -> Result<(), String> {
+pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
     if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
         return Err(format!(
@@ -88,9 +104,11 @@ impl Routing {
         let load = |name: &str| Destination::load(name, entries, sets.get(name).map_or(&[], Vec::as_slice));
         let unnamed = names.is_empty().then(|| load(DEFAULT_DESTINATION)).transpose()?;
         let destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
-        let overrides = command_line_routes(matches)?;
+        let overrides = parse_routes(&option_values(matches, "route"))?;
         let routes = if overrides.is_empty() { file_routes(entries)? } else { overrides };
-        let routes = Routes::new(routes, destinations.iter().map(|it| it.name.clone()).collect())?;
+        let name = |destination: &Destination| destination.name.clone();
+        let with_branch = destinations.iter().filter(|it| it.args.branch == Some(true)).map(name).collect();
+        let routes = Routes::new(routes, destinations.iter().map(name).collect(), with_branch)?;
         Ok(Self { unnamed, destinations, routes })
     }
 
@@ -150,15 +168,23 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
     Ok(sets)
 }
 
-/// `--route EVENT_TYPE[@AGGREGATE_TYPE]=DESTINATION`.
-fn command_line_routes(matches: &ArgMatches) -> Result<Vec<Route>, Failure> {
-    let mut routes = Vec::new();
-    for text in option_values(matches, "route") {
+/// The values of `--route EVENT_TYPE[@AGGREGATE_TYPE]=DESTINATION[,DESTINATION…]`, after they were split at the commas.
+pub(crate) fn parse_routes(values: &[String]) -> Result<Vec<Route>, Failure> {
+    let mut routes = Vec::<Route>::new();
+    for text in values {
         let usage = "--route is written EVENT_TYPE=DESTINATION or EVENT_TYPE@AGGREGATE_TYPE=DESTINATION";
-        let (pattern, to) = text.rsplit_once('=').ok_or_else(|| Failure::bad_input(usage))?;
-        let mut patterns = pattern.splitn(2, '@').map(str::to_owned);
-        let (event_type, aggregate_type) = (patterns.next(), patterns.next());
-        routes.push(Route { outbox: None, event_type, aggregate_type, to: to.trim().to_owned() });
+        let to = match text.rsplit_once('=') {
+            Some((pattern, to)) => {
+                let mut patterns = pattern.splitn(2, '@').map(str::to_owned);
+                let (event_type, aggregate_type) = (patterns.next(), patterns.next());
+                routes.push(Route { event_type, aggregate_type, ..Route::default() });
+                to
+            }
+            None => text,
+        };
+        // A list may be written as in the file.
+        let to = to.trim_matches(|it: char| it.is_whitespace() || "[]\"".contains(it));
+        routes.last_mut().ok_or_else(|| Failure::bad_input(usage))?.to.push(to.to_owned());
     }
     Ok(routes)
 }
@@ -181,7 +207,12 @@ fn file_routes(entries: &[Entry]) -> Result<Vec<Route>, Failure> {
             "outbox" => route.outbox = Some(text),
             "event_type" => route.event_type = Some(text),
             "aggregate_type" => route.aggregate_type = Some(text),
-            _ => route.to = text,
+            "to" => {
+                route.to =
+                    text.split(',').map(str::trim).filter(|to| !to.is_empty()).map(str::to_owned).collect()
+            }
+            // The name of a header may contain dots.
+            _ => _ = route.headers.insert(entry.path[3..].join("."), text),
         }
     }
     match routes.iter().find(|(_, route)| route.to.is_empty()) {

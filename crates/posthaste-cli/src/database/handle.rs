@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use posthaste::fan_out::Branches;
 use posthaste::{
     Admin, Diagnose, DueRecords, Error, ErrorKind, Keys, Lane, ReadRequest, RelayId, Scan, Store,
 };
@@ -13,7 +14,10 @@ use crate::failure::{Failure, warn};
 /// The interfaces of one store.
 pub(crate) struct Database {
     pub(crate) store: Arc<dyn Store>,
+    /// The same as `branches`.
     pub(crate) admin: Arc<dyn Admin>,
+    /// The outbox with its branches.
+    pub(crate) branches: Arc<Branches>,
     /// The checks of `posthaste doctor`.
     pub(crate) diagnostics: Arc<dyn Diagnose>,
     pub(crate) producer: Arc<dyn Producer>,
@@ -26,7 +30,15 @@ impl Database {
         store: Arc<S>,
         extras: Option<Extras>,
     ) -> Self {
-        Self { admin: store.clone(), diagnostics: store.clone(), producer: store.clone(), store, extras }
+        let branches = Arc::new(Branches::new(store.clone()));
+        Self {
+            admin: branches.clone(),
+            branches,
+            diagnostics: store.clone(),
+            producer: store.clone(),
+            store,
+            extras,
+        }
     }
 
     /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use posthaste::fan_out::Branches;
 use posthaste::ops::Health;
 use posthaste::{Admin, Error, ErrorKind};
 use tokio::sync::watch;
@@ -134,7 +135,7 @@ impl Member {
             return Err(Error::new(ErrorKind::NotMigrated, text));
         }
         self.is_migrated.store(true, Ordering::Relaxed);
-        Ok(admin)
+        Ok(Arc::new(Branches::new(admin)))
     }
 }
 

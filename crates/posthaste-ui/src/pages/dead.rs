@@ -8,7 +8,7 @@ use posthaste::ops::ErrorGroup;
 use crate::context::Context;
 use crate::query::Query;
 use crate::view::layout::Page;
-use crate::view::{Tone, action, actions_heading, command, empty, filters, format, notice, time};
+use crate::view::{Tone, action, actions_heading, command, empty, filters, format, messages, notice, time};
 
 const MAX_GROUPS: usize = 100;
 
@@ -33,7 +33,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
         div.card {
             table {
                 thead { tr { th { "Error" } th { "Messages" } th { "First" } th { "Latest" } (actions_heading(cx)) } }
-                tbody { @for group in &groups.items { (row(cx, group, &selection.with("exact_error", &group.error))) } }
+                tbody { @for group in &groups.items { (row(cx, group, &messages::only(selection.with("exact_error", &group.error), group.destination.as_ref()))) } }
             }
             @if groups.total > groups.items.len() {
                 small.padded { "Showing the " (groups.items.len()) " most frequent of " (groups.total) " errors." }
@@ -55,6 +55,7 @@ fn row(cx: &Context, group: &ErrorGroup, selection: &Query) -> Markup {
                 a href=(cx.url(selection.on("messages"))) {
                     @if group.error.trim().is_empty() { "No error recorded" } @else { (format::excerpt(&group.error)) }
                 }
+                (messages::at(group.destination.as_deref()))
             }
             td data-label="Messages" { strong { (format::number(group.count)) } }
             td data-label="First" { (time(cx, group.first_at)) }

@@ -10,9 +10,9 @@ use posthaste::{Error, MessageDetails, State};
 
 use crate::context::Context;
 use crate::query::parse_id;
-use crate::view::format::timestamp;
+use crate::view::format::{excerpt, timestamp};
 use crate::view::layout::{Page, respond};
-use crate::view::{card, command, empty, messages, payload, time};
+use crate::view::{actions_heading, card, command, empty, messages, payload, time};
 
 pub(super) async fn show(cx: Context) -> Response {
     respond(&cx, page(&cx).await)
@@ -20,12 +20,15 @@ pub(super) async fn show(cx: Context) -> Response {
 
 async fn page(cx: &Context) -> Result<Page, Error> {
     let id = parse_id(&cx.segment)?;
-    let Some((message, explanation)) = cx.app.admin.show(id).await?.zip(cx.app.operations.explain(id).await?)
+    let Some((mut message, explanation)) =
+        cx.app.admin.show(id).await?.zip(cx.app.operations.explain(id).await?)
     else {
         let detail =
             format!("There is no message {id}. It may have been discarded, or deleted after publishing.");
         return Ok(Page::problem(StatusCode::NOT_FOUND, "Message not found", detail));
     };
+    // With fan-out, the page is about the copy that most needs attention.
+    explanation.message.iter().for_each(|entry| message.info = entry.info.clone());
     let hidden = cx.app.settings.hide_payloads;
     let payload = if hidden {
         empty("Payload hidden", "This dashboard is configured to hide payloads and header values.")
@@ -34,6 +37,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     };
     let body = html! {
         (messages::explanation(cx, &explanation))
+        @if !explanation.copies.is_empty() { (card("Destinations", destinations(cx, &explanation.copies))) }
         @if let Some(error) = &message.info.last_error {
             (card("Last error", html! { pre.danger tabindex="0" { (error) } }))
         }
@@ -46,8 +50,27 @@ async fn page(cx: &Context) -> Result<Page, Error> {
         }
         (command(cx, &format!("posthaste show {id}")))
     };
-    let toolbar = messages::actions(cx, &message.info);
+    let only = explanation.message.as_ref().filter(|entry| entry.destination.is_none());
+    let toolbar = only.map(|entry| messages::actions(cx, entry)).unwrap_or_default();
     Ok(Page { toolbar, ..Page::new("messages", &message.info.event_type, body) })
+}
+
+fn destinations(cx: &Context, copies: &[Entry]) -> Markup {
+    html! {
+        table {
+            thead { tr { th { "State" } th { "Attempts" } th { "Last error" } (actions_heading(cx)) } }
+            tbody {
+                @for copy in copies {
+                    tr {
+                        td { (messages::state_badge(copy)) }
+                        td data-label="Attempts" { (copy.info.attempts) }
+                        td.muted { (excerpt(copy.info.last_error.as_deref().unwrap_or_default())) }
+                        td { div.row { (messages::actions(cx, copy)) } }
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn details(cx: &Context, message: &MessageDetails, entry: Option<&Entry>) -> Markup {

@@ -59,7 +59,7 @@ fn item(cx: &Context, entry: &Entry) -> Markup {
                 }
                 @if let Some(error) = &info.last_error { small.danger { (excerpt(error)) } }
             }
-            div.row { (messages::actions(cx, info)) }
+            div.row { (messages::actions(cx, entry)) }
         }
     }
 }

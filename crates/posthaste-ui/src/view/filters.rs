@@ -28,6 +28,9 @@ pub(crate) fn page(cx: &Context, section: &'static str, title: &str, results: Re
                     input id=(name) name=(name) value=[value(cx, name)] placeholder=(placeholder) autocapitalize="off";
                 }
             }
+            @if let Some(name) = cx.query.get("destination") {
+                div { label for="destination" { "Destination" } input id="destination" name="destination" value=(name); }
+            }
             @if section == "messages" { (state_and_order(cx)) }
             div.row { a.button href=(cx.url(section)) { "Clear" } button.primary { "Search" } }
         }

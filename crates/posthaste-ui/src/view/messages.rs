@@ -22,7 +22,17 @@ pub(crate) fn state(entry: &Entry) -> (Tone, &'static str) {
 
 pub(crate) fn state_badge(entry: &Entry) -> Markup {
     let (tone, label) = state(entry);
-    badge(tone, label)
+    html! { (badge(tone, label)) (at(entry.destination.as_deref())) }
+}
+
+/// Names the destination of a copy in a branch.
+pub(crate) fn at(destination: Option<&str>) -> Markup {
+    html! { @if let Some(name) = destination { " " span.muted { "at " (name) } } }
+}
+
+/// Restricts a selection to the copies of one destination.
+pub(crate) fn only(selection: Query, destination: Option<&String>) -> Query {
+    destination.into_iter().fold(selection, |selection, name| selection.with("destination", name))
 }
 
 pub(crate) fn link(cx: &Context, info: &MessageInfo) -> Markup {
@@ -38,14 +48,14 @@ pub(crate) fn key_link(cx: &Context, info: &MessageInfo) -> Markup {
 }
 
 /// The actions that apply to a message in its current state.
-pub(crate) fn actions(cx: &Context, info: &MessageInfo) -> Markup {
+pub(crate) fn actions(cx: &Context, Entry { info, destination, .. }: &Entry) -> Markup {
     let actions: &[_] = match info.state {
         State::Processed => &[("replay", "Replay")],
         State::Dead => &[("redrive", "Redrive"), ("discard", "Discard")],
         State::Waiting if info.next_attempt_at.is_some() => &[("retry", "Retry now"), ("cancel", "Cancel")],
         State::Waiting | State::Ready => &[("cancel", "Cancel")],
     };
-    let selection = Query::default().with("id", info.id);
+    let selection = only(Query::default().with("id", info.id), destination.as_ref());
     html! { @for (verb, label) in actions { (action(cx, verb, label, &selection)) } }
 }
 
@@ -120,7 +130,7 @@ pub(crate) fn explanation(cx: &Context, explanation: &Explanation) -> Markup {
             @if let Some(blocker) = &explanation.blocker {
                 div.notice.warn.row.spread {
                     span { "Blocked by " (link(cx, &blocker.info)) }
-                    div.row { (actions(cx, &blocker.info)) }
+                    div.row { (actions(cx, blocker)) }
                 }
             }
             @if explanation.timed_out {

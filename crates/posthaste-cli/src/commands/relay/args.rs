@@ -75,9 +75,13 @@ pub(super) struct RoutingArgs {
     pub(super) serve: Vec<String>,
 
     /// Replace the file's routes: `EVENT_TYPE=DESTINATION` or `EVENT_TYPE@AGGREGATE_TYPE=DESTINATION`. Patterns may
-    /// contain * and ?. The first match wins
+    /// contain * and ?. The first match wins. `EVENT_TYPE=A,B` sends each message to both
     #[arg(long, value_name = "ROUTE", env = "POSTHASTE_ROUTE", value_delimiter = ',')]
     route: Vec<String>,
+
+    /// Add the header x-outbox-position, with which a consumer can discard stale messages
+    #[arg(long, env = "POSTHASTE_SEND_POSITION")]
+    send_position: bool,
 
     /// Set a key of the --to destination (KEY=VALUE) or of a named one (destinations.NAME.KEY=VALUE)
     #[arg(long, value_name = "KEY=VALUE")]
@@ -340,6 +344,7 @@ impl RelayArgs {
             .name(limits.name.clone().unwrap_or_else(host_and_process))
             .max_in_flight(limits.max_in_flight.get())
             .fixed_concurrency(limits.fixed_concurrency)
+            .send_position(self.routing.send_position)
             .grace_period(failures.grace_period)
             .window_rows(limits.window_rows.get())
             .window_bytes(limits.window_bytes.get())

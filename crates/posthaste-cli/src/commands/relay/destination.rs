@@ -169,6 +169,13 @@ impl Plan {
 
     /// Validates the settings of the relay and of each served destination, by building a relay that is not run.
     pub(crate) fn validate(&self, settings: &RelayArgs) -> Result<(), Failure> {
+        if let Some(Planned { name, .. }) =
+            self.served().find(|it| !self.routes.is_named(&it.name) && !it.has_branch())
+        {
+            return Err(Failure::bad_input(format!("no route refers to the destination `{name}`")).hint(
+                "add a route or remove the destination; after fan-out, set `branch = true` on it to deliver what is left",
+            ));
+        }
         let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
         let publishers: Vec<_> =
             self.served().map(|planned| Running::new(self, planned, Arc::new(Null))).collect();
@@ -191,8 +198,9 @@ impl Plan {
         settings: &RelayArgs,
         outbox: Option<&str>,
     ) -> RelayBuilder {
-        let is_used =
-            |planned: &&Planned| outbox.is_none_or(|outbox| self.routes.may_reach(outbox, &planned.name));
+        let is_used = |planned: &&Planned| {
+            planned.has_branch() || outbox.is_none_or(|outbox| self.routes.may_reach(outbox, &planned.name))
+        };
         for planned in self.destinations.iter().filter(is_used) {
             let running = publishers.iter().find(|running| running.planned.name == planned.name);
             builder = match running.map(|running| running.traced.clone()) {
@@ -200,7 +208,9 @@ impl Plan {
                     builder.publish_timeout(planned.relay_timeout).publisher(publisher)
                 }
                 Some(publisher) => builder.destination(planned.destination(publisher, settings)),
-                None => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
+                None => builder.destination(
+                    posthaste::Destination::elsewhere(&planned.name).branch(planned.has_branch()),
+                ),
             };
         }
         let routes = outbox.map_or_else(|| self.routes.of_any_outbox(), |outbox| self.routes.of(outbox));
@@ -248,6 +258,10 @@ impl Planned {
         }
     }
 
+    fn has_branch(&self) -> bool {
+        self.args.branch == Some(true)
+    }
+
     fn label(&self, mut finding: Finding) -> Finding {
         finding.message = format!("{} ({}): {}", self.name, self.kind.name, finding.message);
         finding
@@ -255,8 +269,9 @@ impl Planned {
 
     fn destination(&self, client: Arc<dyn Publisher>, settings: &RelayArgs) -> posthaste::Destination {
         let args = &self.args;
-        let mut destination =
-            posthaste::Destination::new(&self.name, client).publish_timeout(self.relay_timeout);
+        let mut destination = posthaste::Destination::new(&self.name, client)
+            .publish_timeout(self.relay_timeout)
+            .branch(self.has_branch());
         if let Some(records) = args.max_in_flight {
             destination = destination.max_in_flight(records.get());
         }
@@ -265,6 +280,9 @@ impl Planned {
         }
         if let Some(is_fixed) = args.fixed_concurrency {
             destination = destination.fixed_concurrency(is_fixed);
+        }
+        if let Some(sends) = args.send_position {
+            destination = destination.send_position(sends);
         }
         if let Some(period) = args.grace_period {
             destination = destination.grace_period(period);

@@ -1,12 +1,16 @@
 //! Gives the runtime the outboxes and destinations of the configuration.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use async_trait::async_trait;
+use posthaste::Finding;
 use posthaste_runtime::internal::{Opened, Source};
 
 use super::args::RelayArgs;
 use super::destination::Served;
+use crate::config::Configuration;
 use crate::database::Target;
 use crate::failure::Failure;
 use crate::outboxes::{Outbox, Outboxes};
@@ -18,6 +22,9 @@ pub(super) struct Configured<'a> {
     waiting: Vec<String>,
     served: &'a Served<'a>,
     settings: &'a RelayArgs,
+    config: &'a Configuration,
+    /// The warnings about routes that have been logged.
+    logged: Mutex<BTreeSet<String>>,
     pub(super) has_opened: AtomicBool,
 }
 
@@ -27,8 +34,22 @@ impl<'a> Configured<'a> {
         waiting: Vec<String>,
         served: &'a Served<'a>,
         settings: &'a RelayArgs,
+        config: &'a Configuration,
     ) -> Self {
-        Self { outboxes, waiting, served, settings, has_opened: AtomicBool::new(false) }
+        let (logged, has_opened) = Default::default();
+        let source = Self { outboxes, waiting, served, settings, config, logged, has_opened };
+        source.warn_about_routes(&outboxes.names(), false);
+        source
+    }
+
+    /// Logs each warning once.
+    fn warn_about_routes(&self, names: &[String], are_complete: bool) {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        for Finding { message, fix, .. } in self.config.route_warnings(names, are_complete) {
+            if logged.insert(message.clone()) {
+                tracing::warn!("{message}; {}", fix.unwrap_or_default());
+            }
+        }
     }
 }
 
@@ -52,7 +73,9 @@ impl Source for Configured<'_> {
     }
 
     async fn search(&self) -> Result<Vec<(String, Option<Target>)>, Failure> {
-        Ok(self.outboxes.discover().await?.into_iter().map(entry).collect())
+        let found = self.outboxes.discover().await?;
+        self.warn_about_routes(&Vec::from_iter(found.iter().map(|outbox| outbox.name.clone())), true);
+        Ok(found.into_iter().map(entry).collect())
     }
 
     fn destinations(&self, name: &str, _: &Option<Target>) -> Option<Vec<String>> {

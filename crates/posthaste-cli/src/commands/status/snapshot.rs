@@ -1,5 +1,6 @@
 //! The state of one outbox, and its JSON form.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use posthaste::ops::{DestinationHealth, Health, Incident, Problem, capped_stats, problems};
@@ -18,6 +19,8 @@ const MAX_ROWS: u64 = 100_000;
 /// The state of one outbox.
 pub(super) struct Snapshot {
     pub(super) stats: Stats,
+    /// The part of `stats` that is in each destination's branch.
+    pub(super) branches: BTreeMap<String, Stats>,
     pub(super) published: Option<Count>,
     pub(super) health: Health,
     pub(super) problems: Vec<Problem>,
@@ -37,8 +40,9 @@ impl Snapshot {
             None
         });
         let health = Health::load(&*database.admin, &stats).await;
+        let branches = database.branches.stats_by_branch(cap).await?.into_iter().collect();
         database.print_warnings().await;
-        Ok(Self { problems: problems(&stats, &health), stats, published, health, cap })
+        Ok(Self { problems: problems(&stats, &health), stats, branches, published, health, cap })
     }
 
     /// The labels of its problems, each once.
@@ -87,6 +91,17 @@ struct Destination<'a> {
     failing_targets: usize,
     targets: Vec<IncidentJson>,
     failing_relays: Vec<IncidentJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    branch: Option<Branch>,
+}
+
+#[derive(Serialize)]
+struct Branch {
+    ready: u64,
+    waiting: u64,
+    blocked: u64,
+    dead: u64,
+    oldest_ready_age_seconds: f64,
 }
 
 #[derive(Serialize)]
@@ -100,7 +115,9 @@ struct Relay<'a> {
 }
 
 impl<'a> Status<'a> {
-    pub(super) fn new(&Snapshot { ref stats, published, ref health, cap, .. }: &'a Snapshot) -> Self {
+    pub(super) fn new(
+        &Snapshot { ref stats, ref branches, published, ref health, cap, .. }: &'a Snapshot,
+    ) -> Self {
         let counts = [
             ("ready", stats.ready),
             ("waiting", stats.waiting),
@@ -118,7 +135,12 @@ impl<'a> Status<'a> {
             cap,
             lanes: Lanes { total: stats.lanes_total, leased: stats.lanes_leased },
             unrouted: unrouted(stats),
-            destinations: stats.destinations.iter().zip(&health.destinations).map(Destination::new).collect(),
+            destinations: stats
+                .destinations
+                .iter()
+                .zip(&health.destinations)
+                .map(|(info, health)| Destination::new(info, health, branches.get(&info.name)))
+                .collect(),
             in_flight: health.in_flight(),
             published: published.map(|published| published.count),
             published_capped: published.is_some_and(|published| published.capped),
@@ -129,7 +151,7 @@ impl<'a> Status<'a> {
 }
 
 impl<'a> Destination<'a> {
-    fn new((destination, health): (&'a DestinationInfo, &DestinationHealth)) -> Self {
+    fn new(destination: &'a DestinationInfo, health: &DestinationHealth, branch: Option<&Stats>) -> Self {
         let DestinationInfo { name, paused_for, relays, lanes } = destination;
         let named =
             |all: &[(String, Incident)]| all.iter().map(|(name, it)| IncidentJson::named(name, it)).collect();
@@ -143,6 +165,13 @@ impl<'a> Destination<'a> {
             failing_targets: health.failing_targets,
             targets: named(&health.targets),
             failing_relays: named(&health.failing_relays),
+            branch: branch.map(|stats| Branch {
+                ready: stats.ready.count,
+                waiting: stats.waiting.count,
+                blocked: stats.blocked.count,
+                dead: stats.dead.count,
+                oldest_ready_age_seconds: seconds(stats.oldest_ready_age.unwrap_or_default()),
+            }),
         }
     }
 }

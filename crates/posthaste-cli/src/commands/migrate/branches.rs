@@ -1,0 +1,114 @@
+//! The part of `migrate` that creates and removes branches.
+
+use std::collections::BTreeSet;
+
+use posthaste::internal::schema::OUTBOX;
+use posthaste::ops::shell_quote;
+use posthaste::{Addition, ErrorKind};
+
+use crate::config::{Configuration, check_destination_name, parse_routes};
+use crate::database::{Database, Target};
+use crate::failure::{Failure, diagnostic};
+
+/// The additions that a branch gets together with its outbox.
+const INDEXES: [&str; 2] = [Addition::AGGREGATE_INDEX, Addition::IDEMPOTENCY_KEY_INDEX];
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Fan-out (see docs/fan-out.md)")]
+pub(super) struct BranchArgs {
+    /// Create the branch of this destination. The routes of --config imply the branches that they need
+    #[arg(long, value_name = "DESTINATION", value_delimiter = ',', value_parser = name, conflicts_with = "inbox_only")]
+    add_branch: Vec<String>,
+
+    /// Create the branches that the relay's --route needs, instead of those of the file's routes
+    #[arg(long = "route", value_name = "ROUTE", env = "POSTHASTE_ROUTE", value_delimiter = ',')]
+    branch_routes: Vec<String>,
+
+    /// Take the empty branch of this destination out of use. Stop the relays first
+    #[arg(long, value_name = "DESTINATION", value_delimiter = ',', value_parser = name)]
+    #[arg(conflicts_with_all = ["print", "check", "dry_run", "inbox_only", "add_branch"])]
+    remove_branch: Vec<String>,
+}
+
+fn name(text: &str) -> Result<String, String> {
+    check_destination_name(text.trim()).map(|()| text.trim().to_owned())
+}
+
+/// The branches of one outbox that the command is asked for.
+pub(super) struct Wanted {
+    pub(super) names: BTreeSet<String>,
+    removed: Vec<String>,
+}
+
+impl BranchArgs {
+    pub(super) fn wanted(&self, outbox: &str, config: &Configuration) -> Result<Wanted, Failure> {
+        let routes = parse_routes(&self.branch_routes)?;
+        let mut names =
+            if routes.is_empty() { config.routing.routes.branches(outbox) } else { BTreeSet::new() };
+        for to in routes.iter().filter(|route| route.is_list()).flat_map(|route| &route.to) {
+            names.insert(name(&to.replace("{outbox}", outbox)).map_err(Failure::bad_input)?);
+        }
+        names.extend(self.add_branch.iter().cloned());
+        if let Some(name) = self.remove_branch.iter().find(|name| names.contains(*name)) {
+            return Err(Failure::bad_input(format!("the routes still need the branch of {name}"))
+                .hint("remove the destination from every list, and unset its `branch`"));
+        }
+        Ok(Wanted { names, removed: self.remove_branch.clone() })
+    }
+}
+
+impl Wanted {
+    /// The wanted branches and those that are in use.
+    async fn all(&self, database: &Database) -> Result<BTreeSet<String>, Failure> {
+        let in_use = match database.branches.list().await {
+            // The migration of the outbox itself reports these.
+            Err(error) if error.kind() != ErrorKind::Unavailable => Vec::new(),
+            result => result?,
+        };
+        Ok(self.names.iter().cloned().chain(in_use).collect())
+    }
+
+    /// A line for each branch that has pending migrations.
+    pub(super) async fn pending(&self, target: &Target, verb: &str) -> Result<Vec<String>, Failure> {
+        let line = |name: &String| format!("{verb} the branch of {name}");
+        // An SQLite file that does not exist cannot be opened.
+        let Ok(database) = target.open_unchecked() else { return Ok(self.names.iter().map(line).collect()) };
+        let mut lines = Vec::new();
+        for name in self.all(&database).await? {
+            let pending = database.branches.open(&name)?.admin.pending_migrations().await?;
+            lines.extend((!pending.is_empty()).then(|| line(&name)));
+        }
+        Ok(lines)
+    }
+
+    /// Removes and migrates the branches, and returns a line for each change.
+    pub(super) async fn apply(
+        &self,
+        database: &Database,
+        additions: &[String],
+    ) -> Result<Vec<String>, Failure> {
+        let (branches, mut lines) = (&database.branches, Vec::new());
+        for name in &self.removed {
+            if branches.remove(name).await? {
+                lines.push(format!("removed the branch of {name}"));
+                let table = shell_quote(&branches.open(name)?.table);
+                let command = format!("posthaste migrate --print --uninstall --table {table}");
+                diagnostic("note", &format!("its tables stay; `{command}` prints the SQL that drops them"));
+            }
+        }
+        for name in self.all(database).await? {
+            let failed = |error| Failure::from(error).at(format_args!("the branch of {name}"));
+            let (applied, branch) = (branches.create(&name).await.map_err(failed)?, branches.open(&name)?);
+            if let Some(first) = applied.first() {
+                let verb = if first.version == OUTBOX { "created" } else { "upgraded" };
+                lines.push(format!("{verb} the branch of {name} in {}", branch.table));
+            }
+            for index in additions.iter().filter(|it| INDEXES.contains(&it.as_str())) {
+                if branch.admin.apply_addition(index).await.map_err(failed)? {
+                    lines.push(format!("added {index} to the branch of {name}"));
+                }
+            }
+        }
+        Ok(lines)
+    }
+}

@@ -1,0 +1,170 @@
+//! Finds the routes that can match no message.
+
+use posthaste::Finding;
+
+use super::routes::{OUTBOX, Route, Routes};
+
+const CHECK: &str = "routes";
+
+impl Routes {
+    /// Describes each route that an earlier one hides completely.
+    pub(crate) fn hidden(&self) -> Vec<Finding> {
+        let routes: Vec<_> = self.iter().zip(1..).collect();
+        let describe = |&(route, number): &(&Route, usize)| {
+            let (earlier, first) = routes[..number - 1].iter().find(|(earlier, _)| hides(earlier, route))?;
+            let message = format!(
+                "route {number} (to {}) never applies, because route {first} (to {}) matches all its messages first",
+                route.to.join(", "),
+                earlier.to.join(", "),
+            );
+            let others = route.to.iter().filter(|to| !earlier.to.contains(to));
+            let both: Vec<_> = earlier.to.iter().chain(others).collect();
+            let fix = if both.len() == earlier.to.len() && includes(route, earlier) {
+                format!("remove route {number}")
+            } else if includes(route, earlier) {
+                format!("to send the messages to each of them, write one route with `to = {both:?}`")
+            } else {
+                format!(
+                    "move it before route {first}; there, `to = {both:?}` would send its messages to each of them"
+                )
+            };
+            Some(Finding::warning(CHECK, message, fix))
+        };
+        routes.iter().filter_map(describe).collect()
+    }
+
+    /// Describes each route whose `outbox` matches none of these names, and no name that these patterns could find.
+    pub(crate) fn unmatched(&self, names: &[String], patterns: &[&str]) -> Vec<Finding> {
+        let describe = |(route, number): (&Route, usize)| {
+            let wanted = route.outbox.as_ref()?;
+            let glob = posthaste::Glob::new(wanted);
+            // SQLite ignores the case of a pattern.
+            let may_find = |pattern: &&str| {
+                overlap(&wanted.to_lowercase(), &pattern.replace(['"', '`'], "").to_lowercase())
+            };
+            if names.iter().any(|name| glob.matches(name)) || patterns.iter().any(may_find) {
+                return None;
+            }
+            let longer = format!("{wanted}.*");
+            let known = names.iter().map(String::as_str).chain(patterns.iter().copied());
+            let fix = match known.clone().find(|name| overlap(&longer, name)).or(known.clone().next()) {
+                Some(name) if overlap(&longer, name) => {
+                    format!("a name includes the table, as in {name}; write `outbox = {longer:?}`")
+                }
+                Some(name) => format!("it must match the whole name of an outbox, such as {name}"),
+                None => "it must match the whole name of an outbox".to_owned(),
+            };
+            let message = format!(
+                "route {number} (to {}) does not apply, because `outbox = {wanted:?}` matches no outbox",
+                route.to.join(", ")
+            );
+            Some(Finding::warning(CHECK, message, fix))
+        };
+        self.iter().zip(1..).filter_map(describe).collect()
+    }
+}
+
+/// A route with `{outbox}` applies only to the outboxes that have such a destination.
+fn hides(earlier: &Route, later: &Route) -> bool {
+    earlier.to.iter().all(|to| !to.contains(OUTBOX) || later.to.contains(to)) && includes(earlier, later)
+}
+
+/// Whether `wide` matches every message that `narrow` matches.
+fn includes(wide: &Route, narrow: &Route) -> bool {
+    let field = |wide: &Option<String>, narrow: &Option<String>, any| {
+        wide.as_ref()
+            .is_none_or(|wide| covers(wide, narrow.as_deref().filter(|it| *it != "*").unwrap_or(any)))
+    };
+    // Only the aggregate type can be empty.
+    field(&wide.outbox, &narrow.outbox, "?*")
+        && field(&wide.event_type, &narrow.event_type, "?*")
+        && field(&wide.aggregate_type, &narrow.aggregate_type, "*")
+        && wide.headers.iter().all(|(name, wide)| {
+            narrow
+                .headers
+                .iter()
+                .any(|(other, narrow)| name.eq_ignore_ascii_case(other) && covers(wide, narrow))
+        })
+}
+
+/// Whether the pattern `wide` matches every text that `narrow` matches.
+fn covers(wide: &str, narrow: &str) -> bool {
+    align(wide, narrow, false, |wide, narrow| narrow != '*' && (wide == '?' || wide == narrow))
+}
+
+/// Whether some text matches both patterns.
+fn overlap(a: &str, b: &str) -> bool {
+    align(a, b, true, |a, b| a == '?' || b == '?' || a == b)
+}
+
+/// Whether two patterns can be consumed together. An asterisk of `a` takes any part of `b`, and the reverse if `is_mutual`.
+fn align(a: &str, b: &str, is_mutual: bool, pairs: impl Fn(char, char) -> bool) -> bool {
+    // `*?` and `?*` are the same pattern.
+    let normal = |text: &str| {
+        let mut chars: Vec<_> = text.chars().collect();
+        chars.split_mut(|it| !"*?".contains(*it)).for_each(|run| run.sort_unstable_by_key(|it| *it == '*'));
+        chars
+    };
+    let (a, b) = (normal(a), normal(b));
+    // Whether the first `i` of `a` and the first `j` of `b` can be consumed, for the current `i`.
+    let mut reached: Vec<_> = (0..=b.len()).map(|j| j == 0).collect();
+    for i in 0..=a.len() {
+        let mut next = vec![false; b.len() + 1];
+        for j in 0..=b.len() {
+            let (left, right) = (a.get(i).copied(), b.get(j).copied());
+            if !reached[j] {
+                continue;
+            }
+            if left == Some('*') || is_mutual && right == Some('*') {
+                next[j] = true;
+                reached.iter_mut().skip(j + 1).take(1).for_each(|it| *it = true);
+            } else if left.zip(right).is_some_and(|(left, right)| pairs(left, right)) {
+                next[j + 1] = true;
+            }
+        }
+        if i < a.len() {
+            reached = next;
+        }
+    }
+    reached[b.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use posthaste::Glob;
+
+    use super::*;
+
+    fn words(letters: &str, longest: usize) -> Vec<String> {
+        let mut all = vec![String::new()];
+        for length in 0..longest {
+            let stems: Vec<_> = all.iter().filter(|it| it.len() == length).cloned().collect();
+            all.extend(
+                stems.iter().flat_map(|stem| letters.chars().map(move |letter| format!("{stem}{letter}"))),
+            );
+        }
+        all
+    }
+
+    #[test]
+    fn comparisons_of_patterns_agree_with_the_texts_that_they_match() {
+        let (patterns, texts) = (words("ab*?", 3), words("abc", 6));
+        let matches: Vec<Vec<_>> = patterns
+            .iter()
+            .map(Glob::new)
+            .map(|glob| texts.iter().map(|text| glob.matches(text)).collect())
+            .collect();
+        for (a, of_a) in patterns.iter().zip(&matches) {
+            for (b, of_b) in patterns.iter().zip(&matches) {
+                assert_eq!(overlap(a, b), of_a.iter().zip(of_b).any(|(a, b)| *a && *b), "{a} {b}");
+                assert!(!covers(a, b) || of_a.iter().zip(of_b).all(|(a, b)| *a || !*b), "{a} {b}");
+            }
+            assert!(covers(a, a) && covers("*", a), "{a}");
+        }
+        for (wide, narrow) in
+            [("order.*", "order.paid"), ("*.paid", "or?er.paid"), ("?*", "*?"), ("o*", "order.*.x")]
+        {
+            assert!(covers(wide, narrow), "{wide} {narrow}");
+        }
+    }
+}
