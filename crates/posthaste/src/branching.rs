@@ -72,7 +72,7 @@ impl Branch {
     }
 
     /// Names the branch in an error of its store, and adds the fix for a missing table or privilege.
-    pub(crate) fn explain(&self, error: Error) -> Error {
+    pub(crate) fn explain(&self, error: &Error) -> Error {
         let Self { destination, table, .. } = self;
         let problem = match error.kind() {
             ErrorKind::NotMigrated => format!(

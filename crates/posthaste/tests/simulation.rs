@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use posthaste_testkit::simulation::{
-    Scenario, Weather, check_replay, simulate, simulate_scenario, simulate_spread,
+    Scenario, Weather, check_replay, simulate, simulate_fan_out, simulate_scenario, simulate_spread,
 };
 
 const RANDOM_SEEDS: u64 = 25;
@@ -57,6 +57,11 @@ fn crashes_and_store_faults_lose_nothing_and_keep_order() {
 #[test]
 fn spreading_traffic_over_many_outboxes_changes_no_outcome_and_little_waiting() {
     check(seeds(3_000_000, RANDOM_SEEDS, |count| count), simulate_spread);
+}
+
+#[test]
+fn fan_out_keeps_each_destination_complete_ordered_and_independent() {
+    check(seeds(4_000_000, RANDOM_SEEDS, |count| count), simulate_fan_out);
 }
 
 #[test]

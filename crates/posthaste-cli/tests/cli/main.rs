@@ -24,6 +24,7 @@ mod destinations;
 mod encodings;
 mod enqueue;
 mod everywhere;
+mod fan_out;
 mod http;
 mod invisible;
 mod limits;

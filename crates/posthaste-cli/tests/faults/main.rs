@@ -7,11 +7,15 @@
 mod broker;
 mod cell;
 mod crash_matrix;
+mod fan_out;
 #[path = "../cli/mysql_server.rs"]
 #[allow(dead_code, reason = "shared with other test binaries")]
 mod mysql_server;
 mod outage;
 mod producer;
+#[path = "../../../posthaste-http/tests/webhooks/receiver.rs"]
+#[allow(dead_code, reason = "shared with other test binaries")]
+mod receiver;
 mod relays;
 mod report;
 #[path = "../cli/server.rs"]

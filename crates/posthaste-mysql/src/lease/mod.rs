@@ -167,7 +167,7 @@ impl Leaser {
             names.iter().map(|row| get(row, "name")).collect::<Result<_, Failure>>()?;
         let new: BTreeSet<_> = request.destinations.iter().filter(|name| !names.contains(*name)).collect();
         if !new.is_empty() {
-            session.query(&self.register_sql(&Vec::from_iter(new.into_iter().cloned()))).await?;
+            session.query(&self.register_sql(&new.into_iter().cloned().collect::<Vec<_>>())).await?;
         }
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
         let total = first(&counts, "total")?;

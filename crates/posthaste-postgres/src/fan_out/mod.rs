@@ -30,7 +30,8 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
         branches.push(branch.to_string());
     }
     let _ = write!(sql, " SELECT (SELECT count(*) FROM moved){calls}");
-    let (all, copies) = (ids(&transfer.records), Vec::from_iter(transfer.copies.values().map(|it| ids(it))));
+    let all = ids(&transfer.records);
+    let copies: Vec<_> = transfer.copies.values().map(|records| ids(records)).collect();
     let mut params: Vec<(&(dyn ToSql + Sync), Type)> =
         vec![(&all, Type::UUID_ARRAY), (&Transfer::POSITION_HEADER, Type::TEXT)];
     params.extend(copies.iter().map(|ids| (ids as _, Type::UUID_ARRAY)));

@@ -8,7 +8,9 @@
 //! [`simulate_spread`] simulates a process with many outboxes.
 
 mod config;
+mod connection;
 mod database;
+mod fan_out;
 mod faulty_store;
 mod history;
 mod memory_meter;
@@ -28,6 +30,7 @@ use std::time::Duration;
 
 pub use self::config::Weather;
 use self::config::{Config, Profile};
+pub use self::fan_out::simulate_fan_out;
 pub use self::scenarios::Scenario;
 pub use self::spread::simulate_spread;
 use self::world::World;

@@ -81,7 +81,7 @@ impl Branches {
             let copies = [(destination.to_owned(), Vec::new())].into();
             self.support()?.transfer(&Transfer { records: Vec::new(), copies }).await.map(drop)
         };
-        statements.await.map_err(|error| branch.explain(error))
+        statements.await.map_err(|error| branch.explain(&error))
     }
 
     /// The statistics of each branch that is in use, as [`Admin::stats`] counts them.
@@ -91,7 +91,7 @@ impl Branches {
     pub async fn stats_by_branch(&self, cap: Option<u64>) -> Result<Vec<(String, Stats)>, Error> {
         let mut all = Vec::new();
         for branch in self.recent().await? {
-            let stats = branch.admin.stats(cap).await.map_err(|error| branch.explain(error))?;
+            let stats = branch.admin.stats(cap).await.map_err(|error| branch.explain(&error))?;
             all.push((branch.destination, stats));
         }
         Ok(all)

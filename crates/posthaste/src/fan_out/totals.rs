@@ -172,7 +172,7 @@ impl Admin for Branches {
         for branch in self.cleanable().await? {
             if limit > 0 {
                 let batch = branch.admin.purge_with_report(&Purge { limit, ..purge.clone() }).await;
-                limit = add_purged(&mut total, batch.map_err(|error| branch.explain(error))?, purge.limit);
+                limit = add_purged(&mut total, batch.map_err(|error| branch.explain(&error))?, purge.limit);
             }
         }
         Ok(total)
@@ -185,7 +185,7 @@ impl Admin for Branches {
         for branch in self.cleanable().await? {
             if limit > 0 {
                 let batch = branch.admin.purge_expired(&Expiry { limit, ..expiry.clone() }).await;
-                let batch = batch.map_err(|error| branch.explain(error))?;
+                let batch = batch.map_err(|error| branch.explain(&error))?;
                 limit = add_purged(&mut total, batch.unwrap_or_default(), expiry.limit);
             }
         }

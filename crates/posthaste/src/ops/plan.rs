@@ -248,7 +248,7 @@ impl Plan {
 
     /// Cancels the copies of messages that have moved into branches since they were selected.
     async fn cancel_moved(&self, targets: &[Target]) -> Result<u64, Error> {
-        let (ids, mut changed) = (Vec::from_iter(targets.iter().map(|target| target.id)), 0);
+        let (ids, mut changed): (Vec<_>, _) = (targets.iter().map(|target| target.id).collect(), 0);
         for branch in self.parts.iter().filter(|part| part.destination.is_some()) {
             let copies = branch.reader(Limits::UNTIMED).lookup(&ids, None).await?;
             let pending: Vec<_> = copies.iter().filter(|entry| entry.is_pending()).map(target).collect();

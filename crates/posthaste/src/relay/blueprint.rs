@@ -154,7 +154,7 @@ impl Blueprint {
                     "the branch of {name} has pending messages, and this relay has no destination of that name; define it \
                      with `branch = true` to deliver them, or run `posthaste cancel --destination {name}`"
                 )),
-                Err(error) => branch.explain(error),
+                Err(error) => branch.explain(&error),
             };
             // A single publisher may be that destination, and would overtake them.
             if self.routes.is_empty() {

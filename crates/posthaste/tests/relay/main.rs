@@ -12,6 +12,7 @@ mod destinations;
 mod errors;
 mod failures;
 mod fairness;
+mod fan_out;
 mod group_crashes;
 mod group_health;
 mod groups;

@@ -74,7 +74,7 @@ impl Source for Configured<'_> {
 
     async fn search(&self) -> Result<Vec<(String, Option<Target>)>, Failure> {
         let found = self.outboxes.discover().await?;
-        self.warn_about_routes(&Vec::from_iter(found.iter().map(|outbox| outbox.name.clone())), true);
+        self.warn_about_routes(&found.iter().map(|outbox| outbox.name.clone()).collect::<Vec<_>>(), true);
         Ok(found.into_iter().map(entry).collect())
     }
 

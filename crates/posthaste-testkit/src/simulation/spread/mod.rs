@@ -6,7 +6,6 @@
 mod oracle;
 mod process;
 mod receiver;
-mod table;
 mod traffic;
 
 use std::sync::Arc;

@@ -13,10 +13,10 @@ use tokio::time::sleep;
 
 use super::oracle::Oracle;
 use super::receiver::{PUBLISH_TIMEOUT, Receiver};
-use super::table::Connection;
 use super::traffic::{DESTINATIONS, Fate, Planned, Traffic, Trouble};
 use crate::VirtualClock;
 use crate::shared::Shared;
+use crate::simulation::connection::Connection;
 
 const TICK: Duration = Duration::from_millis(50);
 /// The first tenant sends a message at this interval.
@@ -117,7 +117,7 @@ impl Run {
     fn start_relay(&self, process: &mut Process, tenant: usize, table: Table) {
         let settings = &self.traffic.settings;
         let is_locked = settings.tenants[tenant].trouble == Some(Trouble::Locked);
-        let store = Connection { table, is_locked, has_crashed: process.receiver.has_crashed.clone() };
+        let store = Connection { is_locked, ..Connection::new(table, process.receiver.has_crashed.clone()) };
         let mut builder = Relay::builder(Arc::new(store))
             .group(&process.group)
             .lease(LEASE)

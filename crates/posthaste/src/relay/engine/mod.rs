@@ -115,7 +115,6 @@ impl Engine {
     pub(super) fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Lease(leases, deadline) if now < deadline => self.on_lease(&leases, deadline, now),
-            Input::Lease(..) => {}
             Input::Paused(names) => self.on_paused(&names, now),
             Input::Fetched(result) => self.on_fetched(result, now),
             Input::Attempted(attempt, result) => self.on_attempted(attempt, result, now),
@@ -135,7 +134,7 @@ impl Engine {
             Input::Drain if matches!(self.lifecycle, Lifecycle::Running) => {
                 self.lifecycle = Lifecycle::Draining(Box::default());
             }
-            Input::Drain => {}
+            Input::Lease(..) | Input::Drain => {}
             Input::Stop => self.stop(now + self.config.settings.drain_timeout),
             Input::Abort => self.stop(now),
         }

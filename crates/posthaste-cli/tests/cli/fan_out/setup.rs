@@ -1,0 +1,65 @@
+//! The tables and privileges that fan-out needs.
+
+use super::Pair;
+use crate::mysql_server::KINDS;
+use crate::support::{Fixture, run_at};
+
+pub(super) fn a_missing_branch_is_reported_with_its_fix(pair: &Pair) {
+    pair.fixture.enqueue_one(&["--event-type", "e"]);
+    pair.fixture.ok(&["migrate", "--add-branch", "a"]);
+    let fix = "posthaste migrate --add-branch b";
+    for line in ["relay", "relay --drain"] {
+        pair.fixture.run(&pair.arguments(line)).failed_with(1, &["outbox_to_b__branch", fix]);
+    }
+    assert!(pair.fixture.run(&pair.arguments("doctor")).stdout.contains(fix));
+    assert!(!pair.fixture.ok(&["status", "--json"]).contains("branch"), "no branch is in use yet");
+    let check = pair.fixture.run(&pair.arguments("migrate --check"));
+    assert!(check.code != 0 && format!("{check:?}").contains("the branch of b"), "{check:?}");
+    assert!(pair.ok("migrate --print").contains("outbox_to_b__branch"));
+    assert!(pair.ok("migrate").contains("created the branch of b"));
+    pair.ok("migrate --check");
+    pair.ok("relay --drain");
+    assert_eq!(pair.counts(), [1, 1]);
+}
+
+/// Checks that the user of `url` can relay only once `grant` has run.
+fn check_grant(pair: &Pair, url: &str, grant: impl FnOnce()) {
+    pair.fixture.enqueue_one(&["--event-type", "e"]);
+    run_at(url, &pair.arguments("relay"))
+        .failed_with(1, &["the branch of b", "outbox_to_b__branch", "INSERT"]);
+    let doctor = run_at(url, &pair.arguments("doctor"));
+    assert!(doctor.code != 0 && doctor.stdout.contains("INSERT on"), "{doctor:?}");
+    grant();
+    run_at(url, &pair.arguments("relay --drain")).succeeded();
+    assert_eq!(pair.counts(), [1, 1]);
+}
+
+#[test]
+fn a_missing_privilege_is_reported_on_postgres() {
+    let pair = Pair::new(Fixture::on_postgres().unwrap());
+    pair.ok("migrate");
+    let schema = pair.fixture.schema();
+    let url = schema.role();
+    schema.sql(
+        "GRANT USAGE ON SCHEMA {} TO {}; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {} TO {}; \
+         REVOKE INSERT ON {}.outbox, {}.outbox_to_b__branch FROM {}",
+    );
+    check_grant(&pair, &url, || drop(schema.sql("GRANT INSERT ON {}.outbox_to_b__branch TO {}")));
+}
+
+#[test]
+fn a_missing_privilege_is_reported_on_mysql_and_mariadb() {
+    for kind in KINDS {
+        let pair = Pair::new(Fixture::on_mysql(kind));
+        pair.ok("migrate");
+        let database = pair.fixture.mysql();
+        let url = database.user("SELECT");
+        let tables = database
+            .sql("SELECT GROUP_CONCAT(table_name) FROM information_schema.tables WHERE table_schema = '{}'");
+        for table in tables.split(',') {
+            let insert = if ["outbox", "outbox_to_b__branch"].contains(&table) { "" } else { ", INSERT" };
+            database.sql(&format!("GRANT SELECT, UPDATE, DELETE{insert} ON {{}}.{table} TO {{}}@'%'"));
+        }
+        check_grant(&pair, &url, || drop(database.sql("GRANT INSERT ON {}.outbox_to_b__branch TO {}@'%'")));
+    }
+}

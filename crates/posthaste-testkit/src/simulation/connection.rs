@@ -1,0 +1,206 @@
+//! One process's connection to a table that can be locked, dropped or replaced, and to its branches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use fastrand::Rng;
+use posthaste::fan_out::{Branch, Branching, FanOutSupport, Transfer};
+use posthaste::{
+    Admin, BeginAttempt, DeadSelection, Error, ErrorKind, FetchRequest, Fetched, LeaseRequest, Leases,
+    ListFilter, MemoryStore, MessageDetails, MessageId, MessageInfo, Migration, Mode, Page, Purge, Purged,
+    ReadRequest, RecordRef, RelayId, RelayReport, SettleReport, SettleRequest, Stats, Store, UpkeepReport,
+    UpkeepRequest,
+};
+use tokio::time::sleep;
+
+use crate::shared::Shared;
+
+const LATENCY: Duration = Duration::from_millis(3);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than the lease of a simulated relay.
+const STALL: Duration = Duration::from_secs(5);
+
+#[derive(Clone)]
+pub(super) struct Connection {
+    /// `None` once it is dropped.
+    pub(super) table: Shared<Option<MemoryStore>>,
+    pub(super) is_locked: bool,
+    /// Set when the process crashes. No call reaches the table from then on.
+    pub(super) has_crashed: Shared<bool>,
+    /// Decides which calls fail or stall, if any do.
+    pub(super) storm: Option<Shared<Rng>>,
+}
+
+impl Connection {
+    pub(super) fn new(table: Shared<Option<MemoryStore>>, has_crashed: Shared<bool>) -> Self {
+        Self { table, is_locked: false, has_crashed, storm: None }
+    }
+
+    fn happens(&self, one_in: u32) -> bool {
+        self.storm.as_ref().is_some_and(|rng| rng.lock().u32(..one_in) == 0)
+    }
+
+    fn may_fail(&self, one_in: u32) -> Result<(), Error> {
+        if self.happens(one_in) {
+            Err(Error::new(ErrorKind::Unavailable, "injected failure"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn current(&self) -> Result<MemoryStore, Error> {
+        self.table.lock().clone().ok_or_else(|| Error::new(ErrorKind::NotMigrated, "the table is missing"))
+    }
+
+    async fn table(&self) -> Result<MemoryStore, Error> {
+        sleep(LATENCY).await;
+        if *self.has_crashed.lock() {
+            std::future::pending::<()>().await;
+        }
+        self.may_fail(50)?;
+        self.current()
+    }
+
+    async fn writable(&self) -> Result<MemoryStore, Error> {
+        if self.is_locked {
+            sleep(LOCK_TIMEOUT).await;
+            return Err(Error::new(ErrorKind::Unavailable, "the table is locked"));
+        }
+        self.table().await
+    }
+}
+
+#[async_trait]
+impl Store for Connection {
+    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+        self.table().await?.lease(request).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.table().await?.renew(request, report).await
+    }
+
+    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        self.table().await?.leave(relay).await
+    }
+
+    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
+        self.table().await?.read(request).await
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.table().await?.fetch(request).await
+    }
+
+    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
+        self.writable().await?.begin_attempt(attempt).await
+    }
+
+    async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
+        self.table().await?.is_pending(record).await
+    }
+
+    async fn live_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.table().await?.live_reports().await
+    }
+
+    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
+        self.writable().await?.settle(request).await
+    }
+
+    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+        self.table().await?.upkeep(request).await
+    }
+
+    async fn paused(&self) -> Result<Vec<String>, Error> {
+        self.table().await?.paused().await
+    }
+
+    async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn fan_out(&self) -> Option<FanOutSupport> {
+        Some(FanOutSupport::new(self.clone()))
+    }
+
+    async fn rung(&self) {
+        let table = self.table.lock().clone();
+        match table {
+            Some(table) => table.rung().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+#[async_trait]
+impl Branching for Connection {
+    fn branch(&self, destination: &str) -> Result<Branch, Error> {
+        let table = self.current()?.branch_store(destination);
+        let waker = table.waker().clone();
+        let connection = Self { table: Shared::new(Some(table)), ..self.clone() };
+        Ok(Branch::new(destination, destination.to_owned(), Arc::new(connection), waker))
+    }
+
+    async fn register(&self, names: &[String]) -> Result<(), Error> {
+        self.table().await?.register(names).await
+    }
+
+    /// A stalled transaction takes effect after its relay has lost the lane, or has crashed.
+    async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
+        let table = self.writable().await?;
+        if self.happens(40) {
+            sleep(STALL).await;
+        }
+        let moved = table.transfer(transfer).await?;
+        self.may_fail(20).map(|()| moved)
+    }
+}
+
+#[async_trait]
+impl Admin for Connection {
+    async fn migrate(&self) -> Result<Vec<Migration>, Error> {
+        self.table().await?.migrate().await
+    }
+
+    async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
+        self.table().await?.pending_migrations().await
+    }
+
+    async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
+        self.table().await?.stats(cap).await
+    }
+
+    async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
+        self.table().await?.list(filter).await
+    }
+
+    async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
+        self.table().await?.show(id).await
+    }
+
+    async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
+        self.table().await?.redrive(selection, mode).await
+    }
+
+    async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
+        self.table().await?.discard(selection, mode).await
+    }
+
+    async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
+        self.table().await?.purge(purge).await
+    }
+
+    async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
+        self.table().await?.set_paused(destination, paused).await
+    }
+
+    fn migration_sql(&self) -> Vec<Migration> {
+        Vec::new()
+    }
+
+    fn branching(&self) -> Option<FanOutSupport> {
+        self.fan_out()
+    }
+}

@@ -1,0 +1,172 @@
+//! Runs a plan through two processes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fastrand::Rng;
+use posthaste::{
+    Admin, Destination, Error, IdGenerator, MemoryStore, Message, Relay, RelayGroup, RelayHandle, Retain,
+    RetryPolicy, Route, State, Summary,
+};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::oracle::{Oracle, Sent};
+use super::plan::{DESTINATIONS, DURATION, LISTED, Plan, Trouble};
+use super::receiver::Receiver;
+use crate::VirtualClock;
+use crate::shared::Shared;
+use crate::simulation::connection::Connection;
+
+const TICK: Duration = Duration::from_millis(50);
+const DEADLINE: Duration = Duration::from_secs(600);
+const LEASE: Duration = Duration::from_secs(2);
+
+struct Run {
+    plan: Plan,
+    oracle: Shared<Oracle>,
+    rng: Rng,
+    ids: IdGenerator,
+    outboxes: Vec<MemoryStore>,
+}
+
+struct Process {
+    /// The index of its list of destinations.
+    version: usize,
+    has_crashed: Shared<bool>,
+    relays: Vec<RelayHandle>,
+    tasks: JoinSet<Result<Summary, Error>>,
+}
+
+pub(super) async fn run(plan: Plan) -> Result<(), String> {
+    let (oracle, clock) = (Shared::new(Oracle::new(plan)), VirtualClock::start());
+    let outboxes = (0..plan.outboxes).map(|_| MemoryStore::new(4).with_clock(clock)).collect();
+    let (rng, ids) = (Rng::with_seed(!plan.seed), IdGenerator::new(clock, plan.seed));
+    let mut run = Run { plan, oracle, rng, ids, outboxes };
+    (0..plan.backlog).for_each(|_| run.enqueue(Duration::ZERO, &plan.lists));
+    let (mut processes, mut now) = ([run.start(0, 0), run.start(1, 0)], Duration::ZERO);
+    while now < DURATION || !run.oracle.lock().awaited.is_empty() || run.has_pending() {
+        for (index, process) in processes.iter_mut().enumerate() {
+            run.follow(index, process, now).await?;
+        }
+        let lists = &plan.lists[processes[0].version.min(processes[1].version)..];
+        if now < DURATION {
+            (0..run.rng.usize(..4)).for_each(|_| run.enqueue(now, lists));
+        }
+        let is_paused = plan.trouble(plan.troubled, now) == Some(Trouble::Paused);
+        for outbox in &run.outboxes {
+            // It fails until a relay has registered the destination.
+            let _ = outbox.set_paused(DESTINATIONS[plan.troubled], is_paused).await;
+        }
+        run.check(now)?;
+        sleep(TICK).await;
+        now += TICK;
+    }
+    for (index, table) in run.outboxes.iter().flat_map(tables) {
+        let dead = table.messages().into_iter().filter(|message| message.info.state == State::Dead);
+        dead.for_each(|message| run.oracle.lock().died(message.info.id, index));
+    }
+    run.check(now)
+}
+
+/// An outbox and its branches, each with the destination that is published to from it.
+fn tables(outbox: &MemoryStore) -> impl Iterator<Item = (usize, MemoryStore)> {
+    DESTINATIONS.map(|name| outbox.branch_store(name)).into_iter().enumerate().chain([(0, outbox.clone())])
+}
+
+impl Run {
+    /// Crashes or stops a process when the plan says so, and starts it again.
+    async fn follow(&mut self, index: usize, process: &mut Process, now: Duration) -> Result<(), String> {
+        let version = usize::from(now >= self.plan.changes[index]);
+        if self.plan.crashes.is_some_and(|at| (now..now + TICK).contains(&at[index])) {
+            *process.has_crashed.lock() = true;
+            process.tasks.shutdown().await;
+        } else if version != process.version {
+            process.relays.iter().for_each(RelayHandle::stop);
+        }
+        while let Some(ended) = process.tasks.try_join_next() {
+            if version == process.version || !matches!(ended, Ok(Ok(_))) {
+                return Err(format!("at {now:?}: a relay ended with {ended:?}"));
+            }
+        }
+        if process.tasks.is_empty() {
+            *process = self.start(index, version);
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, index: usize, version: usize) -> Process {
+        let (plan, group, has_crashed) = (self.plan, RelayGroup::new(), Shared::new(false));
+        let list = plan.lists[version];
+        // A destination that has left the list stays defined, so that its branch is emptied.
+        let defined = (0..DESTINATIONS.len()).filter(|it| list.contains(it) || plan.lists[0].contains(it));
+        let serves =
+            |destination: usize| !plan.is_split || list.len() == 1 || (destination == 0) == (index == 0);
+        let destinations: Vec<_> = defined
+            .map(|destination| {
+                let (name, oracle, has_crashed) =
+                    (DESTINATIONS[destination], self.oracle.clone(), has_crashed.clone());
+                let receiver = Receiver { destination, plan, oracle, has_crashed };
+                let defined = if serves(destination) {
+                    Destination::new(name, receiver)
+                } else {
+                    Destination::elsewhere(name)
+                };
+                defined.branch(!list.contains(&destination))
+            })
+            .collect();
+        let mut process = Process { version, has_crashed, relays: Vec::new(), tasks: JoinSet::new() };
+        for outbox in &self.outboxes {
+            let mut store = Connection::new(Shared::new(Some(outbox.clone())), process.has_crashed.clone());
+            store.storm = plan.crashes.map(|_| Shared::new(self.rng.fork()));
+            let builder = Relay::builder(Arc::new(store))
+                .route_by(Route::to_each(list.iter().map(|it| DESTINATIONS[*it])).event_type(LISTED))
+                .route("*", DESTINATIONS[0])
+                .group(&group)
+                .send_position(true)
+                .lease(LEASE)
+                .window_rows(plan.window_rows)
+                .max_in_flight(32)
+                .retry(RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400)))
+                .retain(Retain::DeleteOnSettle)
+                .seed(self.rng.u64(..));
+            let builder = destinations.iter().cloned().fold(builder, posthaste::RelayBuilder::destination);
+            let relay = builder.build().expect("the settings are valid");
+            process.relays.push(relay.handle());
+            process.tasks.spawn(relay.run_until(std::future::pending()));
+        }
+        process
+    }
+
+    /// Enqueues a message that a relay with any of these lists may take.
+    fn enqueue(&mut self, at: Duration, lists: &[&[usize]]) {
+        let (id, is_listed) = (self.ids.generate(), self.rng.u8(..5) > 0);
+        let key = (self.rng.usize(..self.outboxes.len()), self.rng.usize(..self.plan.keys));
+        let message =
+            Message::new(if is_listed { LISTED } else { "single" }).with_id(id).aggregate("key", key.1);
+        let mut transaction = self.outboxes[key.0].begin();
+        transaction.enqueue(&message).expect("the message is valid");
+        transaction.commit();
+        let (lists, mut oracle) = (if is_listed { lists } else { &[&[0][..]] }, self.oracle.lock());
+        let allowed = std::array::from_fn(|it| lists.iter().any(|list| list.contains(&it)));
+        let rejected_by = Some(self.rng.usize(..100)).filter(|it| *it < DESTINATIONS.len());
+        let number = oracle.messages.len();
+        oracle.messages.insert(id, Sent { number, at, key, allowed, rejected_by });
+        let required = (0..DESTINATIONS.len()).filter(|it| lists.iter().all(|list| list.contains(it)));
+        oracle.awaited.extend(required.map(|destination| (number, destination)));
+    }
+
+    fn has_pending(&self) -> bool {
+        let mut messages = self.outboxes.iter().flat_map(tables).flat_map(|(_, table)| table.messages());
+        messages.any(|message| message.info.state != State::Dead)
+    }
+
+    fn check(&self, now: Duration) -> Result<(), String> {
+        let mut oracle = self.oracle.lock();
+        let first = oracle.awaited.first().copied();
+        oracle.require(now < DEADLINE, || {
+            format!("messages are pending; the first that is awaited is {first:?}")
+        });
+        oracle.violation.clone().map_or(Ok(()), Err)
+    }
+}
