@@ -37,6 +37,9 @@ pub(crate) trait Backend: Send + Sync {
     /// Deletes all rows of every [`Table`].
     async fn clear(&self) -> Result<(), Error>;
 
+    /// Deletes all rows of another table, by its unqualified name.
+    async fn truncate(&self, table: &str) -> Result<(), Error>;
+
     /// Runs the maintenance that the server would otherwise start during the measurement.
     async fn analyze(&self, checkpoint: bool) -> Result<(), Error>;
 

@@ -42,6 +42,9 @@ impl Benchmark {
         if load.velmie_stand_in && !matches!(scenario, Scenario::Drain | Scenario::ServerLoad(_)) {
             return Err(Error::invalid("--velmie-stand-in applies only to `bench drain` and `bench load`"));
         }
+        if load.fan_out.is_some() && scenario != Scenario::Drain {
+            return Err(Error::invalid("--fan-out applies only to `bench drain`"));
+        }
         if let Scenario::ServerLoad(duration) = scenario {
             let messages = load.rates.iter().map(|rate| server_load::messages_in(duration, *rate).get());
             // Each rate has its own warm-up, of up to a fifth of its messages.

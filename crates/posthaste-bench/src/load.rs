@@ -123,6 +123,12 @@ pub struct Load {
     #[arg(long, conflicts_with_all = ["blocked_keys", "degraded", "hold_snapshot", "partition"])]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub velmie_stand_in: bool,
+
+    /// Deliver each message to this many destinations, from 2 to 8, and compare with one (drain)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=8))]
+    #[arg(conflicts_with_all = ["degraded", "velmie_stand_in"])]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fan_out: Option<u8>,
 }
 
 /// The filler of a payload.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    Destination, PublishError, Relay, RelayBuilder, RelayHandle, Retain, RetryPolicy, Summary, publish_fn,
+    Destination, PublishError, Relay, RelayBuilder, RelayHandle, Retain, RetryPolicy, Route, Summary,
+    publish_fn,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -26,9 +27,26 @@ pub(crate) struct Relays {
 
 impl Relays {
     pub(crate) fn new(trial: &Trial<'_>, recorder: &Arc<Recorder>) -> Result<Self, Error> {
+        Self::with(trial, |builder| connect(builder, trial.load().degraded, recorder.clone()))
+    }
+
+    /// Relays that deliver each message to all of these destinations.
+    pub(crate) fn to_each(
+        trial: &Trial<'_>,
+        destinations: &[(String, Arc<Recorder>)],
+    ) -> Result<Self, Error> {
+        Self::with(trial, |builder| {
+            let builder = builder.route_by(Route::to_each(destinations.iter().map(|(name, _)| name)));
+            let destinations =
+                destinations.iter().map(|(name, recorder)| Destination::new(name, recorder.clone()));
+            destinations.fold(builder, RelayBuilder::destination)
+        })
+    }
+
+    fn with(trial: &Trial<'_>, connect: impl Fn(RelayBuilder) -> RelayBuilder) -> Result<Self, Error> {
         let load = trial.load();
-        let relays =
-            (0..load.relays.get()).map(|_| build(trial, recorder.clone())).collect::<Result<_, _>>()?;
+        let relays = (0..load.relays.get()).map(|_| Ok(connect(builder(trial)?).build()?));
+        let relays = relays.collect::<Result<_, Error>>()?;
         Ok(Self { relays, expected_retries: load.degraded.map_or(0, |case| case.retries(load.messages())) })
     }
 
@@ -77,24 +95,27 @@ fn have_started(relays: &[RelayHandle]) -> bool {
     })
 }
 
-fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {
+fn connect(builder: RelayBuilder, degraded: Option<Degraded>, recorder: Arc<Recorder>) -> RelayBuilder {
+    let route = |builder: RelayBuilder, second| {
+        let builder = builder.destination(Destination::new(HEALTHY, recorder.clone())).destination(second);
+        builder.route(EVENT_TYPE, HEALTHY).route(BACKLOG_TYPE, DEGRADED)
+    };
+    let outage = |_| async { Err::<(), _>(PublishError::unavailable("outage injected by the benchmark")) };
+    match degraded {
+        Some(Degraded::Paused) => route(builder, Destination::new(DEGRADED, recorder.clone())),
+        Some(Degraded::Unavailable) => route(builder, Destination::new(DEGRADED, publish_fn(outage))),
+        Some(Degraded::Failing) => builder.publisher(recorder).retry(RetryPolicy::fixed(DELAY)),
+        _ => builder.publisher(recorder),
+    }
+}
+
+fn builder(trial: &Trial<'_>) -> Result<RelayBuilder, Error> {
     let load = trial.load();
     let mut builder = Relay::builder(trial.backend.store()?)
         .name("bench")
         .publish_timeout(PUBLISH_TIMEOUT * 2)
         .max_in_flight(load.in_flight.get())
         .retain(if load.delete { Retain::DeleteOnSettle } else { Retain::Forever });
-    let route = |builder: RelayBuilder, second| {
-        let builder = builder.destination(Destination::new(HEALTHY, recorder.clone())).destination(second);
-        builder.route(EVENT_TYPE, HEALTHY).route(BACKLOG_TYPE, DEGRADED)
-    };
-    let outage = |_| async { Err::<(), _>(PublishError::unavailable("outage injected by the benchmark")) };
-    builder = match load.degraded {
-        Some(Degraded::Paused) => route(builder, Destination::new(DEGRADED, recorder.clone())),
-        Some(Degraded::Unavailable) => route(builder, Destination::new(DEGRADED, publish_fn(outage))),
-        Some(Degraded::Failing) => builder.publisher(recorder).retry(RetryPolicy::fixed(DELAY)),
-        _ => builder.publisher(recorder),
-    };
     // If the lease expired on a saturated machine, the repeated publishes would invalidate the run.
     if trial.settings.destination.is_some() && load.relays.get() == 1 {
         builder = builder.lease(Duration::from_mins(2));
@@ -105,7 +126,7 @@ fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {
     if let Some(outcomes) = load.settle_batch {
         builder = builder.settle_batch(outcomes.get());
     }
-    Ok(builder.build()?)
+    Ok(builder)
 }
 
 async fn finish(

@@ -1,6 +1,7 @@
 //! The scenarios, and the baselines that each is compared with.
 
 mod baseline;
+mod fan_out;
 mod outbox;
 pub(crate) mod server_load;
 pub(crate) mod stand_in;
@@ -65,6 +66,7 @@ impl Scenario {
     async fn measure(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
         match self {
             Self::Enqueue => outbox::enqueue(trial, Table::Outbox).await,
+            Self::Drain if trial.load().fan_out.is_some() => fan_out::drain(trial).await,
             Self::Drain => outbox::drain(trial).await,
             Self::Mixed => outbox::mixed(trial).await,
             Self::Idle(duration) => outbox::idle(trial, duration).await,
@@ -85,6 +87,9 @@ impl Scenario {
         Ok(match (self, trial.settings.destination) {
             _ if !trial.settings.baselines || load.degraded.is_some() => Vec::new(),
             (Self::Drain, _) if load.velmie_stand_in => stand_in::run(trial).await?,
+            (Self::Drain, _) if load.fan_out.is_some() => {
+                vec![("one destination".to_owned(), outbox::drain(trial).await?.per_second)]
+            }
             (Self::Drain, None) => vec![baseline::update(trial).await?],
             (Self::Drain, Some(to)) => {
                 vec![baseline::update(trial).await?, baseline::publish(trial, &to.baseline).await?]

@@ -161,6 +161,10 @@ impl Backend for MySqlBackend {
         self.execute("TRUNCATE {db}.bare").await
     }
 
+    async fn truncate(&self, table: &str) -> Result<(), Error> {
+        self.execute(&format!("TRUNCATE {{db}}.{table}")).await
+    }
+
     async fn analyze(&self, _checkpoint: bool) -> Result<(), Error> {
         self.execute("ANALYZE TABLE {db}.outbox").await
     }

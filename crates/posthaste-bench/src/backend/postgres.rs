@@ -182,6 +182,10 @@ impl Backend for PostgresBackend {
         self.execute("TRUNCATE {schema}.outbox, {schema}.bare").await
     }
 
+    async fn truncate(&self, table: &str) -> Result<(), Error> {
+        self.execute(&format!("TRUNCATE {{schema}}.{table}")).await
+    }
+
     async fn analyze(&self, checkpoint: bool) -> Result<(), Error> {
         self.execute("VACUUM ANALYZE {schema}.outbox").await?;
         if checkpoint {

@@ -94,6 +94,10 @@ impl Backend for SqliteBackend {
         self.analyze(true).await
     }
 
+    async fn truncate(&self, table: &str) -> Result<(), Error> {
+        self.with(|connection| connection.execute_batch(&format!("DELETE FROM {table}")))
+    }
+
     async fn analyze(&self, _checkpoint: bool) -> Result<(), Error> {
         self.with(|connection| connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)"))
     }

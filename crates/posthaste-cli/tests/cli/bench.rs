@@ -32,7 +32,9 @@ fn check_all(fixture: &Fixture) -> Vec<Value> {
     let drain =
         bench(fixture, &["drain", "--delete", "--keys", "10", "--blocked-keys", "3", "--relays", "2"]);
     assert_eq!(drain["median"]["messages"], 140);
-    for report in [&enqueue, &drain] {
+    let fan_out = bench(fixture, &["drain", "--fan-out", "2", "--keys", "10", "--blocked-keys", "3"]);
+    assert_eq!(fan_out["median"]["messages"], 140);
+    for report in [&enqueue, &drain, &fan_out] {
         let baseline = &report["median"]["floors"][0];
         assert!(baseline["per_second"].as_f64().unwrap() > 0.0, "{report}");
         assert!(baseline["ratio"].as_f64().unwrap() > 0.0, "{report}");
@@ -43,7 +45,7 @@ fn check_all(fixture: &Fixture) -> Vec<Value> {
     }
     let baseline = bench(fixture, &["floor"]);
     assert_eq!(baseline["median"]["floors"].as_array().unwrap().len(), 2, "{baseline}");
-    vec![enqueue, drain, mixed, baseline]
+    vec![enqueue, drain, mixed, baseline, fan_out]
 }
 
 fn backends(reports: &[Value]) -> Vec<String> {
@@ -328,6 +330,7 @@ fn invalid_workloads_are_refused() {
         (&["drain", "--velmie-stand-in"], "does not support --velmie-stand-in"),
         (&["drain", "--velmie-stand-in", "--to", "amqp://localhost"], "cannot be used with --to"),
         (&["mixed", "--velmie-stand-in"], "only to `bench drain`"),
+        (&["mixed", "--fan-out", "2"], "only to `bench drain`"),
         (&["mixed", "--degraded", "uncommitted"], "does not support --degraded uncommitted"),
         (&["mixed", "--degraded", "failing", "--backlog", "5"], "--backlog requires --degraded blocked-key"),
         (&["enqueue", "--degraded", "paused"], "only to `bench drain` and `bench mixed`"),

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use posthaste::fan_out::Branches;
-use posthaste::ops::{Filter, Operations, Repair, Search};
+use posthaste::ops::{Action, Filter, Operations, Repair, Search};
 use posthaste::{
-    Action, Admin, Destination, ErrorKind, FailureClass, Key, Message, Relay, RelayBuilder, RetryPolicy,
-    Route, State,
+    Admin, Destination, ErrorKind, FailureClass, Key, Message, Relay, RelayBuilder, RetryPolicy, Route, State,
 };
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 
@@ -111,7 +110,7 @@ async fn a_cancel_reaches_a_message_that_moves_after_it_was_selected() {
     enqueue_key(&store, "cancelled", 3);
     let kept = enqueue_key(&store, "kept", 1);
     let mut filter = Filter::default();
-    filter.aggregate = Some(Key::new("key", "cancelled").unwrap());
+    filter.aggregate = Some(Key::new("key", "cancelled"));
     let mut plan = operations(&store).plan(&Repair::new(Action::Cancel, filter), |_| ()).await.unwrap();
     drain(both(&store, &two)).await;
     assert_eq!(plan.apply_all().await.unwrap(), 10);
@@ -144,7 +143,8 @@ async fn a_search_pages_through_every_copy_once() {
 #[tokio::test(start_paused = true)]
 async fn a_running_relay_switches_to_a_branch_that_another_puts_into_use() {
     let (store, two) = (outbox(4), Two::default());
-    let old = start(relay_to(&store, &two, &["a"]).rate_limit(100, secs(1)));
+    let slow = Destination::new("a", two.a.clone()).rate_limit(100, secs(1));
+    let old = start(Relay::builder(Arc::new(store.memory().clone())).destination(slow).route("*", "a"));
     let mut messages = send(&store, 1_000);
     pass(secs(1)).await;
     let new = start(both(&store, &two));

@@ -156,6 +156,7 @@ fn adopted_rows_fan_out(engine: Engine) {
     let flags = "--route *=out,none --set destinations.out.to=stdout --set destinations.none.to=null";
     assert!(direct.contains(&long), "{direct}");
     assert_eq!(db.run(&format!("relay --drain --quiet {flags}")).succeeded(), direct);
+    db.run("doctor").succeeded();
 }
 
 #[test]

@@ -1,0 +1,61 @@
+"""Runs the Python consumer for RabbitMQ."""
+
+import os
+import subprocess
+import sys
+import threading
+import uuid
+from contextlib import contextmanager
+
+import pika
+from conftest import ROOT, SERVERS, on
+
+BROKER = os.environ["POSTHASTE_TEST_RABBITMQ"]
+
+
+@contextmanager
+def example_consumer(db, queue):
+    """Runs the consumer, and yields a function that returns its next outcome."""
+    env = os.environ | {"DATABASE_URL": db.driver_url, "AMQP_URL": BROKER, "QUEUE": queue}
+    command = [sys.executable, ROOT / "examples/python/rabbitmq_consumer.py"]
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as consumer:
+        watchdog = threading.Timer(300, consumer.kill)
+        watchdog.start()
+        try:
+            assert consumer.stdout.readline() == f"consuming {queue}\n"
+            yield lambda: consumer.stdout.readline().split()[0]
+        finally:
+            watchdog.cancel()
+            consumer.kill()
+            with pika.BlockingConnection(pika.URLParameters(BROKER)) as broker:
+                broker.channel().queue_delete(queue)
+
+
+@on(*SERVERS, "sqlite")
+def test_duplicates_and_stale_messages_are_discarded(db):
+    queue = f"posthaste_test_{uuid.uuid4().hex}"
+    db.migrate()
+
+    def enqueue(key, payload):
+        return db.cli("enqueue", "--event-type", queue, "--aggregate", key, "--payload", payload).stdout.strip()
+
+    def relay():
+        db.relay(BROKER, POSTHASTE_SEND_POSITION="true")
+
+    other_key, old, new = enqueue("order/b", "other"), enqueue("order/B", "old"), enqueue("order/B", "new")
+    db.cli("cancel", other_key, old)
+    with example_consumer(db, queue) as outcome:
+        relay()
+        assert outcome() == "processed"
+        for command, message, expected in [
+            ("redrive", old, "stale"),
+            ("replay", new, "duplicate"),
+            ("redrive", other_key, "processed"),
+        ]:
+            db.cli(command, message)
+            relay()
+            assert outcome() == expected
+        enqueue("order/B", "newest")
+        relay()
+        assert outcome() == "processed"
+    assert sorted(body for (body,) in db.sql("SELECT body FROM received")) == [b"new", b"newest", b"other"]
