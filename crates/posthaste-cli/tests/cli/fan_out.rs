@@ -77,7 +77,7 @@ impl Pair {
             let header = |name: &str| request.headers.get(name);
             let (id, key, payload) = (
                 header("webhook-id"),
-                header("x-outbox-aggregate-id"),
+                header("x-outbox-aggregate-key"),
                 String::from_utf8_lossy(&request.body),
             );
             json!({ "id": id, "aggregate_id": key, "payload": payload, "headers": request.headers })

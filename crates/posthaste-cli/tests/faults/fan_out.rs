@@ -44,12 +44,13 @@ fn fan_out(database: Database) {
             checker.check()
         })
     };
-    let _survivor = relays.start(|| relays.command(&arguments));
     for (point, nth, signal) in FAILURES {
         // On SQLite a frozen relay may hold the write lock.
         let signal = if database == Database::Sqlite { "KILL" } else { signal };
         let action = if signal == "KILL" { "abort" } else { "stop" };
         let mut victim = relays.start_with_failpoint(&arguments, &format!("{point}={action}@{nth}"));
+        // It starts second, because SQLite has a single lane.
+        let survivor = relays.start(|| relays.command(&arguments));
         relays.until(point, || {
             produce(&mut checker);
             crate::relays::sleep(std::time::Duration::from_millis(50));
@@ -63,8 +64,11 @@ fn fan_out(database: Database) {
             victim.signal("TERM");
             assert_eq!(victim.end(), Some(0), "{}", relays.log());
         }
+        fixture
+            .wait_for_status("nothing is pending", |status| status["ready"] == 0 && status["waiting"] == 0);
+        survivor.signal("TERM");
+        assert_eq!(survivor.end(), Some(0), "{}", relays.log());
     }
-    fixture.wait_for_status("nothing is pending", |status| status["ready"] == 0 && status["waiting"] == 0);
     for violations in check(&checker) {
         assert!(violations.is_at_least_once(), "{violations}");
     }

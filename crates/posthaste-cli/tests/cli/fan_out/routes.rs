@@ -57,7 +57,7 @@ fn invalid_lists_and_headers_are_refused() {
     for (route, expected) in [
         ("to = []", "route 1"),
         ("to = ['rabbit', 'rabit']", "the nearest destination is rabbit"),
-        ("to = ['rabbit', 7]", "routes.to"),
+        ("to = ['rabbit', 7]", "7, which is not a destination"),
         ("to = 'rabbit'\nheader = 'eu'", "header"),
     ] {
         let file = fixture
