@@ -76,8 +76,8 @@ impl Branch {
         let Self { destination, table, .. } = self;
         let problem = match error.kind() {
             ErrorKind::NotMigrated => format!(
-                "its table {table} is missing, incomplete or hidden from this user; run `posthaste migrate --add-branch \
-                 {destination}` (`Branches::create` in Rust)"
+                "its table {table} is missing, incomplete or hidden from this user; run `posthaste migrate` with the \
+                 relay's configuration, or `posthaste migrate --add-branch {destination}` (`Branches::create` in Rust)"
             ),
             ErrorKind::PermissionDenied => format!(
                 "{error}; on {table} and its side tables a user needs the privileges that it has on the outbox, and a relay \

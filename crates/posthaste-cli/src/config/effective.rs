@@ -77,8 +77,9 @@ impl Configuration {
     /// the patterns have found, they `are_complete`.
     pub(crate) fn route_warnings(&self, selected: &[String], are_complete: bool) -> Vec<Finding> {
         let patterns = if are_complete { Vec::new() } else { self.outbox_patterns() };
-        let routes = &self.routing.routes;
-        [routes.hidden(), routes.unmatched(&[selected, &self.outbox_names].concat(), &patterns)].concat()
+        let (routes, names) = (&self.routing.routes, [selected, &self.outbox_names].concat());
+        [routes.hidden(), routes.unmatched(&names, &patterns), routes.skipped(&names, patterns.is_empty())]
+            .concat()
     }
 
     /// The value of `--max-connections`.

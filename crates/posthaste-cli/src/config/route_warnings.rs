@@ -62,6 +62,38 @@ impl Routes {
         };
         self.iter().zip(1..).filter_map(describe).collect()
     }
+
+    /// Describes each route with `{outbox}` that is skipped for all of these outboxes, if there can be no others, or whose
+    /// other destinations lose the messages of one of them.
+    pub(crate) fn skipped(&self, names: &[String], are_all: bool) -> Vec<Finding> {
+        let describe = |(route, number): (&Route, usize)| {
+            let (skipped, applied): (Vec<_>, Vec<_>) = names
+                .iter()
+                .filter(|name| route.is_for(name))
+                .partition(|name| self.apply(route, name).is_none());
+            let is_left_out = |name: &&&String| {
+                let routes = self.resolve(name);
+                let reaches = |to| routes.iter().any(|other| other.to.contains(to) && includes(other, route));
+                !route.to.iter().filter(|to| !to.contains(OUTBOX)).all(reaches)
+            };
+            let name = skipped
+                .iter()
+                .find(is_left_out)
+                .or(skipped.first().filter(|_| are_all && applied.is_empty()))?;
+            let missing =
+                route.to.iter().map(|to| to.replace(OUTBOX, name)).find(|to| !self.is_defined(to))?;
+            let message = format!(
+                "route {number} (to {}) is skipped for the outbox {name}, because there is no destination {missing}",
+                route.to.join(", ")
+            );
+            Some(Finding::warning(
+                CHECK,
+                message,
+                "define that destination, or add a later route for this outbox",
+            ))
+        };
+        self.iter().zip(1..).filter_map(describe).collect()
+    }
 }
 
 /// A route with `{outbox}` applies only to the outboxes that have such a destination.

@@ -58,20 +58,25 @@ impl Routes {
         self.routes.iter()
     }
 
-    /// The routes that apply to an outbox, each with its destinations. One whose `{outbox}` results in an unknown
-    /// destination does not.
-    fn resolve(&self, outbox: &str) -> Vec<Route> {
+    pub(super) fn is_defined(&self, destination: &str) -> bool {
+        self.destinations.iter().any(|name| name == destination)
+    }
+
+    /// A route with its destinations for an outbox, unless `{outbox}` results in an unknown one.
+    pub(super) fn apply(&self, route: &Route, outbox: &str) -> Option<Route> {
+        let to: Vec<_> = route.to.iter().map(|to| to.replace(OUTBOX, outbox)).collect();
+        to.iter().all(|to| self.is_defined(to)).then(|| Route { to, ..route.clone() })
+    }
+
+    /// The routes that apply to an outbox, each with its destinations.
+    pub(super) fn resolve(&self, outbox: &str) -> Vec<Route> {
         if let ([only], []) = (self.destinations.as_slice(), self.routes.as_slice()) {
             return vec![Route { to: vec![only.clone()], ..Route::default() }];
         }
-        let matching = self
-            .iter()
-            .filter(|it| it.outbox.as_ref().is_none_or(|pattern| Glob::new(pattern).matches(outbox)));
-        let resolved = matching.map(|route| Route {
-            to: route.to.iter().map(|to| to.replace(OUTBOX, outbox)).collect(),
-            ..route.clone()
-        });
-        resolved.filter(|route| route.to.iter().all(|to| self.destinations.contains(to))).collect()
+        self.iter()
+            .filter(|route| route.is_for(outbox))
+            .filter_map(|route| self.apply(route, outbox))
+            .collect()
     }
 
     /// The routes of an outbox, as a relay applies them.
@@ -109,6 +114,10 @@ impl Routes {
 }
 
 impl Route {
+    pub(super) fn is_for(&self, outbox: &str) -> bool {
+        self.outbox.as_ref().is_none_or(|pattern| Glob::new(pattern).matches(outbox))
+    }
+
     /// Whether it has several destinations.
     pub(crate) fn is_list(&self) -> bool {
         self.to.iter().any(|to| *to != self.to[0])

@@ -62,7 +62,8 @@ fn fan_out(database: Database) {
             victim.signal("CONT");
             produce(&mut checker);
             victim.signal("TERM");
-            assert_eq!(victim.end(), Some(0), "{}", relays.log());
+            // It exits with 1 if its lease has expired during a publish.
+            assert!(matches!(victim.end(), Some(0 | 1)), "{}", relays.log());
         }
         fixture
             .wait_for_status("nothing is pending", |status| status["ready"] == 0 && status["waiting"] == 0);

@@ -1,7 +1,7 @@
 //! Creates, lists and removes the branches of an outbox.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use super::names::{marked, marker};
 use crate::admin::{Admin, Migration, Stats, unsupported};
@@ -22,6 +22,7 @@ pub struct Branches {
     pub(super) branching: Option<Arc<dyn Branching>>,
     /// The branches that the last statistics named. The calls that usually follow them then need no query of their own.
     pub(super) known: Mutex<Option<Vec<String>>>,
+    warning: Once,
 }
 
 impl Branches {
@@ -29,7 +30,12 @@ impl Branches {
     pub fn new(admin: Arc<dyn Admin>) -> Self {
         let branching = admin.branching().map(FanOutSupport::store);
         let source = branching.clone().map_or(admin, |store| store as Arc<dyn Admin>);
-        Self { source, branching, known: Mutex::default() }
+        Self { source, branching, known: Mutex::default(), warning: Once::new() }
+    }
+
+    /// The outbox without its branches.
+    pub fn outbox(&self) -> &dyn Admin {
+        &*self.source
     }
 
     /// Creates or upgrades the tables of a destination's branch. The first relay that needs the branch puts it into use.
@@ -97,8 +103,8 @@ impl Branches {
         Ok(all)
     }
 
-    /// Takes a branch out of use, so that relays publish to its destination directly again. Its tables stay. Returns
-    /// `false` if it was not in use.
+    /// Takes a branch out of use, so that relays publish to its destination directly again. Its tables stay, and retention no longer
+    /// covers them. Returns `false` if it was not in use.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if a relay is running, or the branch has pending or dead messages.
@@ -164,7 +170,14 @@ impl Branches {
     /// The branches to clean. A user that may only clean the outbox cannot list them.
     pub(super) async fn cleanable(&self) -> Result<Vec<Branch>, Error> {
         match self.all().await {
-            Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotMigrated) => {
+            Err(error) if error.kind() == ErrorKind::NotMigrated => Ok(Vec::new()),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                self.warning.call_once(|| {
+                    tracing::warn!(
+                        "if the outbox has branches, they are not cleaned; grant this user SELECT on the outbox's table of \
+                         destinations, such as outbox_destination"
+                    );
+                });
                 Ok(Vec::new())
             }
             result => result,

@@ -7,9 +7,10 @@ use super::command::shell_quote;
 use super::finding::{Cause, Finding};
 use super::lag::lag;
 use super::time::clamp_time;
+use crate::fan_out::{COPIER, FanOutSupport, marked};
 use crate::{
-    Admin, Clock, DestinationInfo, DestinationReport, Outage, RelayInfo, RelayReport, Stats, StoredReport,
-    SystemClock, UnsettledMessage,
+    Admin, Clock, DestinationInfo, DestinationReport, Error, Outage, RelayInfo, RelayReport, Stats,
+    StoredReport, SystemClock, UnsettledMessage,
 };
 
 /// The combined reports of the live relays. Names and reasons are untrusted text.
@@ -28,6 +29,8 @@ pub struct Health {
     pub lag: Duration,
     /// Why the reports could not be read.
     pub error: Option<String>,
+    /// The destinations without a relay that none of the ready messages can be waiting for.
+    pub(super) unneeded: Vec<String>,
 }
 
 /// One destination, as all its relays see it.
@@ -118,13 +121,34 @@ impl fmt::Display for Incident {
     }
 }
 
+/// With fan-out, the ready messages may all be in the branches of other destinations.
+async fn unneeded(admin: &dyn Admin, stats: &Stats) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    let applies = stats.ready.count > 0 && stats.destinations.iter().any(|it| it.name == COPIER);
+    let Some(outbox) = admin.branching().filter(|_| applies).map(FanOutSupport::store) else {
+        return Ok(names);
+    };
+    for DestinationInfo { name, .. } in stats.destinations.iter().filter(|it| it.relays == 0) {
+        let own = if marked(&outbox.paused().await?).contains(name) {
+            outbox.branch(name)?.admin.stats(Some(1)).await?
+        } else {
+            outbox.stats(Some(1)).await?
+        };
+        if own.ready.count == 0 {
+            names.push(name.clone());
+        }
+    }
+    Ok(names)
+}
+
 impl Health {
     /// Reads the lag, and the reports of the relays in `stats`. If that fails, their state is unknown.
     pub async fn load(admin: &dyn Admin, stats: &Stats) -> Self {
         let result = admin.relay_reports().await;
         let error = result.as_ref().err().map(ToString::to_string);
         let health = Self::new(stats, result.unwrap_or_default(), SystemClock.now());
-        Self { error, lag: lag(admin, stats).await.unwrap_or(health.lag), ..health }
+        let unneeded = unneeded(admin, stats).await.unwrap_or_default();
+        Self { error, unneeded, lag: lag(admin, stats).await.unwrap_or(health.lag), ..health }
     }
 
     /// Combines reports that were read at `now`.
@@ -140,6 +164,7 @@ impl Health {
             reports,
             lag: stats.oldest_ready_age.unwrap_or_default(),
             error: None,
+            unneeded: Vec::new(),
         }
     }
 

@@ -133,7 +133,14 @@ impl Operations {
     /// As [`search`](Self::search). A state to which the action does not apply is invalid, and so is a filter that selects
     /// more than [`Plan::MAX_MESSAGES`].
     pub async fn plan(&self, repair: &Repair, progress: impl FnMut(u64) + Send) -> Result<Plan, Error> {
-        Plan::new(self.parts(&repair.filter).await?, self.limits, repair, progress).await
+        let mut plan = Plan::new(self.parts(&repair.filter).await?, self.limits, repair, progress).await?;
+        if repair.filter.destination.is_some() {
+            let filter = Filter { destination: None, ..repair.filter.clone() };
+            let any = Repair { filter, limit: Some(1), ..repair.clone() };
+            let outbox = Part { admin: self.admin.clone(), destination: None };
+            plan.omits_outbox = Plan::new(vec![outbox], self.limits, &any, |_| ()).await?.total() > 0;
+        }
+        Ok(plan)
     }
 
     /// Creates a counter for estimating the enqueue rate.

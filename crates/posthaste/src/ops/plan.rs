@@ -42,6 +42,8 @@ pub struct Plan {
     skipped: Vec<Skipped>,
     in_flight: u64,
     still_blocked: u64,
+    /// Whether the filter's destination excludes matching messages that are in no branch.
+    pub(super) omits_outbox: bool,
     done: usize,
     changed: u64,
 }
@@ -69,6 +71,7 @@ impl Plan {
             skipped: Vec::new(),
             in_flight: 0,
             still_blocked: 0,
+            omits_outbox: false,
             done: 0,
             changed: 0,
         };
@@ -195,6 +198,18 @@ impl Plan {
             let count = messages(self.still_blocked);
             warnings.push(format!(
                 "{count} will stay blocked by an earlier message of the same key; see `posthaste explain`"
+            ));
+        }
+        if self.omits_outbox {
+            let text = "matching messages that are in no branch are left out, because they belong to no single destination";
+            warnings.push(text.to_owned());
+        }
+        let in_outbox = self.segments.iter().filter(|(index, _)| self.parts[*index].destination.is_none());
+        let in_outbox = in_outbox.map(|(_, range)| range.len() as u64).sum::<u64>();
+        if matches!(self.action, Action::Replay | Action::Redrive) && self.parts.len() > 1 && in_outbox > 0 {
+            warnings.push(format!(
+                "{} in no branch will follow the current routes to each listed destination, behind the messages in its branch",
+                messages(in_outbox)
             ));
         }
         if self.action == Action::Replay && !self.targets.is_empty() {

@@ -77,7 +77,8 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
             add(Kind::Paused, &format!("{name} paused"), Finding::warning("paused", message, fix));
         }
         // The outbox also remembers destinations that are no longer used.
-        if destination.state == DeliveryState::NoRelay && has_relay && stats.ready.count > 0 {
+        let may_be_needed = stats.ready.count > 0 && !health.unneeded.contains(name);
+        if destination.state == DeliveryState::NoRelay && has_relay && may_be_needed {
             let (message, fix) =
                 (format!("no relay serves destination {name}"), "start one if messages are routed to it");
             add(Kind::Unserved, &format!("no relay for {name}"), Finding::warning("relays", message, fix));

@@ -11,7 +11,8 @@ use super::driver::{Role, Shared};
 use super::events::Hooks;
 use super::group::{Member, RelayGroup};
 use super::routing::Routing;
-use super::settings::Settings;
+use super::settings::{DeadPolicy, Settings};
+use crate::admin::RelayInfo;
 use crate::branching::{Branch, Branching};
 use crate::error::{Error, ErrorKind};
 use crate::fan_out::{Branches, COPIER, marked, marker};
@@ -39,6 +40,11 @@ pub(super) struct Blueprint {
 }
 
 impl Blueprint {
+    /// Whether it has one publisher without a name, which may be the destination of any branch.
+    pub(super) fn is_single(&self) -> bool {
+        self.routes.is_empty()
+    }
+
     fn is_routed(&self, name: &str) -> bool {
         self.routes.iter().flat_map(|route| &route.to).any(|to| to == name)
     }
@@ -76,7 +82,6 @@ impl Blueprint {
                 Err(Error::invalid_input(text))
             };
         };
-        self.check_unknown(&*source, &marked).await?;
         let required = self.required_branches();
         let has_branch = |name: &String| marked.contains(name) || required.contains(name);
         let served: Vec<_> = self.served().filter(|it| has_branch(&it.name)).cloned().collect();
@@ -142,27 +147,44 @@ impl Blueprint {
         Arc::new(Shared::new(config, store, publishers, self.hooks.clone(), role))
     }
 
-    /// Reports pending messages in the branches of destinations that this relay does not know.
-    async fn check_unknown(&self, source: &dyn Branching, marked: &BTreeSet<String>) -> Result<(), Error> {
-        for name in marked.iter().filter(|name| self.destinations.iter().all(|it| it.name != **name)) {
-            let branch = source.branch(name)?;
-            let has_pending =
-                branch.admin.stats(Some(1)).await.map(|it| it.ready.count + it.waiting.count > 0);
-            let problem = match has_pending {
-                Ok(false) => continue,
-                Ok(true) => Error::invalid_input(format!(
-                    "the branch of {name} has pending messages, and this relay has no destination of that name; define it \
-                     with `branch = true` to deliver them, or run `posthaste cancel --destination {name}`"
-                )),
-                Err(error) => branch.explain(&error),
+    /// Describes the branches of destinations that this relay does not know, if they are in its way or hold messages.
+    pub(super) async fn unknown_branches(&self) -> Result<Vec<String>, Error> {
+        let Some(source) = self.store.fan_out().map(FanOutSupport::store) else { return Ok(Vec::new()) };
+        let mut unknown = marked(&source.paused().await?);
+        unknown.retain(|name| self.destinations.iter().all(|it| it.name != *name));
+        if self.is_single() && !unknown.is_empty() {
+            let relays = source.stats(Some(0)).await?.relays;
+            let fills = |relay: &&RelayInfo| {
+                relay.lease_left.is_some() && relay.destinations.iter().any(|name| name == COPIER)
             };
-            // A single publisher may be that destination, and would overtake them.
-            if self.routes.is_empty() {
-                return Err(problem);
+            if let Some(RelayInfo { name, .. }) = relays.iter().find(fills) {
+                let text = format!(
+                    "the relay {name} uses branches; give this relay the same routes, or stop that one"
+                );
+                return Ok(vec![text]);
             }
-            tracing::warn!("{problem}");
         }
-        Ok(())
+        let mut problems = Vec::new();
+        for name in unknown {
+            let branch = source.branch(&name)?;
+            let (messages, command) = match branch.admin.stats(Some(1)).await {
+                Ok(stats) if stats.ready.count + stats.waiting.count > 0 => ("pending", "cancel"),
+                Ok(stats) if stats.dead.count > 0 && self.settings.on_dead == DeadPolicy::Park => {
+                    ("dead", "discard")
+                }
+                Ok(_) => continue,
+                Err(error) if self.is_single() => return Err(branch.explain(&error)),
+                Err(error) => {
+                    problems.push(branch.explain(&error).to_string());
+                    continue;
+                }
+            };
+            problems.push(format!(
+                "the branch of {name} has {messages} messages, and this relay has no destination of that name; define it \
+                 with `branch = true` to deliver them, or run `posthaste {command} --destination {name}`"
+            ));
+        }
+        Ok(problems)
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join, join_all};
+use tracing::Instrument;
 
 use super::blueprint::Blueprint;
 use super::driver::{self, Shared, Stop, is_fatal, store_call};
@@ -24,7 +25,7 @@ pub(super) fn run(
         // Any other relay learns of branches from its first poll for pauses, before it publishes.
         let mut needs_parts = !blueprint.required_branches().is_empty();
         loop {
-            if needs_parts && !build_parts(&blueprint, &handle).await? {
+            if needs_parts && !build_parts(&blueprint, &handle, goal).await? {
                 return Ok(handle.summary());
             }
             let parts = handle.parts();
@@ -39,15 +40,39 @@ pub(super) fn run(
     })
 }
 
-/// Waits for the database if necessary. Returns `false` if the relay was stopped meanwhile.
-async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle) -> Result<bool, Error> {
+/// Waits for the database if necessary. A single publisher also waits for the branches, because it could overtake their
+/// messages. Returns `false` if the relay was stopped meanwhile.
+async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goal) -> Result<bool, Error> {
     let idle = handle.parts().swap_remove(0);
+    let mut logged = Vec::new();
     let building = async {
         loop {
             let own = blueprint.clone();
-            match store_call(async move { own.parts().await }).await {
-                Err(error) if !is_fatal(&error) => idle.store_failed("lease", &error),
-                result => return result,
+            let attempt = store_call(async move {
+                let problems = own.unknown_branches().await?;
+                let is_blocked = own.is_single() && !problems.is_empty();
+                Ok((if is_blocked { None } else { Some(own.parts().await?) }, problems))
+            });
+            match attempt.await {
+                Ok((Some(parts), problems)) => {
+                    for problem in problems {
+                        tracing::warn!("{problem}");
+                    }
+                    return Ok(parts);
+                }
+                Ok((None, problems)) => {
+                    let error = Error::invalid_input(problems.join("; "));
+                    if goal != Goal::UntilStopped {
+                        return Err(error);
+                    }
+                    idle.note_failure("lease", &error);
+                    if problems != logged {
+                        tracing::warn!("this relay publishes nothing for now: {error}");
+                        logged = problems;
+                    }
+                }
+                Err(error) if is_fatal(&error) => return Err(error),
+                Err(error) => idle.store_failed("lease", &error),
             }
             tokio::time::sleep(blueprint.settings.lease / 10).await;
         }
@@ -56,7 +81,7 @@ async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle) -> Result
     tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop != Stop::No) => Ok(false),
-        parts = building => {
+        parts = building.instrument(idle.span()) => {
             handle.replace(parts?);
             Ok(true)
         }

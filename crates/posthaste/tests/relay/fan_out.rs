@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use posthaste::fan_out::Branches;
-use posthaste::ops::{Action, Filter, Operations, Repair, Search};
+use posthaste::ops::{Action, Filter, Health, Operations, ProblemKind, Repair, Search, problems};
 use posthaste::{
-    Admin, Destination, ErrorKind, FailureClass, Key, Message, Relay, RelayBuilder, RetryPolicy, Route, State,
+    Admin, DeadPolicy, Destination, ErrorKind, FailureClass, Key, Message, Relay, RelayBuilder, RetryPolicy,
+    Route, State,
 };
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 
@@ -170,8 +171,7 @@ async fn a_destination_that_leaves_a_route_strands_nothing_silently() {
     for name in ["a", "b"] {
         store.memory().set_paused(name, false).await.unwrap();
     }
-    let single = Relay::builder(Arc::new(store.memory().clone())).publisher(two.a.clone()).build().unwrap();
-    let error = single.drain().await.unwrap_err();
+    let error = single(&store, &two).build().unwrap().drain().await.unwrap_err();
     assert!(error.to_string().contains("the branch of a has pending messages"), "{error}");
 
     let all = [early.clone(), send(&store, 30)].concat();
@@ -193,6 +193,61 @@ async fn a_destination_that_leaves_a_route_strands_nothing_silently() {
     send(&store, 5);
     drain(relay_to(&store, &two, &["a"])).await;
     assert_eq!(count(&store, State::Processed), 5, "they are published from the outbox again");
+}
+
+fn single(store: &TestStore, two: &Two) -> RelayBuilder {
+    Relay::builder(Arc::new(store.memory().clone())).publisher(two.a.clone())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_without_routes_waits_through_a_rollout_and_its_reversal() {
+    let (store, two) = (outbox(4), Two::default());
+    let old = start(single(&store, &two));
+    let mut messages = send(&store, 20);
+    pass(secs(1)).await;
+    two.b.otherwise(Step::Fail(FailureClass::Unavailable));
+    let new = start(both(&store, &two));
+    pass(secs(5)).await;
+    let listed = send(&store, 20);
+    within(secs(5), two.a.log().until_published(40)).await;
+
+    let (admin, stats) = (branches(&store), branches(&store).stats(None).await.unwrap());
+    let problems = problems(&stats, &Health::load(&admin, &stats).await);
+    assert!(problems.iter().all(|it| it.kind != ProblemKind::Unserved), "{problems:?}");
+    two.b.otherwise(Step::Publish);
+    within(secs(30), two.b.log().until_published(20)).await;
+    new.stop().await;
+    messages.extend([listed.clone(), send(&store, 20)].concat());
+    within(secs(10), two.a.log().until_published(60)).await;
+    old.stop().await;
+    assert_exactly_once(&messages, two.a.log());
+    assert_exactly_once(&listed, two.b.log());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_without_routes_does_not_overtake_a_parked_copy() {
+    let (store, two) = (outbox(4), Two::default());
+    two.a.always(enqueue_key(&store, "key", 1)[0], Step::Fail(FailureClass::Rejected));
+    drain(both(&store, &two).on_dead(DeadPolicy::Park)).await;
+    enqueue_key(&store, "key", 1);
+    let error = single(&store, &two).on_dead(DeadPolicy::Park).build().unwrap().drain().await.unwrap_err();
+    assert!(error.to_string().contains("the branch of a has dead messages"), "{error}");
+    assert!(two.a.log().published().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replay_warns_about_messages_from_before_the_branches() {
+    let (store, two) = (outbox(4), Two::default());
+    send(&store, 2);
+    drain(single(&store, &two)).await;
+    send(&store, 3);
+    drain(both(&store, &two)).await;
+    for (destination, total, expected) in [(None, 8, "2 messages in no branch"), (Some("a"), 3, "left out")] {
+        let mut filter = Filter::default();
+        filter.destination = destination.map(str::to_owned);
+        let plan = operations(&store).plan(&Repair::new(Action::Replay, filter), |_| ()).await.unwrap();
+        assert!(plan.total() == total && plan.warnings()[0].contains(expected), "{:?}", plan.warnings());
+    }
 }
 
 #[tokio::test(start_paused = true)]

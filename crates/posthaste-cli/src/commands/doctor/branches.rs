@@ -55,12 +55,12 @@ async fn backlog(name: &str, database: &Database, config: &Configuration) -> Fin
 /// The statements that give a relay what it lacks on a branch, as far as the store's own checks know them.
 async fn grants(outbox: &Outbox, name: &str, database: &Database) -> String {
     let table = database.branches.open(name).map(|branch| branch.table).unwrap_or_default();
-    let mut fixes = vec![format!("grant the relay's user INSERT on {table}")];
+    let mut fixes = Vec::new();
     let mut target = outbox.target.clone();
-    target.table = table;
+    target.table.clone_from(&table);
     if let Ok(branch) = target.open_unchecked() {
         let findings = branch.diagnostics.diagnose(&DiagnoseOptions::default()).await.into_iter();
         fixes.extend(findings.filter(|it| it.severity == Severity::Error).filter_map(|it| it.fix));
     }
-    fixes.join("; ")
+    if fixes.is_empty() { format!("give this user the relay's grants on {table}") } else { fixes.join("; ") }
 }

@@ -93,7 +93,12 @@ impl Wanted {
                 lines.push(format!("removed the branch of {name}"));
                 let table = shell_quote(&branches.open(name)?.table);
                 let command = format!("posthaste migrate --print --uninstall --table {table}");
-                diagnostic("note", &format!("its tables stay; `{command}` prints the SQL that drops them"));
+                diagnostic(
+                    "note",
+                    &format!(
+                        "its tables keep the published messages; `{command}` prints the SQL that drops them"
+                    ),
+                );
             }
         }
         for name in self.all(database).await? {

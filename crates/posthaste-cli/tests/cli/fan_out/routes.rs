@@ -35,6 +35,22 @@ fn a_route_for_an_unknown_outbox_is_reported() {
 }
 
 #[test]
+fn a_route_that_lacks_the_destination_of_an_outbox_is_reported() {
+    let pair = Pair::new(Fixture::new());
+    let write = |first: &str, second: &str| {
+        let destinations = ["a", "b", "to_other"].map(|name| pair.destination(name)).concat();
+        let routes = format!("[[routes]]\nto = {first}\n[[routes]]\nto = {second}");
+        pair.fixture.file("posthaste.toml", format!("{destinations}{routes}"));
+    };
+    let expected = ["route 1", "skipped for the outbox outbox", "no destination to_outbox"];
+    write("['a', 'to_{outbox}']", "'b'");
+    assert_warns(&pair, "", &expected);
+    write("'to_{outbox}'", "['a', 'b']");
+    pair.ok("migrate");
+    assert_warns(&pair, "", &expected);
+}
+
+#[test]
 fn a_header_selects_the_destinations() {
     let pair = Pair::new(Fixture::new());
     pair.route(&["a", "b"], "header.region = 'eu*'\nheader.tier = 'gold'\n[[routes]]\nto = 'a'");

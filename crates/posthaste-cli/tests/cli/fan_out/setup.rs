@@ -28,7 +28,7 @@ fn check_grant(pair: &Pair, url: &str, grant: impl FnOnce()) {
     run_at(url, &pair.arguments("relay"))
         .failed_with(1, &["the branch of b", "outbox_to_b__branch", "INSERT"]);
     let doctor = run_at(url, &pair.arguments("doctor"));
-    assert!(doctor.code != 0 && doctor.stdout.contains("INSERT on"), "{doctor:?}");
+    assert!(doctor.code != 0 && doctor.stdout.contains("GRANT INSERT ON"), "{doctor:?}");
     grant();
     run_at(url, &pair.arguments("relay --drain")).succeeded();
     assert_eq!(pair.counts(), [1, 1]);
@@ -62,4 +62,24 @@ fn a_missing_privilege_is_reported_on_mysql_and_mariadb() {
         }
         check_grant(&pair, &url, || drop(database.sql("GRANT INSERT ON {}.outbox_to_b__branch TO {}@'%'")));
     }
+}
+
+#[test]
+fn cleanup_on_mysql_says_that_it_cannot_see_the_branches() {
+    let pair = Pair::new(Fixture::on_mysql(KINDS[0]));
+    pair.ok("migrate");
+    pair.fixture.enqueue_one(&["--event-type", "e"]);
+    pair.ok("relay --drain");
+    let database = pair.fixture.mysql();
+    let url = database.user("USAGE");
+    for table in ["outbox", "outbox_to_a__branch", "outbox_to_b__branch"] {
+        database.sql(&format!("GRANT SELECT, DELETE ON {{}}.{table} TO {{}}@'%'"));
+        database.sql(&format!("UPDATE {{}}.{table} SET processed_at = processed_at - INTERVAL 2 DAY"));
+    }
+    let cleanup = || run_at(&url, &["cleanup", "--once", "--retention", "24h"]);
+    let blind = cleanup();
+    assert!(blind.code == 0 && format!("{blind:?}").contains("outbox_destination"), "{blind:?}");
+    database.sql("GRANT SELECT ON {}.outbox_destination TO {}@'%'");
+    cleanup().succeeded();
+    assert!(pair.fixture.list(&[]).is_empty());
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
 use posthaste::dialect::checks::{self, Encryption, Routine, Schema};
+use posthaste::fan_out::is_branch_table;
 use posthaste::{Admin, DiagnoseOptions, Finding};
 use posthaste_connect::Verification;
 
@@ -27,6 +28,8 @@ const TABLES: [(&str, &str, &[&str]); 7] = [
     ("inbox", "seen_at", &["SELECT", "DELETE"]),
     ("migrations", "version", &["SELECT"]),
 ];
+/// A relay also fills a branch.
+const ON_BRANCH: [&str; 4] = ["SELECT", "INSERT", "UPDATE", "DELETE"];
 /// Access to a database, a table or a column is denied.
 const ACCESS_DENIED: [u16; 3] = [1044, 1142, 1143];
 const NO_SUCH_TABLE: u16 = 1146;
@@ -158,6 +161,7 @@ impl Diagnostics<'_> {
         let (mut tables, mut privileges) = (Vec::new(), Vec::new());
         for (suffix, column, needed) in TABLES {
             let (name, table) = (self.table.name.derived(suffix), self.table.name.qualified(suffix));
+            let needed = if is_branch_table(&name) && suffix.is_empty() { &ON_BRANCH } else { needed };
             let mut missing = Vec::new();
             for &privilege in needed {
                 let statement = match privilege {

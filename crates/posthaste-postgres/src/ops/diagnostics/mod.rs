@@ -2,6 +2,7 @@
 
 use posthaste::dialect::checks::{self, Encryption, Routine, incomplete, or_incomplete};
 use posthaste::dialect::quote;
+use posthaste::fan_out::is_branch_table;
 use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use posthaste_connect::Verification;
 use tokio_postgres::Row;
@@ -28,6 +29,8 @@ const TABLES: [(&str, &[&str]); 8] = [
     ("inbox", &["SELECT", "UPDATE", "DELETE"]),
     ("migrations", &["SELECT"]),
 ];
+/// A relay also fills a branch.
+const ON_BRANCH: [&str; 4] = ["SELECT", "INSERT", "UPDATE", "DELETE"];
 const INDEXES: [&str; 4] = ["ready", "waiting", "held_back", "dead"];
 
 /// The jobs that the checks consult. The checks have no state of their own.
@@ -118,6 +121,11 @@ impl Diagnostics<'_> {
         let table = self.table.name();
         let (mut tables, mut indexes, mut privileges) = (Vec::new(), Vec::new(), Vec::new());
         for (suffix, needed) in TABLES {
+            let needed = if is_branch_table(&table.derived(suffix)) && suffix.is_empty() {
+                &ON_BRANCH
+            } else {
+                needed
+            };
             let Some(row) = self.relation(suffix, needed).await? else {
                 tables.push(table.derived(suffix));
                 continue;

@@ -17,6 +17,6 @@ use self::plan::Plan;
 pub fn simulate_fan_out(seed: u64) -> Result<(), String> {
     let plan = Plan::random(seed);
     super::virtual_runtime()
-        .block_on(process::run(plan))
+        .block_on(process::run(&plan))
         .map_err(|violation| format!("{violation}\n{plan:#?}"))
 }

@@ -36,9 +36,18 @@ pub(super) struct Oracle {
 }
 
 impl Oracle {
-    pub(super) fn new(plan: Plan) -> Self {
+    pub(super) fn new(plan: &Plan) -> Self {
         let (messages, awaited, answered, latest, positions) = Default::default();
-        Self { plan, start: Instant::now(), messages, awaited, answered, latest, positions, violation: None }
+        Self {
+            plan: *plan,
+            start: Instant::now(),
+            messages,
+            awaited,
+            answered,
+            latest,
+            positions,
+            violation: None,
+        }
     }
 
     pub(super) fn require(&mut self, holds: bool, text: impl FnOnce() -> String) {

@@ -38,11 +38,11 @@ struct Process {
     tasks: JoinSet<Result<Summary, Error>>,
 }
 
-pub(super) async fn run(plan: Plan) -> Result<(), String> {
+pub(super) async fn run(plan: &Plan) -> Result<(), String> {
     let (oracle, clock) = (Shared::new(Oracle::new(plan)), VirtualClock::start());
     let outboxes = (0..plan.outboxes).map(|_| MemoryStore::new(4).with_clock(clock)).collect();
     let (rng, ids) = (Rng::with_seed(!plan.seed), IdGenerator::new(clock, plan.seed));
-    let mut run = Run { plan, oracle, rng, ids, outboxes };
+    let mut run = Run { plan: *plan, oracle, rng, ids, outboxes };
     (0..plan.backlog).for_each(|_| run.enqueue(Duration::ZERO, &plan.lists));
     let (mut processes, mut now) = ([run.start(0, 0), run.start(1, 0)], Duration::ZERO);
     while now < DURATION || !run.oracle.lock().awaited.is_empty() || run.has_pending() {

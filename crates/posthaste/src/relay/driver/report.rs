@@ -123,7 +123,7 @@ impl Reporter {
                 tracing::info!(destination = name(dest), name = target, failing, "a target has recovered");
             }
             Notice::BatchFailed { dest, records, ref reason }
-                if self.may_log(Condition::BatchFailed(dest)) =>
+                if !shared.role.is_copier(dest) && self.may_log(Condition::BatchFailed(dest)) =>
             {
                 let destination = name(dest);
                 tracing::warn!(

@@ -149,7 +149,7 @@ impl Shared {
     }
 
     /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
-    pub(super) fn span(&self) -> Span {
+    pub(crate) fn span(&self) -> Span {
         let origin = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
         let outbox = origin.map(|origin| &origin.name);
         let branch = self.role.is_branch().then(|| &self.config.destinations[0].name);
@@ -206,20 +206,22 @@ impl Shared {
     }
 
     /// Records a failed store call without logging it.
-    pub(super) fn note_failure(&self, operation: &'static str, error: &Error) {
+    pub(crate) fn note_failure(&self, operation: &'static str, error: &Error) {
         self.health().errors.insert(operation, format!("{operation} failed: {error}"));
         self.hooks.emit(&Event::StoreFailed { operation, error });
     }
 
     pub(crate) fn summary(&self) -> Summary {
         let counters = &self.counters;
-        let delivering = counters.by_dest.iter().enumerate().filter(|(dest, _)| !self.role.is_copier(*dest));
+        // A move into the branches is no delivery, and repeating it causes no duplicate.
+        let delivering =
+            || counters.by_dest.iter().enumerate().filter(|(dest, _)| !self.role.is_copier(*dest));
         Summary {
-            published: delivering.map(|(_, dest)| dest.published.get()).sum(),
+            published: delivering().map(|(_, dest)| dest.published.get()).sum(),
             retried: counters.retried.get(),
             dead: counters.by_dest.iter().map(|dest| dest.dead.get()).sum(),
-            stale: counters.by_dest.iter().map(|dest| dest.stale.get()).sum(),
-            abandoned: counters.by_dest.iter().map(|dest| dest.abandoned.get()).sum(),
+            stale: delivering().map(|(_, dest)| dest.stale.get()).sum(),
+            abandoned: delivering().map(|(_, dest)| dest.abandoned.get()).sum(),
             unsettled: counters.unsettled.get(),
         }
     }

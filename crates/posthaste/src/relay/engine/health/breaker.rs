@@ -206,7 +206,9 @@ impl Breaker {
             !is_running && (was_probe || attempt.start.number > self.paused_at && now >= self.probe_at(true));
         let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
         // A late failure does not change why the destination asked for a pause.
-        let is_outranked = trip.basis == self.basis && self.is_requested && !is_longer;
+        let is_outranked = self.is_requested
+            && !is_longer
+            && (trip.basis == self.basis || trip.class == FailureClass::Failed);
         if is_new_evidence || trip.basis >= self.basis && !is_outranked {
             trip.error.reason().clone_into(&mut self.reason);
             (self.class, self.basis) = (trip.class, trip.basis);
