@@ -24,7 +24,7 @@ pub(crate) struct Route {
 /// The validated routes. There are none if everything goes to one destination.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Routes {
-    routes: Vec<Route>,
+    all: Vec<Route>,
     /// The names of the named destinations.
     destinations: Vec<String>,
     /// Those that have `branch = true`.
@@ -38,8 +38,8 @@ impl Routes {
         with_branch: Vec<String>,
     ) -> Result<Self, Failure> {
         let names = || destinations.iter().map(String::as_str);
-        let mut named = routes.iter().flat_map(|route| &route.to);
-        if let Some(to) = named.find(|to| !names().any(|name| may_name(to, name))) {
+        let mut targets = routes.iter().flat_map(|route| &route.to);
+        if let Some(to) = targets.find(|to| !names().any(|name| may_name(to, name))) {
             return Err(Failure::bad_input(format!("a route refers to {to}, which is not a destination"))
                 .hint("define it in a [destinations.NAME] table")
                 .suggest("destination", nearest(to, names())));
@@ -50,12 +50,12 @@ impl Routes {
                 "add a [[routes]] table with `to`, and optionally `event_type`, `aggregate_type` or `outbox`",
             ));
         }
-        Ok(Self { routes, destinations, with_branch })
+        Ok(Self { all: routes, destinations, with_branch })
     }
 
     /// The routes as they are configured.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Route> {
-        self.routes.iter()
+        self.all.iter()
     }
 
     pub(super) fn is_defined(&self, destination: &str) -> bool {
@@ -70,7 +70,7 @@ impl Routes {
 
     /// The routes that apply to an outbox, each with its destinations.
     pub(super) fn resolve(&self, outbox: &str) -> Vec<Route> {
-        if let ([only], []) = (self.destinations.as_slice(), self.routes.as_slice()) {
+        if let ([only], []) = (self.destinations.as_slice(), self.all.as_slice()) {
             return vec![Route { to: vec![only.clone()], ..Route::default() }];
         }
         self.iter()
@@ -91,13 +91,13 @@ impl Routes {
 
     /// Whether a route names a destination for some outbox.
     pub(crate) fn is_named(&self, destination: &str) -> bool {
-        self.routes.is_empty() || self.iter().flat_map(|route| &route.to).any(|to| may_name(to, destination))
+        self.all.is_empty() || self.iter().flat_map(|route| &route.to).any(|to| may_name(to, destination))
     }
 
     /// Whether an outbox uses a destination. One that no route names counts as used, so that a relay rejects it or
     /// serves its branch.
     pub(crate) fn may_reach(&self, outbox: &str, destination: &str) -> bool {
-        self.routes.is_empty()
+        self.all.is_empty()
             || self.resolve(outbox).iter().any(|route| route.to.iter().any(|to| to == destination))
             || !self.is_named(destination)
     }

@@ -209,7 +209,7 @@ fn file_routes(entries: &[Entry]) -> Result<Vec<Route>, Failure> {
             "aggregate_type" => route.aggregate_type = Some(text),
             "to" => {
                 route.to =
-                    text.split(',').map(str::trim).filter(|to| !to.is_empty()).map(str::to_owned).collect()
+                    text.split(',').map(str::trim).filter(|to| !to.is_empty()).map(str::to_owned).collect();
             }
             // The name of a header may contain dots.
             _ => _ = route.headers.insert(entry.path[3..].join("."), text),
