@@ -142,7 +142,8 @@ mod tests {
         let present: BTreeSet<_> = entries.iter().map(key).collect();
         let tables = destination_keys::tables().map(|(name, _)| name.to_owned());
         let destination = destination::keys("named").into_iter().chain(tables);
-        let routes = routing::ROUTE_KEYS.map(|key| format!("routes.0.{key}"));
+        let routes =
+            routing::ROUTE_KEYS.iter().chain(&["header.region"]).map(|key| format!("routes.0.{key}"));
         let keys: BTreeSet<_> = KEYS.iter().map(Key::path).chain(destination).chain(routes).collect();
         assert_eq!(present, keys);
     }
