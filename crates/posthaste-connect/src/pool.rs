@@ -3,8 +3,8 @@
 //! Connections are opened on demand. One returns to the pool only through [`Checkout::release`], so a cancelled or failed
 //! call closes its connection instead of leaving it in an unknown state.
 //!
-//! An outbox makes one call at a time for each [`Purpose`]. In a private pool, each purpose has its own slot. In a shared
-//! pool any free slot serves, within the limits of `admission.rs`. `source.rs` and `password.rs` supply the credentials.
+//! An outbox makes one call at a time for each [`Purpose`] but [`Purpose::Outcomes`]. In a private pool, each purpose has
+//! its own slot. In a shared pool any free slot serves, within the limits of `admission.rs`. `source.rs` and `password.rs` supply the credentials.
 
 mod admission;
 mod password;
@@ -26,6 +26,8 @@ pub use self::source::{Source, Target, read_url};
 /// A call that fails after this long has stalled. It is less than the lock timeouts of shared pools.
 const STALL_TIME: Duration = Duration::from_millis(200);
 const PURPOSES: usize = 4;
+/// More settles at a time would each get too small a part of the relay's buffer.
+const MAX_SETTLES: usize = 8;
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(50);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
@@ -71,6 +73,9 @@ pub enum Purpose {
     Read,
     Settle,
     Other,
+    /// A batch of outcomes. It uses the connection of `Settle`. Further batches at the same time use spare connections, and
+    /// then that of `Other` if it is free.
+    Outcomes,
 }
 
 /// Opens the connections of a [`Pool`].
@@ -98,6 +103,8 @@ pub struct Pool<C: Connector> {
     slots: Arc<Slots<C>>,
     /// Held during a call. The value is whether the last call stalled.
     gates: Vec<Arc<tokio::sync::Mutex<bool>>>,
+    /// One for each call for outcomes that may run at a time.
+    turns: Vec<Arc<tokio::sync::Mutex<bool>>>,
     /// The slot of a shared pool that this outbox prefers, so that its statements are prepared on few connections.
     home: usize,
 }
@@ -129,6 +136,7 @@ struct Claim<C: Connector> {
     slot: Slot<C>,
     /// `None` for a dedicated connection.
     gate: Option<OwnedMutexGuard<bool>>,
+    turn: Option<OwnedMutexGuard<bool>>,
     /// When the call got its connection. `None` before that, and after it has succeeded.
     busy_since: Option<Instant>,
     _permits: Vec<OwnedSemaphorePermit>,
@@ -148,7 +156,7 @@ pub struct Checkout<C: Connector> {
 impl<C: Connector> Pool<C> {
     /// Creates a pool for one outbox.
     pub fn private(connector: C, size: usize) -> Self {
-        Self::new(connector, size.clamp(1, PURPOSES), None)
+        Self::new(connector, size.clamp(1, MAX_SETTLES + 2), None)
     }
 
     /// Creates a pool for many outboxes, each of which calls [`share`](Self::share).
@@ -157,11 +165,14 @@ impl<C: Connector> Pool<C> {
     }
 
     fn new(connector: C, size: usize, admission: Option<Admission>) -> Self {
-        let gates = new_gates(if admission.is_some() { PURPOSES } else { size });
+        // Leases and reads keep their connections, and one outbox takes at most a quarter of a shared pool for its settles.
+        let settles =
+            if admission.is_some() { size / 4 } else { size.saturating_sub(2) }.clamp(1, MAX_SETTLES);
+        let gates = new_gates(if admission.is_some() { PURPOSES + settles - 1 } else { size });
         let free = Mutex::new((0..size).map(|_| Some(Slot::default())).collect());
         let slots =
             Slots { connector, admission, free, newest: Mutex::default(), outboxes: AtomicUsize::new(0) };
-        Self { slots: Arc::new(slots), gates, home: 0 }
+        Self { slots: Arc::new(slots), gates, turns: new_gates(settles), home: 0 }
     }
 
     /// Another outbox's access to the same connections. In a private pool it counts as the same outbox.
@@ -169,14 +180,20 @@ impl<C: Connector> Pool<C> {
     pub fn share(&self) -> Self {
         let slots = self.slots.clone();
         if self.is_shared() {
-            Self { home: slots.outboxes.fetch_add(1, Ordering::Relaxed), gates: new_gates(PURPOSES), slots }
+            let (gates, turns) = (new_gates(self.gates.len()), new_gates(self.turns.len()));
+            Self { home: slots.outboxes.fetch_add(1, Ordering::Relaxed), gates, turns, slots }
         } else {
-            Self { home: self.home, gates: self.gates.clone(), slots }
+            Self { home: self.home, gates: self.gates.clone(), turns: self.turns.clone(), slots }
         }
     }
 
     pub fn is_shared(&self) -> bool {
         self.slots.admission.is_some()
+    }
+
+    /// How many calls for [`Purpose::Outcomes`] can run at a time.
+    pub fn max_settles(&self) -> usize {
+        self.turns.len()
     }
 
     pub fn connector(&self) -> &C {
@@ -193,8 +210,7 @@ impl<C: Connector> Pool<C> {
         let connector = self.connector();
         let latest = Instant::now() + limit + connector.connect_allowance();
         let checkout = tokio::time::timeout_at(latest, async {
-            let number = purpose as usize % self.gates.len();
-            let gate = self.gates[number].clone().lock_owned().await;
+            let (turn, number, gate) = self.enter(purpose).await;
             let is_stalled = *gate;
             let class = if purpose == Purpose::Lease {
                 Class::Lease { is_stalled }
@@ -203,7 +219,7 @@ impl<C: Connector> Pool<C> {
             };
             let home = if self.is_shared() { self.home } else { number };
             let mut claim = self.claim(class, home).await.ok_or_else(C::timed_out)?;
-            claim.gate = Some(gate);
+            (claim.gate, claim.turn) = (Some(gate), turn);
             let idle = claim.slot.idle.take().filter(|idle| connector.is_reusable(idle));
             let connection = match idle {
                 Some(connection) => connection,
@@ -215,6 +231,25 @@ impl<C: Connector> Pool<C> {
             Ok(Checkout { connection, deadline, claim: Some(claim) })
         });
         checkout.await.unwrap_or_else(|_elapsed| Err(C::timed_out()))
+    }
+
+    /// Waits for the gate of a purpose. Returns the turn of a call for outcomes, and the gate with its number.
+    async fn enter(&self, purpose: Purpose) -> (Option<OwnedMutexGuard<bool>>, usize, OwnedMutexGuard<bool>) {
+        let (mut usual, mut turn) = (purpose, None);
+        if purpose == Purpose::Outcomes {
+            let mut turns = self.turns.iter().enumerate();
+            let index;
+            (index, turn) =
+                turns.find_map(|(index, it)| Some((index, it.clone().try_lock_owned().ok()?))).unzip();
+            if let Some(number) = index.filter(|index| *index > 0).map(|index| self.gates.len() - index)
+                && let Ok(gate) = self.gates[number].clone().try_lock_owned()
+            {
+                return (turn, number, gate);
+            }
+            usual = Purpose::Settle;
+        }
+        let number = usual as usize % self.gates.len();
+        (turn, number, self.gates[number].clone().lock_owned().await)
     }
 
     /// Makes room for a dedicated connection. It counts towards the size of a shared pool, but not of a private one.
@@ -249,6 +284,7 @@ impl<C: Connector> Pool<C> {
             index,
             slot,
             gate: None,
+            turn: None,
             busy_since: None,
             _permits: permits,
         })

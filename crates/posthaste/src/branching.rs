@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, RelayInfo};
 use crate::error::{Error, ErrorKind};
 use crate::record::{Record, SOURCE_POSITION};
 use crate::store::Store;
@@ -27,6 +27,11 @@ pub trait Branching: Store + Admin {
 
     /// Makes these names known as destinations, as a relay's first lease does. Idempotent.
     async fn register(&self, names: &[String]) -> Result<(), Error>;
+
+    /// The relays of [`Admin::stats`]. A store should override it if counting messages can be slow.
+    async fn relays(&self) -> Result<Vec<RelayInfo>, Error> {
+        Ok(self.stats(Some(0)).await?.relays)
+    }
 
     /// Moves messages into branches in one transaction, and returns how many it moved.
     ///

@@ -139,12 +139,21 @@ pub struct FetchRequest {
     pub due_after: Vec<Option<DueCursor>>,
     /// Whether rows are waiting in these lanes, so that [`Fetched::horizon`] is worth an extra query.
     pub wants_horizon: bool,
+    /// Whether the relay will go on polling. The store may then report a scan as complete although records have been committed
+    /// in its range, if it returns no record of that lane and a later fetch finds them.
+    pub may_postpone: bool,
 }
 
 impl FetchRequest {
     /// A request with no admitted records that starts a new search in every lane.
     pub fn new(read: ReadRequest) -> Self {
-        Self { due_after: vec![None; read.scans.len()], admitted: Vec::new(), wants_horizon: false, read }
+        Self {
+            due_after: vec![None; read.scans.len()],
+            admitted: Vec::new(),
+            wants_horizon: false,
+            may_postpone: false,
+            read,
+        }
     }
 }
 

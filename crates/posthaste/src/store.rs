@@ -89,6 +89,12 @@ pub trait Store: Send + Sync + 'static {
     /// are truncated to 1,024 characters, and their content must never make the batch fail.
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error>;
 
+    /// How many calls of [`settle`](Self::settle) one relay may have in flight. They never have a lane in common, and a relay
+    /// uses more than one only while hundreds of outcomes wait. Default: 1. A store that wraps another should forward it.
+    fn max_concurrent_settles(&self) -> usize {
+        1
+    }
+
     /// Runs one bounded maintenance batch, unless another relay holds the maintenance lease. Deletes expired processed
     /// records, idempotency keys and inbox entries, and relays whose lease expired more than a day ago.
     #[doc(alias = "maintenance")]

@@ -156,3 +156,29 @@ async fn every_outbox_learns_of_another_server_once() {
     pool.connector().server.store(1, Ordering::Relaxed);
     assert_eq!([read().await, read().await], [[true; 2], [false; 2]]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_settles_stay_within_the_size_and_leave_leases_and_reads_their_connections() {
+    let private = [(3, 1), (4, 2), (6, 4), (50, 8)]
+        .map(|(size, settles)| (Pool::private(Counter::default(), size), settles));
+    let shared =
+        [(7, 1), (16, 4)].map(|(size, settles)| (Pool::shared(Counter::default(), size).share(), settles));
+    for (pool, settles) in private.into_iter().chain(shared) {
+        for _ in 0..3 {
+            pool.checkout(Purpose::Outcomes, LIMIT).await.unwrap().release(true);
+        }
+        assert_eq!(
+            pool.connector().attempts.load(Ordering::Relaxed),
+            1,
+            "one at a time needs one connection"
+        );
+        let mut held = Vec::new();
+        while let Ok(checkout) = pool.checkout(Purpose::Outcomes, LIMIT).await {
+            held.push(checkout);
+        }
+        assert_eq!((held.len(), pool.max_settles()), (settles, settles));
+        for purpose in [Purpose::Lease, Purpose::Read] {
+            held.push(pool.checkout(purpose, LIMIT).await.unwrap());
+        }
+    }
+}

@@ -78,6 +78,10 @@ impl Connections {
         &self.database
     }
 
+    pub(crate) fn max_settles(&self) -> usize {
+        self.pool.max_settles()
+    }
+
     pub(crate) fn source(&self) -> &Source<Target> {
         &self.pool.connector().source
     }

@@ -40,7 +40,7 @@ impl Settler {
         // Retries after a deadlock, and after dropping the outcomes of lanes that the relay has lost.
         while !held.is_empty() {
             attempts += 1;
-            let mut session = self.table.session(Purpose::Settle, OPERATION).await?;
+            let mut session = self.table.session(Purpose::Outcomes, OPERATION).await?;
             let settled = self.settle_in(&mut session, request, &mut held).await;
             match session.finish(settled).await {
                 Ok(Some(applied)) => return Ok(report(&request.settlements, applied, &held)),

@@ -49,6 +49,10 @@ impl Store for MySqlStore {
         self.0.settler.settle(request).await.map_err(refused_outcome)
     }
 
+    fn max_concurrent_settles(&self) -> usize {
+        self.0.table.connections.max_settles()
+    }
+
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         self.0.maintenance.run(request).await
     }

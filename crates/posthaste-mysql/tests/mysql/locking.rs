@@ -182,6 +182,32 @@ async fn open_transaction_on_adjacent_rows_does_not_block_a_settle() {
     }
 }
 
+#[tokio::test]
+async fn a_settle_that_waits_does_not_hold_up_that_of_another_lane() {
+    for server in SERVERS {
+        let database = Database::new(server).await;
+        let store = MySqlStore::new(database.options().connections(4)).unwrap();
+        store.migrate().await.unwrap();
+        assert_eq!(store.max_concurrent_settles(), 2);
+        enqueue(&database, &store.outbox(), &[1, 2].map(|key| Message::new("e").aggregate("a", key))).await;
+        let relay = RelayId::random();
+        let leases = store.lease(&LeaseRequest::new(relay, Duration::from_mins(2))).await.unwrap();
+        let records = store.read(&everything()).await.unwrap().records;
+        let [first, second] = [0, 1]
+            .map(|index| settle_request(relay, &leases.lanes, &records[index..=index], &Outcome::Processed));
+        let (mut locker, id) = (database.client().await, records[0].id.as_uuid().simple());
+        locker
+            .query_drop(format!("BEGIN; SELECT 1 FROM outbox WHERE id = X'{id}' FOR UPDATE"))
+            .await
+            .unwrap();
+        let (first, ()) = tokio::join!(biased; store.settle(&first), async {
+            assert_eq!(store.settle(&second).await.unwrap().applied, 1);
+            locker.query_drop("COMMIT").await.unwrap();
+        });
+        assert_eq!(first.unwrap().applied, 1);
+    }
+}
+
 /// Each kind of row exists twice, and another session locks the first.
 #[tokio::test]
 async fn every_purge_skips_locked_rows() {

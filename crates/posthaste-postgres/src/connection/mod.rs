@@ -71,6 +71,10 @@ impl Connections {
         self.pool.is_shared()
     }
 
+    pub(crate) fn max_settles(&self) -> usize {
+        self.pool.max_settles()
+    }
+
     pub(crate) fn source(&self) -> &Source<Target> {
         &self.pool.connector().source
     }

@@ -62,7 +62,7 @@ impl Settler {
             (&batch.lanes, Type::INT2_ARRAY),
             (&batch.outcomes, Type::INT2_ARRAY),
         ];
-        if self.table.query(Purpose::Settle, OPERATION, &self.sql.still_pending, params).await?.is_empty() {
+        if self.table.query(Purpose::Outcomes, OPERATION, &self.sql.still_pending, params).await?.is_empty() {
             return Ok(());
         }
         let text = format!(
@@ -85,7 +85,7 @@ impl Settler {
             (&ctids, Type::TID_ARRAY),
         ];
         let sql = if request.delete_processed { &self.sql.delete_by_ctid } else { &self.sql.mark_by_ctid };
-        self.table.execute(Purpose::Settle, OPERATION, sql, params).await
+        self.table.execute(Purpose::Outcomes, OPERATION, sql, params).await
     }
 
     async fn settle_by_id(&self, request: &SettleRequest, batch: &Batch) -> Result<SettleReport, Error> {
@@ -107,7 +107,7 @@ impl Settler {
             (false, true) => (&self.sql.settle_processed, &params[..7]),
             (false, false) => (&self.sql.settle, params),
         };
-        let row = self.table.query_one(Purpose::Settle, OPERATION, sql, params).await?;
+        let row = self.table.query_one(Purpose::Outcomes, OPERATION, sql, params).await?;
         let lanes: Vec<i16> = row.get::<_, Option<_>>("lanes").unwrap_or_default();
         let tokens: Vec<i64> = row.get::<_, Option<_>>("tokens").unwrap_or_default();
         let held = lanes.into_iter().map(lane).zip(tokens).collect();

@@ -54,6 +54,10 @@ impl PostgresStore {
         Self::in_pool(options, &pool)
     }
 
+    pub(super) fn max_settles(&self) -> usize {
+        self.0.configured.connections().max_settles()
+    }
+
     /// Creates a store that uses the connections and the listener of `pool`.
     ///
     /// # Errors

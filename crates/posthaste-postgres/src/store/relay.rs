@@ -51,6 +51,10 @@ impl Store for PostgresStore {
         self.jobs().await?.settler.settle(request).await.map_err(refused_outcome)
     }
 
+    fn max_concurrent_settles(&self) -> usize {
+        self.max_settles()
+    }
+
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         self.jobs().await?.maintenance.run(request).await
     }

@@ -109,6 +109,10 @@ impl Store for Connection {
         self.writable().await?.settle(request).await
     }
 
+    fn max_concurrent_settles(&self) -> usize {
+        2
+    }
+
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         self.table().await?.upkeep(request).await
     }

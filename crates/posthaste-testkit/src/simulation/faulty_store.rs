@@ -136,6 +136,10 @@ impl Store for FaultyStore {
         self.call("settle", settle).await
     }
 
+    fn max_concurrent_settles(&self) -> usize {
+        [1, 2, 4][(self.config.seed % 3) as usize]
+    }
+
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         self.call("upkeep", self.store.upkeep(request)).await
     }

@@ -135,6 +135,12 @@ pub trait Admin: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// About how many messages open transactions have enqueued, if they are so many that they slow the relays' reads down.
+    /// It can be a lower bound. Default: `None`.
+    async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
+
     /// The latest report of each live relay that has stored one. Default: none.
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
         Ok(Vec::new())

@@ -216,6 +216,10 @@ impl Admin for Branches {
         Ok(oldest)
     }
 
+    async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {
+        self.source.uncommitted_backlog().await
+    }
+
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
         let mut reports = self.source.relay_reports().await?;
         for branch in self.recent().await? {

@@ -129,7 +129,9 @@ impl<'a> Context<'a> {
             findings.extend(self.delivery_causes(entry));
         }
         if findings.is_empty() {
-            let destination = if self.health.is_complete {
+            let destination = if self.health.uncommitted.is_some() {
+                "An open transaction holds many uncommitted messages, which slow all delivery down."
+            } else if self.health.is_complete {
                 "No relay reports an outage, so if it stays ready, there is a backlog."
             } else {
                 "The state of its destination is unknown, because a relay stores no report."

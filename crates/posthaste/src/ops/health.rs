@@ -27,6 +27,8 @@ pub struct Health {
     pub is_complete: bool,
     /// How long the oldest undelivered message has been overdue. See [`lag`].
     pub lag: Duration,
+    /// See [`Admin::uncommitted_backlog`].
+    pub uncommitted: Option<u64>,
     /// Why the reports could not be read.
     pub error: Option<String>,
     /// The destinations without a relay that none of the ready messages can be waiting for.
@@ -148,7 +150,8 @@ impl Health {
         let error = result.as_ref().err().map(ToString::to_string);
         let health = Self::new(stats, result.unwrap_or_default(), SystemClock.now());
         let unneeded = unneeded(admin, stats).await.unwrap_or_default();
-        Self { error, unneeded, lag: lag(admin, stats).await.unwrap_or(health.lag), ..health }
+        let uncommitted = admin.uncommitted_backlog().await.ok().flatten();
+        Self { error, unneeded, uncommitted, lag: lag(admin, stats).await.unwrap_or(health.lag), ..health }
     }
 
     /// Combines reports that were read at `now`.
@@ -164,6 +167,7 @@ impl Health {
             reports,
             lag: stats.oldest_ready_age.unwrap_or_default(),
             error: None,
+            uncommitted: None,
             unneeded: Vec::new(),
         }
     }

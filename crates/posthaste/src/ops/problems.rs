@@ -103,6 +103,13 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
         let message = format!("dead letters: {}", total(stats.dead));
         add(Kind::Dead, "dead letters", Finding::warning("dead_letters", message, fix));
     }
+    if let Some(count) = health.uncommitted {
+        let message = format!(
+            "an open transaction holds about {count} uncommitted messages, which slow all delivery down"
+        );
+        let fix = "commit it or roll it back, and enqueue large batches in several transactions";
+        add(Kind::Lag, "large open transaction", Finding::warning("uncommitted", message, fix));
+    }
     if health.lag > MAX_LAG {
         let message = "the oldest overdue message has waited for more than a minute";
         add(Kind::Lag, "old backlog", Finding::warning("lag", message, "run `posthaste explain`"));

@@ -21,6 +21,8 @@ pub struct Selection<'a> {
     pub due_after: &'a [Option<DueCursor>],
     /// See [`FetchRequest::wants_horizon`].
     pub wants_horizon: bool,
+    /// See [`FetchRequest::may_postpone`].
+    pub may_postpone: bool,
     keys: HashSet<&'a Key>,
 }
 
@@ -29,13 +31,22 @@ impl<'a> Selection<'a> {
     pub fn read(read: &'a ReadRequest) -> Self {
         let (Keys::Except(keys) | Keys::Only(keys)) = &read.keys;
         let keys = keys.iter().filter(|key| is_ordered(key)).collect();
-        Self { read, admitted: &[], takes_runs: false, due_after: &[], wants_horizon: false, keys }
+        Self {
+            read,
+            admitted: &[],
+            takes_runs: false,
+            due_after: &[],
+            wants_horizon: false,
+            may_postpone: false,
+            keys,
+        }
     }
 
     /// The selection of [`Store::fetch`](crate::Store::fetch).
     pub fn fetch(request: &'a FetchRequest) -> Self {
-        let FetchRequest { read, admitted, due_after, wants_horizon } = request;
-        Self { admitted, due_after, takes_runs: true, wants_horizon: *wants_horizon, ..Self::read(read) }
+        let FetchRequest { read, admitted, due_after, .. } = request;
+        let FetchRequest { wants_horizon, may_postpone, .. } = *request;
+        Self { admitted, due_after, takes_runs: true, wants_horizon, may_postpone, ..Self::read(read) }
     }
 
     /// Whether the request excludes this position.

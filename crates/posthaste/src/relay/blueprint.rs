@@ -153,7 +153,7 @@ impl Blueprint {
         let mut unknown = marked(&source.paused().await?);
         unknown.retain(|name| self.destinations.iter().all(|it| it.name != *name));
         if self.is_single() && !unknown.is_empty() {
-            let relays = source.stats(Some(0)).await?.relays;
+            let relays = source.relays().await?;
             let fills = |relay: &&RelayInfo| {
                 relay.lease_left.is_some() && relay.destinations.iter().any(|name| name == COPIER)
             };

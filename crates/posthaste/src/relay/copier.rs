@@ -47,10 +47,10 @@ impl Copier {
             return Ok(());
         }
         let source = self.source.clone();
-        let stats =
-            store_call(async move { source.stats(Some(0)).await }).await.map_err(|error| failure(&error))?;
+        let relays =
+            store_call(async move { source.relays().await }).await.map_err(|error| failure(&error))?;
         let bypasses = |name: &&String| *name == DEFAULT_DESTINATION || self.branches.contains_key(*name);
-        for relay in stats.relays.iter().filter(|relay| relay.lease_left.is_some()) {
+        for relay in relays.iter().filter(|relay| relay.lease_left.is_some()) {
             if let Some(name) = relay.destinations.iter().find(bypasses) {
                 let reason = format!(
                     "waiting for the relay {} to stop, which publishes to {name} directly",

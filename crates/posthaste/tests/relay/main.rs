@@ -4,6 +4,7 @@ mod batches;
 mod bounds;
 mod bursts;
 mod cleaner;
+mod concurrent_settles;
 mod crash_recovery;
 mod dead_letters;
 mod degraded;

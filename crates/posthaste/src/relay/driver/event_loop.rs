@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
@@ -20,6 +23,7 @@ use super::tasks::{Call, result_of};
 use crate::error::{Error, ErrorKind};
 use crate::failpoint;
 use crate::fetch::{FetchRequest, Fetched};
+use crate::record::Lane;
 use crate::relay::engine::Engine;
 use crate::relay::engine::protocol::{Action, Goal, Input, Notice};
 use crate::relay::events::{Event, ReleaseReason};
@@ -31,6 +35,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// The report on the destinations is rebuilt this often, and whenever the state of one changes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The first lane of a batch, and its report and duration.
+type Settled = (Lane, Result<(SettleReport, Duration), Error>);
+
 pub(super) struct EventLoop {
     shared: Arc<Shared>,
     relay: RelayId,
@@ -39,7 +46,7 @@ pub(super) struct EventLoop {
     reporter: Reporter,
     publishing: Publishing,
     fetching: Call<Fetched>,
-    settling: Call<(SettleReport, Duration)>,
+    settling: FuturesUnordered<BoxFuture<'static, Settled>>,
     setting_idle: Call<()>,
     probing: JoinSet<(usize, bool)>,
     /// The deadline of the last renewal that the engine was given.
@@ -50,12 +57,13 @@ pub(super) struct EventLoop {
 
 impl EventLoop {
     pub(super) fn new(shared: Arc<Shared>, relay: RelayId, heartbeat: Arc<Heartbeat>, goal: Goal) -> Self {
+        let (max_settles, now) = (shared.store.max_concurrent_settles(), Instant::now().into_std());
         Self {
-            engine: Engine::new(shared.config.clone(), goal, shared.random(), Instant::now().into_std()),
+            engine: Engine::new(shared.config.clone(), goal, max_settles, shared.random(), now),
             reporter: Reporter::default(),
             publishing: Publishing::new(shared.clone(), relay),
             fetching: None,
-            settling: None,
+            settling: FuturesUnordered::new(),
             setting_idle: None,
             probing: JoinSet::new(),
             granted: None,
@@ -72,7 +80,7 @@ impl EventLoop {
         // A settle that a panicked loop left running could reschedule records after this loop has read them.
         tokio::select! {
             biased;
-            _ = shared.settling.lock() => {}
+            _ = shared.settling.write() => {}
             _ = stop.wait_for(|stop| *stop >= Stop::Gracefully) => {}
         }
         let mut pauses = shared.pauses.subscribe();
@@ -97,7 +105,7 @@ impl EventLoop {
                 },
                 _ = pauses.changed() => self.apply_pauses(),
                 _ = grants.changed() => self.on_grant(grants.borrow_and_update().clone()),
-                result = result_of(&mut self.settling) => self.on_settled(result),
+                Some(settled) = self.settling.next() => self.on_settled(settled),
                 result = result_of(&mut self.fetching) => self.on_fetched(result),
                 Some(result) = self.publishing.next() => self.on_attempts(result),
                 result = result_of(&mut self.setting_idle) => self.on_idle_set(&result),
@@ -194,9 +202,10 @@ impl EventLoop {
 
     fn settle(&mut self, settlements: Vec<Settlement>) {
         let span = tracing::debug_span!("settle", outcomes = settlements.len());
+        let lane = settlements[0].record.lane;
         let delete_processed = self.shared.config.settings.retain == Retain::DeleteOnSettle;
         let request = SettleRequest { relay: self.relay, delete_processed, settlements };
-        let (shared, guard) = (self.shared.clone(), self.shared.settling.clone().try_lock_owned());
+        let (shared, guard) = (self.shared.clone(), self.shared.settling.clone().try_read_owned());
         let settle = async move {
             let (_guard, began) = (guard, Instant::now());
             failpoint::hit(failpoint::BEFORE_SETTLE);
@@ -204,7 +213,8 @@ impl EventLoop {
             failpoint::hit(failpoint::AFTER_SETTLE);
             Ok((result?, began.elapsed()))
         };
-        self.settling = Some(tokio::spawn(settle.instrument(span)));
+        let mut call = Some(tokio::spawn(settle.instrument(span)));
+        self.settling.push(Box::pin(async move { (lane, result_of(&mut call).await) }));
     }
 
     fn input(&mut self, input: Input) {
@@ -246,7 +256,7 @@ impl EventLoop {
         }
     }
 
-    fn on_settled(&mut self, result: Result<(SettleReport, Duration), Error>) {
+    fn on_settled(&mut self, (lane, result): Settled) {
         match &result {
             Ok((report, took)) => {
                 self.shared.health().settled_at = Some(Instant::now());
@@ -263,7 +273,7 @@ impl EventLoop {
             }
             Err(error) => self.shared.store_failed("settle", error),
         }
-        self.input(Input::Settled(result.map(|(report, _)| report)));
+        self.input(Input::Settled(lane, result.map(|(report, _)| report)));
     }
 
     fn on_idle_set(&mut self, result: &Result<(), Error>) {

@@ -91,8 +91,8 @@ pub(crate) struct Shared {
     pub(super) pauses: Pauses,
     pub(super) freshness: Arc<Freshness>,
     pub(super) peers: Peers,
-    /// Locked during a settle, even if the loop that started it has panicked.
-    pub(super) settling: Arc<tokio::sync::Mutex<()>>,
+    /// Locked for reading during each settle, even if the loop that started it has panicked.
+    pub(super) settling: Arc<tokio::sync::RwLock<()>>,
     health: Mutex<Health>,
     stop: watch::Sender<Stop>,
 }

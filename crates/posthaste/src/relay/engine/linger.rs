@@ -36,6 +36,10 @@ impl Linger {
         self.relaxed.is_none() || outcomes >= self.crowded
     }
 
+    pub(super) fn crowded(&self) -> usize {
+        self.crowded
+    }
+
     pub(super) fn duration(&self, is_urgent: bool) -> Duration {
         self.relaxed.filter(|_| !is_urgent).unwrap_or(self.urgent)
     }

@@ -89,7 +89,13 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    pub(super) fn new(config: Arc<Config>, goal: Goal, random: fastrand::Rng, now: Instant) -> Self {
+    pub(super) fn new(
+        config: Arc<Config>,
+        goal: Goal,
+        max_settles: usize,
+        random: fastrand::Rng,
+        now: Instant,
+    ) -> Self {
         let settings = &config.settings;
         Self {
             random,
@@ -104,7 +110,7 @@ impl Engine {
             fetch_backoff: Backoff::default(),
             buffer: Buffer::new(&config),
             dispatcher: Dispatcher::new(config.clone(), now),
-            settler: Settler::new(Linger::new(&config), settings.settle_batch, now),
+            settler: Settler::new(Linger::new(&config), settings.settle_batch, max_settles, now),
             idle: IdleFlag::new(now),
             actions: Vec::new(),
             steps_until_check: 0,
@@ -118,8 +124,8 @@ impl Engine {
             Input::Paused(names) => self.on_paused(&names, now),
             Input::Fetched(result) => self.on_fetched(result, now),
             Input::Attempted(attempt, result) => self.on_attempted(attempt, result, now),
-            Input::Settled(Ok(report)) => self.on_settled(&report, now),
-            Input::Settled(Err(error)) => self.on_settle_failed(&error, now),
+            Input::Settled(lane, Ok(report)) => self.on_settled(lane, &report, now),
+            Input::Settled(lane, Err(error)) => self.on_settle_failed(lane, &error, now),
             Input::Probed(dest, succeeded) => self.dispatcher.health_mut(dest).probed(succeeded, now),
             Input::IdleSet(succeeded) => {
                 self.idle.finished(succeeded, now);
@@ -430,7 +436,8 @@ impl Engine {
         if self.is_fetching || self.fetch_backoff.is_waiting(now) || self.ownership.deadline().is_none() {
             return;
         }
-        let request = self.next_fetch(now);
+        let may_postpone = matches!(self.lifecycle, Lifecycle::Running);
+        let request = self.next_fetch(now).map(|request| FetchRequest { may_postpone, ..request });
         self.is_fetching = request.is_some();
         self.actions.extend(request.map(Action::Fetch));
         if !self.is_fetching {
@@ -732,17 +739,19 @@ impl Engine {
         let flush = is_quiet && (!is_running || self.settler.is_urgent())
             || matches!(self.lifecycle, Lifecycle::Stopping(_))
             || self.dispatcher.recovery().is_isolating();
-        self.actions.extend(self.settler.next_batch(flush, now).map(Action::Settle));
+        while let Some(batch) = self.settler.next_batch(flush, now) {
+            self.actions.push(Action::Settle(batch));
+        }
     }
 
-    fn on_settled(&mut self, report: &SettleReport, now: Instant) {
+    fn on_settled(&mut self, first_lane: Lane, report: &SettleReport, now: Instant) {
         for (lane, token) in &report.stale_tokens {
             if self.ownership.revoke(*lane, *token) {
                 self.lose_lanes(&[*lane]);
                 self.actions.push(Action::RenewLease);
             }
         }
-        for settled in self.settler.succeeded() {
+        for settled in self.settler.succeeded(first_lane) {
             let (ticket, record) = (settled.ticket, settled.settlement.record);
             self.dispatcher.recovery().resolved(ticket, now);
             if report.stale_tokens.contains(&(record.lane, record.token)) {
@@ -767,8 +776,8 @@ impl Engine {
         self.set_refused_aside();
     }
 
-    fn on_settle_failed(&mut self, error: &Error, now: Instant) {
-        if let Some(ticket) = self.settler.failed(error, now, &mut self.random) {
+    fn on_settle_failed(&mut self, first_lane: Lane, error: &Error, now: Instant) {
+        if let Some(ticket) = self.settler.failed(first_lane, error, now, &mut self.random) {
             self.fetcher.stop_key(ticket, &mut self.buffer);
             self.dispatcher.recovery().resolved(ticket, now);
             self.report(Notice::Refused { id: ticket.id, reason: error.to_string() });

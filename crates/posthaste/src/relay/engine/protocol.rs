@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
 use crate::publisher::{FailureClass, PublishError};
-use crate::record::Record;
+use crate::record::{Lane, Record};
 use crate::store::{Hold, Leases, RecordRef, SettleReport, Settlement};
 
 /// When a run ends.
@@ -30,7 +30,8 @@ pub(crate) enum Input {
     /// `None`: the fetch failed.
     Fetched(Option<Fetched>),
     Attempted(Attempt, AttemptResult),
-    Settled(Result<SettleReport, Error>),
+    /// The lane is that of the batch's first outcome.
+    Settled(Lane, Result<SettleReport, Error>),
     /// Whether [`Action::SetIdle`] succeeded.
     IdleSet(bool),
     /// Whether [`Action::Probe`] of this destination succeeded.
@@ -47,7 +48,7 @@ pub(crate) enum Input {
     Abort,
 }
 
-/// A command for the driver. At most one fetch and one settle are outstanding at a time.
+/// A command for the driver. At most one fetch is outstanding at a time, and one settle for each lane.
 pub(crate) enum Action {
     Fetch(FetchRequest),
     Publish(Attempt),

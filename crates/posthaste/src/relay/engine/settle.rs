@@ -1,6 +1,6 @@
 //! The queue of outcomes that are not yet persisted.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::backoff::Backoff;
@@ -8,12 +8,14 @@ use super::linger::Linger;
 use super::protocol::Ticket;
 use crate::error::{Error, ErrorKind};
 use crate::health::{RelayReport, UnsettledMessage};
-use crate::record::Key;
+use crate::record::{Key, Lane};
 use crate::store::{RecordRef, Settlement};
 
 /// The pause between the steps of the search for a refused row.
 const SEARCH_PAUSE: Duration = Duration::from_millis(5);
 const MAX_UNPROVEN_KEYS: usize = 2;
+/// Fewer outcomes are not worth another connection.
+const MIN_CONCURRENT_BATCH: usize = 250;
 
 #[derive(Debug)]
 pub(super) struct Unsettled {
@@ -25,6 +27,12 @@ pub(super) struct Unsettled {
     pub(super) is_awaited: bool,
 }
 
+impl Unsettled {
+    fn lane(&self) -> Lane {
+        self.settlement.record.lane
+    }
+}
+
 /// An outcome that the database refuses, and the later outcomes of its key.
 #[derive(Debug)]
 struct Refused {
@@ -33,17 +41,25 @@ struct Refused {
     message: UnsettledMessage,
 }
 
-/// Where the current batch came from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// Where a batch came from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
-    #[default]
     Waiting,
     Part,
     /// It is the first outcome of the first refused key.
     Refused,
 }
 
-/// Writes one batch at a time and repeats a failed batch, so the outcomes of a key are persisted in order.
+/// The outcomes of one settle.
+#[derive(Debug)]
+struct Batch {
+    outcomes: Vec<Unsettled>,
+    source: Source,
+}
+
+/// Writes one batch at a time for each lane and repeats a failed batch, so the outcomes of a key are persisted in order.
+///
+/// While many outcomes wait and nothing fails, it divides their lanes between several batches in flight.
 ///
 /// A batch that fails with a database error is halved until the row at fault is found, for example one that violates a
 /// constraint. That row and the rest of its key are set aside and tried again with backoff.
@@ -52,9 +68,15 @@ pub(super) struct Settler {
     waiting: VecDeque<Unsettled>,
     /// The parts of a failed batch, which go first.
     parts: VecDeque<Vec<Unsettled>>,
-    batch: Vec<Unsettled>,
-    source: Source,
-    in_flight: bool,
+    /// No two have a lane in common, so the lane of its first outcome identifies a batch.
+    in_flight: Vec<Batch>,
+    max_in_flight: usize,
+    /// The lanes of the batches in flight.
+    busy: HashSet<Lane>,
+    /// At least as many as the outcomes in `waiting` that have another lane.
+    unblocked: usize,
+    /// The batches to repeat unchanged, which precede the parts.
+    failed: VecDeque<Batch>,
     backoff: Backoff,
     /// The one to try next is first.
     refused: VecDeque<Refused>,
@@ -71,13 +93,15 @@ pub(super) struct Settler {
 }
 
 impl Settler {
-    pub(super) fn new(linger: Linger, max_batch: usize, now: Instant) -> Self {
+    pub(super) fn new(linger: Linger, max_batch: usize, max_in_flight: usize, now: Instant) -> Self {
         Self {
             waiting: VecDeque::new(),
             parts: VecDeque::new(),
-            batch: Vec::new(),
-            source: Source::Waiting,
-            in_flight: false,
+            in_flight: Vec::new(),
+            max_in_flight: max_in_flight.max(1),
+            busy: HashSet::new(),
+            unblocked: 0,
+            failed: VecDeque::new(),
             backoff: Backoff::default(),
             refused: VecDeque::new(),
             refused_backoff: Backoff::default(),
@@ -97,7 +121,12 @@ impl Settler {
 
     /// The number of outcomes that are not set aside.
     fn queued(&self) -> usize {
-        self.waiting.len() + self.batch.len() + self.parts.iter().map(Vec::len).sum::<usize>()
+        let sent = self.sent().map(|batch| batch.outcomes.len());
+        self.waiting.len() + sent.chain(self.parts.iter().map(Vec::len)).sum::<usize>()
+    }
+
+    fn sent(&self) -> impl Iterator<Item = &Batch> {
+        self.in_flight.iter().chain(&self.failed)
     }
 
     /// Whether waiting longer would persist nothing more.
@@ -135,10 +164,11 @@ impl Settler {
         if self.waiting.is_empty() {
             (self.lingering_since, self.is_hurried) = (now, false);
         }
-        match self.refused.iter_mut().find(|refused| refused.key.is_some() && refused.key == outcome.key) {
-            Some(refused) => refused.outcomes.push_back(outcome),
-            None => self.waiting.push_back(outcome),
+        if let Some(refused) = self.refused.iter_mut().find(|it| it.key.is_some() && it.key == outcome.key) {
+            return refused.outcomes.push_back(outcome);
         }
+        self.unblocked += usize::from(!self.busy.contains(&outcome.lane()));
+        self.waiting.push_back(outcome);
     }
 
     /// Marks the queued outcomes as urgent.
@@ -159,7 +189,8 @@ impl Settler {
 
     /// Like [`Self::discard`], but only for the outcomes that are set aside.
     pub(super) fn discard_refused(&mut self, matches: impl Fn(&RecordRef) -> bool) -> Vec<Unsettled> {
-        let (mut discarded, mut is_in_use) = (Vec::new(), self.source == Source::Refused);
+        let (mut discarded, mut is_in_use) =
+            (Vec::new(), self.sent().any(|batch| batch.source == Source::Refused));
         self.refused.retain_mut(|refused| {
             if std::mem::take(&mut is_in_use) {
                 return true;
@@ -186,11 +217,11 @@ impl Settler {
 
     /// When the next batch is due, unless there is none or one is in flight.
     pub(super) fn timeout(&self) -> Option<Instant> {
-        if self.in_flight {
+        if !self.in_flight.is_empty() {
             return None;
         }
-        if !self.batch.is_empty() {
-            return self.backoff.retry_at();
+        if !self.failed.is_empty() {
+            return self.backoff.retry_at().or(Some(self.lingering_since));
         }
         if !self.parts.is_empty() {
             return self.search_at.or(Some(self.lingering_since));
@@ -204,35 +235,91 @@ impl Settler {
         self.refused.front().map(|_| self.refused_backoff.retry_at().unwrap_or(self.lingering_since))
     }
 
-    /// The batch to write now. `flush` skips the linger time.
+    /// A batch to write now. `flush` skips the linger time.
     pub(super) fn next_batch(&mut self, flush: bool, now: Instant) -> Option<Vec<Settlement>> {
-        let is_next = self.batch.is_empty() && self.parts.is_empty() && !self.waiting.is_empty();
-        if now < self.timeout()? && !(is_next && (flush || self.waiting.len() >= self.max_batch)) {
+        let is_next = self.failed.is_empty() && self.parts.is_empty() && !self.waiting.is_empty();
+        let batch = if self.in_flight.is_empty() {
+            if now < self.timeout()? && !(is_next && (flush || self.waiting.len() >= self.max_batch)) {
+                return None;
+            }
+            self.take_batch(now)?
+        } else {
+            let may_join = is_next
+                && self.in_flight.len() < self.max_in_flight
+                && self.in_flight.iter().all(|batch| batch.source == Source::Waiting)
+                && self.retry_at().is_none_or(|at| now < at);
+            may_join.then(|| self.take_waiting())??
+        };
+        let settlements = batch.outcomes.iter().map(|outcome| outcome.settlement.clone()).collect();
+        self.in_flight.push(batch);
+        self.count_lanes();
+        Some(settlements)
+    }
+
+    fn count_lanes(&mut self) {
+        self.busy = self.in_flight.iter().flat_map(|batch| &batch.outcomes).map(Unsettled::lane).collect();
+        self.unblocked = self.waiting.iter().filter(|outcome| !self.busy.contains(&outcome.lane())).count();
+    }
+
+    fn take_batch(&mut self, now: Instant) -> Option<Batch> {
+        if let Some(batch) = self.failed.pop_front() {
+            Some(batch)
+        } else if let Some(outcomes) = self.parts.pop_front() {
+            Some(Batch { outcomes, source: Source::Part })
+        } else if self.retry_at().is_some_and(|at| now >= at) {
+            let outcomes = vec![self.refused.front_mut()?.outcomes.pop_front()?];
+            Some(Batch { outcomes, source: Source::Refused })
+        } else {
+            self.take_waiting()
+        }
+    }
+
+    /// Takes the oldest outcomes of lanes that have none in flight. It leaves lanes for further batches if there are enough.
+    fn take_waiting(&mut self) -> Option<Batch> {
+        let least = MIN_CONCURRENT_BATCH.min(self.max_batch).min(self.linger.crowded()).max(1);
+        let needed = if self.in_flight.is_empty() { 1 } else { least };
+        if self.unblocked < needed {
             return None;
         }
-        if self.batch.is_empty() {
-            self.batch = self.take_batch(now)?;
+        let share = (self.queued() / self.max_in_flight).max(least).min(self.max_batch);
+        let free = || self.waiting.iter().map(Unsettled::lane).filter(|lane| !self.busy.contains(lane));
+        let mut counts = HashMap::<Lane, usize>::new();
+        free().for_each(|lane| *counts.entry(lane).or_default() += 1);
+        let (all, mut lanes, mut taken) = (counts.values().sum::<usize>(), HashSet::new(), 0);
+        if all < needed {
+            self.unblocked = all;
+            return None;
         }
-        self.in_flight = true;
-        Some(self.batch.iter().map(|outcome| outcome.settlement.clone()).collect())
+        for lane in free() {
+            if (self.max_in_flight == 1 || taken < share || all - taken < least) && lanes.insert(lane) {
+                taken += counts[&lane];
+            }
+        }
+        let mut outcomes = Vec::with_capacity(taken.min(self.max_batch));
+        for outcome in std::mem::take(&mut self.waiting) {
+            if outcomes.len() < self.max_batch && lanes.contains(&outcome.lane()) {
+                outcomes.push(outcome);
+            } else {
+                self.waiting.push_back(outcome);
+            }
+        }
+        Some(Batch { outcomes, source: Source::Waiting })
     }
 
-    fn take_batch(&mut self, now: Instant) -> Option<Vec<Unsettled>> {
-        if let Some(part) = self.parts.pop_front() {
-            self.source = Source::Part;
-            Some(part)
-        } else if self.retry_at().is_some_and(|at| now >= at) {
-            self.source = Source::Refused;
-            Some(vec![self.refused.front_mut()?.outcomes.pop_front()?])
-        } else {
-            Some(self.waiting.drain(..self.waiting.len().min(self.max_batch)).collect())
-        }
+    /// Removes the batch in flight that begins with this lane.
+    fn finish(&mut self, lane: Lane) -> Batch {
+        let index = self.in_flight.iter().position(|batch| batch.outcomes[0].lane() == lane);
+        let batch =
+            self.in_flight.swap_remove(index.unwrap_or_else(|| unreachable!("a settle has one result")));
+        self.count_lanes();
+        batch
     }
 
-    pub(super) fn succeeded(&mut self) -> Vec<Unsettled> {
-        (self.in_flight, self.backoff, self.search_at) = (false, Backoff::default(), None);
+    pub(super) fn succeeded(&mut self, lane: Lane) -> Vec<Unsettled> {
+        let batch = self.finish(lane);
+        (self.backoff, self.search_at) = (Backoff::default(), None);
         (self.rejected_since, self.is_all_refused) = (None, false);
-        if std::mem::take(&mut self.source) == Source::Refused
+        if batch.source == Source::Refused
             && let Some(Refused { mut outcomes, .. }) = self.refused.pop_front()
         {
             self.refused_backoff = Backoff::default();
@@ -240,12 +327,13 @@ impl Settler {
                 self.parts.push_back(outcomes.drain(..outcomes.len().min(self.max_batch)).collect());
             }
         }
-        std::mem::take(&mut self.batch)
+        batch.outcomes
     }
 
     /// Returns the record that this failure has shown to be refused, if any.
     pub(super) fn failed(
         &mut self,
+        lane: Lane,
         error: &Error,
         now: Instant,
         random: &mut fastrand::Rng,
@@ -253,14 +341,14 @@ impl Settler {
         let kind = error.kind();
         let is_transient = matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::ReadOnly);
         self.rejected_since = (!is_transient).then(|| self.rejected_since.unwrap_or(now));
-        self.in_flight = false;
+        let batch = self.finish(lane);
         if kind != ErrorKind::Database {
+            self.failed.push_front(batch);
             self.backoff.failed(now, random);
             return None;
         }
-        let mut batch = std::mem::take(&mut self.batch);
+        let Batch { outcomes: mut batch, source } = batch;
         self.backoff = Backoff::default();
-        let source = std::mem::take(&mut self.source);
         self.is_all_refused |= source == Source::Waiting;
         if source == Source::Refused {
             self.refused.front_mut()?.outcomes.push_front(batch.pop()?);
@@ -290,7 +378,7 @@ impl Settler {
 mod tests {
     use super::*;
     use crate::relay::config::Config;
-    use crate::{Lane, MessageId, Outcome, Position};
+    use crate::{MessageId, Outcome, Position};
 
     fn outcome(sequence: i64, key: &str) -> Unsettled {
         let (id, position) = (MessageId::generate(), Position::from_sequence(sequence));
@@ -301,7 +389,7 @@ mod tests {
     }
 
     fn settler(now: Instant) -> Settler {
-        Settler::new(Linger::new(&Config::with_window(4_096)), 1_000, now)
+        Settler::new(Linger::new(&Config::with_window(4_096)), 1_000, 1, now)
     }
 
     #[test]
@@ -315,7 +403,7 @@ mod tests {
             }
             let at = settler.timeout().unwrap();
             assert!(settler.next_batch(false, now).is_none() && settler.next_batch(false, at).is_some());
-            settler.succeeded();
+            settler.succeeded(Lane(0));
             at - now
         });
         assert_eq!(waits, [2, 100].map(Duration::from_millis));
@@ -334,10 +422,11 @@ mod tests {
                 now += Duration::from_secs(3);
                 let Some(batch) = settler.next_batch(true, now) else { break };
                 if batch.iter().any(|one| one.record.position.major == refused) {
-                    settler.failed(&Error::new(ErrorKind::Database, "refused"), now, random);
+                    settler.failed(Lane(0), &Error::new(ErrorKind::Database, "refused"), now, random);
                 } else {
-                    written
-                        .extend(settler.succeeded().iter().map(|one| one.settlement.record.position.major));
+                    written.extend(
+                        settler.succeeded(Lane(0)).iter().map(|one| one.settlement.record.position.major),
+                    );
                 }
             }
             written

@@ -82,12 +82,12 @@ impl Harness {
             Reject(row) => self.attempted(row, AttemptResult::Failed(PublishError::rejected(""))),
             Outage(row) => self.attempted(row, AttemptResult::Failed(PublishError::unavailable(""))),
             Refuse(row) => self.attempted(row, AttemptResult::Refused),
-            Settled => Input::Settled(Ok(SettleReport::default())),
-            SettleFailed => Input::Settled(Err(Error::new(ErrorKind::Unavailable, ""))),
-            Fenced => Input::Settled(Ok(SettleReport {
-                stale_tokens: vec![(Lane(0), 1)],
-                ..SettleReport::default()
-            })),
+            Settled => Input::Settled(Lane(0), Ok(SettleReport::default())),
+            SettleFailed => Input::Settled(Lane(0), Err(Error::new(ErrorKind::Unavailable, ""))),
+            Fenced => Input::Settled(
+                Lane(0),
+                Ok(SettleReport { stale_tokens: vec![(Lane(0), 1)], ..SettleReport::default() }),
+            ),
             Stop => Input::Stop,
             Redrive => {
                 self.revision += 1;
@@ -145,7 +145,7 @@ fn run_with(batching: Option<Batching>, table: &[(Event, &str)]) {
     config.destinations[0].batching = batching;
     config.settings.settle_linger = Some(Duration::ZERO);
     config.settings.limits.check_every_step = true;
-    let mut engine = Engine::new(Arc::new(config), Goal::UntilStopped, fastrand::Rng::with_seed(1), now);
+    let mut engine = Engine::new(Arc::new(config), Goal::UntilStopped, 1, fastrand::Rng::with_seed(1), now);
     engine.handle(now, Input::Paused(Vec::new()));
     let mut harness = Harness { engine, now, attempts: Vec::new(), watermark: 0, revision: 0 };
     for (index, &(event, expected)) in table.iter().enumerate() {

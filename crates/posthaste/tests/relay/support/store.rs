@@ -64,6 +64,8 @@ pub(crate) struct TestStore {
     reads_without_watermark: Range<usize>,
     /// Whether it implements `fetch` and `renew`, rather than leaving them to their defaults.
     is_server: bool,
+    /// How many settles may run at a time, and how long one takes for each outcome.
+    settling: (usize, Duration),
 }
 
 #[derive(Default)]
@@ -85,6 +87,9 @@ struct Shared {
     /// A settle that includes one of these ids fails.
     refused: Vec<MessageId>,
     held: BTreeSet<u16>,
+    /// The lanes of each settle in flight, and the highest number of such settles.
+    in_flight: Vec<BTreeSet<u16>>,
+    peak: usize,
     maintenance: Option<UpkeepRequest>,
 }
 
@@ -96,12 +101,33 @@ impl TestStore {
             waker: None,
             reads_without_watermark: 0..0,
             is_server: false,
+            settling: (1, Duration::ZERO),
         }
     }
 
     pub(crate) fn like_a_server(self) -> Self {
         [Op::Read, Op::Settle].into_iter().for_each(|op| self.slow_down(op, Duration::from_millis(10)));
         Self { is_server: true, ..self }
+    }
+
+    pub(crate) fn with_settles(self, concurrent: usize, per_outcome: Duration) -> Self {
+        Self { settling: (concurrent, per_outcome), ..self }
+    }
+
+    /// The most settles that were in flight at a time. It is `usize::MAX` if two had a lane in common.
+    pub(crate) fn peak_settles(&self) -> usize {
+        self.shared.borrow().peak
+    }
+
+    async fn spend_time_on(&self, request: &SettleRequest) {
+        let lanes: BTreeSet<_> = request.settlements.iter().map(|one| one.record.lane.0).collect();
+        self.shared.send_modify(|shared| {
+            let is_disjoint = shared.in_flight.iter().all(|other| other.is_disjoint(&lanes));
+            shared.in_flight.push(lanes.clone());
+            shared.peak = if is_disjoint { shared.peak.max(shared.in_flight.len()) } else { usize::MAX };
+        });
+        tokio::time::sleep(self.settling.1.mul_f64(request.settlements.len() as f64)).await;
+        self.shared.send_modify(|shared| shared.in_flight.retain(|other| *other != lanes));
     }
 
     /// Refuses to update these rows, as a constraint would.
@@ -333,6 +359,9 @@ impl Store for TestStore {
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
+        if !self.settling.1.is_zero() {
+            self.spend_time_on(request).await;
+        }
         self.call(Op::Settle, async {
             if request.settlements.iter().any(|one| self.shared.borrow().refused.contains(&one.record.id)) {
                 return Err(Error::new(ErrorKind::Database, "a constraint refuses the row"));
@@ -342,6 +371,10 @@ impl Store for TestStore {
             Ok(report)
         })
         .await
+    }
+
+    fn max_concurrent_settles(&self) -> usize {
+        self.settling.0
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {

@@ -485,6 +485,7 @@ impl Fetcher {
             read,
             admitted,
             wants_horizon,
+            may_postpone: false,
             due_after: plan.lanes.iter().map(|lane| lane.due_after.clone()).collect(),
         })
     }

@@ -78,7 +78,7 @@ impl Probe {
             name_blocked: false,
         };
         let due_after = self.lanes.values().map(|progress| progress.due_after.clone()).collect();
-        FetchRequest { read, admitted: Vec::new(), due_after, wants_horizon: false }
+        FetchRequest { read, admitted: Vec::new(), due_after, wants_horizon: false, may_postpone: false }
     }
 
     /// Applies a result. Returns `None` if more must be read.
