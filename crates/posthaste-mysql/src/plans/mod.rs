@@ -48,6 +48,7 @@ fn values(order: Order) -> Vec<(&'static str, Literal)> {
     let outcomes = ids().into_iter().map(outcome).collect::<Vec<_>>().join(" UNION ALL ");
     let mut values = vec![
         ("lanes", list((0..64).map(int))),
+        ("crowded", int(-1)),
         ("ids", list(ids().into_iter().map(uuid))),
         ("rows", list(ids().into_iter().map(primary_key))),
         ("id", uuid(ids()[0])),
@@ -86,6 +87,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
         one("read/snapshot/any_scheduled", 0, &["posthaste_held"]),
         one("read/snapshot/lane_revisions", 0, &["posthaste_ready"]),
         arms("read/snapshot/ready_entries", &["posthaste_ready"]),
+        arms("read/snapshot/landmark", &["posthaste_ready"]),
         arms("read/snapshot/due_by_time", &["posthaste_ready"]),
         arms("read/snapshot/scheduled_by_key", &["posthaste_held"]),
         one("read/rows/load_payloads", 0, &["PRIMARY"]),
@@ -128,6 +130,15 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
             assert!(
                 !extra.contains("filesort") && !extra.contains("temporary"),
                 "{version}, {state}: {name} {extra}"
+            );
+        }
+        // Otherwise the scan crosses the uncommitted entries of all later lanes.
+        if name.ends_with("lane_revisions") && version.contains("MariaDB") && state == "a large" {
+            let mut ranges = plan.iter().filter(|row| text(row, "table").as_deref() == Some("t"));
+            let is_bounded = |row| text(row, "Extra").is_some_and(|it| it.contains("index condition"));
+            assert!(
+                ranges.any(|row| text(row, "type").as_deref() == Some("range") && is_bounded(row)),
+                "{plan:?}"
             );
         }
         // There is no plan if the optimizer can tell that no row matches.

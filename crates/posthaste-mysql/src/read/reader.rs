@@ -51,9 +51,14 @@ impl Reader {
         if selection.read.scans.is_empty() {
             return Ok(Fetched::new(Page::default()));
         }
-        let mut session = self.table.session(Purpose::Read, OPERATION).await?;
-        let fetched = self.fetch_in(&mut session, selection).await;
-        self.table.finish(session, OPERATION, fetched).await
+        loop {
+            let mut session = self.table.scan_session(Purpose::Read, OPERATION).await?;
+            let result = self.fetch_in(&mut session, selection).await;
+            if let Some(fetched) = self.table.finish_scan(session, (Purpose::Read, OPERATION), result).await?
+            {
+                return Ok(fetched);
+            }
+        }
     }
 
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {

@@ -10,6 +10,7 @@ use posthaste::{
     MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
 };
 
+use crate::connection::Purpose;
 use crate::maintenance::cleanup::{self, Cleanup};
 use crate::maintenance::partitions;
 use crate::ops::diagnostics::Diagnostics;
@@ -121,6 +122,10 @@ impl Admin for MySqlStore {
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
         stats::oldest_overdue_age(&self.0.table, &self.0.order, rows).await
+    }
+
+    async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {
+        self.0.table.uncommitted_backlog(Purpose::Other).await
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {

@@ -6,7 +6,9 @@ use async_trait::async_trait;
 use posthaste::Error;
 use posthaste::fan_out::{Branch, Branching, Transfer};
 
+use crate::connection::Purpose;
 use crate::fan_out;
+use crate::ops::stats;
 use crate::options::{MySqlOptions, Payload};
 use crate::store::handle::MySqlStore;
 
@@ -27,6 +29,11 @@ impl Branching for MySqlStore {
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {
         self.0.leaser.register(names).await
+    }
+
+    async fn relays(&self) -> Result<Vec<posthaste::RelayInfo>, Error> {
+        // The connection for other calls may be busy with a slow count.
+        stats::relays(&self.0.table, Purpose::Settle).await
     }
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {

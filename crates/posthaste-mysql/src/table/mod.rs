@@ -1,8 +1,9 @@
 //! One outbox's tables: their names, and the means to run statements on them.
 //!
 //! `sql.rs` fills in the statement templates, `value.rs` encodes values, and `order.rs` supplies the column that orders
-//! the rows. The SQL files here are those that several jobs use.
+//! the rows. `backfill.rs` sets the time limit of scans. The SQL files here are those that several jobs use.
 
+mod backfill;
 mod order;
 mod sql;
 pub(crate) mod value;
@@ -13,15 +14,16 @@ use mysql_async::Row;
 use posthaste::Error;
 use posthaste::dialect::MySqlTable;
 
+use self::backfill::Backfill;
 pub(crate) use self::order::{Order, OrderCache, RELOAD_INTERVAL};
 pub(crate) use self::sql::{MAX_ARMS, Statement, statements};
 use crate::connection::{Connections, Purpose, Session};
 use crate::error::Failure;
 use crate::table::value::{Literal, text};
 
-statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions } }
+statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions, sample_pending, count_rows } }
 
-/// The names of an outbox and the connections that reach it. It has no mutable state.
+/// The names of an outbox and the connections that reach it.
 pub(crate) struct Table {
     /// The name in statements. It is qualified if the connections are shared.
     pub(crate) name: MySqlTable,
@@ -33,6 +35,7 @@ pub(crate) struct Table {
     /// The time limit for one statement or short transaction.
     pub(crate) timeout: Duration,
     pub(crate) sql: SharedSql,
+    backfill: Backfill,
 }
 
 impl Table {
@@ -47,7 +50,8 @@ impl Table {
         } else {
             configured.clone()
         };
-        Ok(Self { sql: SharedSql::new(&name), name, configured, database, connections, timeout })
+        let (sql, backfill) = (SharedSql::new(&name), Backfill::default());
+        Ok(Self { name, configured, database, connections, timeout, sql, backfill })
     }
 
     /// The values that identify a side table in `information_schema`, or the outbox itself for an empty suffix.

@@ -3,6 +3,7 @@
 
 mod additions;
 mod adoption;
+mod backfill;
 mod backlog;
 mod client;
 mod conformance;

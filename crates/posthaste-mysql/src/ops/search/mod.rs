@@ -8,7 +8,7 @@ use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, MessageId};
 use uuid::Uuid;
 
-use crate::connection::{Purpose, get, get_uuid};
+use crate::connection::{get, get_uuid};
 use crate::error::Failure;
 use crate::ops::inspect::{blocked_by, decode_info, idempotency_key};
 use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time, uuid};
@@ -26,12 +26,11 @@ pub(crate) async fn scan(
     let error = |failure| table.error(OPERATION, failure);
     let (sql, mut bound) = (Sql::new(&table.name), None);
     if !matches!(request.source, Source::Ids(_)) {
-        let rows =
-            table.query(Purpose::Other, OPERATION, &sql.search_bound.bind(&values(request, None))).await?;
+        let rows = table.scan(OPERATION, &sql.search_bound.bind(&values(request, None))).await?;
         bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
     }
     let sql = order.get(OPERATION).await?.bind(&sql.search, &values(request, bound));
-    let rows = table.query(Purpose::Other, OPERATION, &sql).await?;
+    let rows = table.scan(OPERATION, &sql).await?;
     let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
     Ok(ScanPage::by_id(request, entries, bound))
 }

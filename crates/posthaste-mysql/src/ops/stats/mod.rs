@@ -27,7 +27,7 @@ statements! {
 pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
     let sql = Sql::new(&table.name);
     let lanes = query(table, &sql.lanes.text()).await?;
-    let relays = query(table, &sql.relays.text()).await?;
+    let relays = relays(table, Purpose::Other).await?;
     let destinations = destinations::list(table, OPERATION).await?;
     let max_rows = cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
     let error = |failure| table.error(OPERATION, failure);
@@ -41,11 +41,12 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
     if first::<usize>(&results[0], "scanned").map_err(error)? == max_rows {
         results.push(lane_heads(table, order, all, max_rows).await?);
     }
-    let stats = decode_stats(cap, &results, &lanes).and_then(|stats| {
-        let relays = relays.iter().map(decode_relay).collect::<Result<_, _>>()?;
-        Ok(Stats { relays, destinations, ..stats })
-    });
-    stats.map_err(error)
+    Ok(Stats { relays, destinations, ..decode_stats(cap, &results, &lanes).map_err(error)? })
+}
+
+pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayInfo>, Error> {
+    let rows = table.query(purpose, OPERATION, &Sql::new(&table.name).relays.text()).await?;
+    rows.iter().map(decode_relay).collect::<Result<_, _>>().map_err(|failure| table.error(OPERATION, failure))
 }
 
 /// Examines the scheduled rows of each lane that are due soonest and, if a dead letter may park a key, its first unscheduled rows.
@@ -124,7 +125,7 @@ async fn lane_starts(table: &Table, order: Order, lanes: &[i64], rows: usize) ->
 }
 
 async fn query(table: &Table, sql: &str) -> Result<Vec<Row>, Error> {
-    table.query(Purpose::Other, OPERATION, sql).await
+    table.scan(OPERATION, sql).await
 }
 
 fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {

@@ -15,12 +15,16 @@ use crate::connection::{Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
+use crate::read::snapshot::gaps::{Crossing, Gaps};
 use crate::read::snapshot::schedule::{Cursor, Schedule, ScheduleSql};
 use crate::table::value::{Literal, int, lane, limit, list, uuid};
 use crate::table::{MAX_ARMS, Order, Table, statements};
 
 const KEY_COLUMNS: &str =
     ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
+/// `MariaDB` checks the end of a range on uncommitted entries only with index condition pushdown, which needs a column outside
+/// the index. Otherwise each scan crosses those of all later lanes.
+const UNINDEXED_COLUMN: &str = ", t.tombstone";
 
 statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, ready_entries, repair_created_ts } }
 
@@ -29,6 +33,7 @@ pub(crate) struct SnapshotScanner {
     sql: Sql,
     schedule_sql: ScheduleSql,
     rows: RowLoader,
+    gaps: Gaps,
     /// Whether the last read returned at least as many records as it scanned lanes, and no key had a scheduled row.
     is_busy: AtomicBool,
 }
@@ -44,7 +49,7 @@ struct Listing {
 
 /// The results of the first round trip.
 struct Overview {
-    revisions: Vec<(Lane, i64)>,
+    revisions: HashMap<Lane, i64>,
     /// The lanes known to have no unscheduled row, and those that have a pending scheduled row.
     empty: HashSet<Lane>,
     scheduled: HashSet<Lane>,
@@ -73,6 +78,7 @@ impl SnapshotScanner {
             sql: Sql::new(&table.name),
             schedule_sql: ScheduleSql::new(&table.name),
             rows: RowLoader::new(&table.name),
+            gaps: Gaps::new(table),
             is_busy: AtomicBool::new(false),
         }
     }
@@ -110,8 +116,14 @@ impl SnapshotScanner {
             limit: selection.lookahead().saturating_add(request.in_hand.len()).min(scan_limit),
             with_keys: request.keys != Keys::Except(Vec::new()),
         };
+        let crossing = self.gaps.plan(session, order, selection).await?;
+        let crowded = crossing.as_ref().map_or(&[][..], |crossing| &crossing.crowded);
         let Overview { revisions, empty, scheduled, has_blockers, entries } =
-            self.begin(session, order, request, &listing).await?;
+            self.begin(session, order, request, &listing, crowded).await?;
+        let mut quiet = match &crossing {
+            Some(crossing) => self.quiet_lanes(session, order, selection, crossing, &revisions).await?,
+            None => HashSet::new(),
+        };
         let entries = entries.filter(|_| listing.with_keys || !has_blockers);
         listing.with_keys |= has_blockers;
 
@@ -121,12 +133,9 @@ impl SnapshotScanner {
             search.run(&mut schedule).await?;
         }
         let mut page = search.page();
-        revisions.into_iter().for_each(|(lane, revision)| page.set_revision(lane, revision));
-        for (scan, _) in listing.scans.extract_if(.., |(scan, _)| empty.contains(&request.scans[*scan].lane))
-        {
-            page.end(scan);
+        for (lane, revision) in &revisions {
+            page.set_revision(*lane, *revision);
         }
-        listing.scans.truncate(MAX_ARMS);
 
         let mut loader = PageLoader {
             scanner: self,
@@ -141,8 +150,16 @@ impl SnapshotScanner {
         };
         let due: Vec<_> = loader.search.chosen().map(|(id, ..)| id).collect();
         for row in loader.load(&due).await?.into_values() {
+            // A row in the gap may precede this one.
+            quiet.remove(&row.record.lane);
             loader.page.add_due(row.loaded());
         }
+        quiet.extend(empty);
+        for (scan, _) in listing.scans.extract_if(.., |(scan, _)| quiet.contains(&request.scans[*scan].lane))
+        {
+            loader.page.end(scan);
+        }
+        listing.scans.truncate(MAX_ARMS);
         let scans = loader.scan(&listing, entries).await?;
         if loader.page.is_short() && listing.limit < scan_limit {
             loader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
@@ -150,7 +167,48 @@ impl SnapshotScanner {
         let ((fetched, deferred), listed) = (loader.search.finish(loader.page), loader.listed);
         let is_busy = !has_blockers && fetched.page.records.len() >= request.scans.len();
         self.is_busy.store(is_busy, Ordering::Relaxed);
+        if let Some(crossing) = &crossing {
+            let firsts: HashMap<_, _> = listed.iter().rev().copied().collect();
+            let seen = listing.scans.iter().map(|&(scan, _)| {
+                (
+                    scan,
+                    revisions.get(&request.scans[scan].lane).copied().unwrap_or(0),
+                    firsts.get(&scan).copied(),
+                )
+            });
+            let has_ended = listing.scans.iter().all(|(scan, _)| fetched.page.reached[*scan].end);
+            self.gaps.record(crossing, request, seen, has_ended);
+        }
         Ok(Snapshot { fetched, deferred, listed })
+    }
+
+    /// The lanes that have no row after their gap, apart from those that the relay has.
+    async fn quiet_lanes(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+        crossing: &Crossing,
+        revisions: &HashMap<Lane, i64>,
+    ) -> Result<HashSet<Lane>, Failure> {
+        let (request, mut quiet, mut scans) = (selection.read, HashSet::new(), Vec::new());
+        for (scan, (after, revision)) in &crossing.tails {
+            if revisions.get(&request.scans[*scan].lane) == Some(revision) {
+                quiet.insert(request.scans[*scan].lane);
+                scans.push((*scan, Some(*after)));
+            }
+        }
+        for scans in scans.chunks(MAX_ARMS) {
+            let listing =
+                Listing { scans: scans.to_vec(), limit: request.in_hand.len() + 1, with_keys: false };
+            for mut row in session.rows(&self.listing(session, order, request, &listing)).await? {
+                let scan: usize = take(&mut row, 0)?;
+                if !selection.is_in_hand(RowId::decode(&mut row)?.position) {
+                    quiet.remove(&request.scans[scan].lane);
+                }
+            }
+        }
+        Ok(quiet)
     }
 
     /// Starts the snapshot. After a full page it lists all lanes at once; otherwise probing for empty lanes is cheaper.
@@ -160,34 +218,50 @@ impl SnapshotScanner {
         order: Order,
         request: &ReadRequest,
         listing: &Listing,
+        crowded: &[Lane],
     ) -> Result<Overview, Failure> {
-        let probes = request.scans.len() > MAX_ARMS || !self.is_busy.load(Ordering::Relaxed);
+        let probes =
+            request.scans.len() > MAX_ARMS || !crowded.is_empty() || !self.is_busy.load(Ordering::Relaxed);
         let sql = &self.sql;
-        let lanes = [("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0))))];
+        let lanes = [
+            ("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0)))),
+            // A list cannot be empty.
+            ("crowded", list(crowded.iter().map(|lane| int(lane.0)).chain([int(-1)]))),
+        ];
         let mut statements = vec![self.rows.begin_snapshot.text(), sql.any_scheduled.text()];
         if probes {
             statements.push(sql.probe_lanes.bind(&lanes));
         } else {
-            statements.extend([sql.lane_revisions.bind(&lanes), self.listing(order, request, listing)]);
+            statements
+                .extend([sql.lane_revisions.bind(&lanes), self.listing(session, order, request, listing)]);
         }
         let mut results = session.query(&statements.join(";")).await?;
         let entries = if probes { None } else { results.pop().map(|result| result.rows) };
         let [_, _, any_scheduled, lanes] = &results[..] else { return Err(missing_result()) };
-        let (mut revisions, mut empty, mut scheduled) = (Vec::new(), HashSet::new(), HashSet::new());
+        let (mut revisions, mut empty, mut scheduled) = (HashMap::new(), HashSet::new(), HashSet::new());
+        let has_blockers = !any_scheduled.rows.is_empty();
         for row in &lanes.rows {
             let lane = lane(get(row, "lane")?);
-            revisions.push((lane, get(row, "revision")?));
+            revisions.insert(lane, get(row, "revision")?);
             scheduled.extend(get::<bool>(row, "held")?.then_some(lane));
             empty.extend((probes && get::<Option<i64>>(row, "ready")?.is_none()).then_some(lane));
         }
-        let has_blockers = !any_scheduled.rows.is_empty();
         Ok(Overview { revisions, empty, scheduled, has_blockers, entries })
     }
 
-    fn listing(&self, order: Order, request: &ReadRequest, listing: &Listing) -> String {
+    fn listing(&self, session: &Session, order: Order, request: &ReadRequest, listing: &Listing) -> String {
+        let has_range =
+            |&(scan, after): &(usize, Option<Position>)| after.or(request.scans[scan].until).is_some();
+        let columns = if listing.with_keys {
+            KEY_COLUMNS
+        } else if session.server().is_mariadb && listing.scans.iter().any(has_range) {
+            UNINDEXED_COLUMN
+        } else {
+            ""
+        };
         let arm = |&(scan, after): &(usize, Option<Position>)| {
             let range = order.between(after, request.scans[scan].until);
-            self.arm(order, (scan, request.scans[scan].lane), range, listing.limit, listing.with_keys)
+            self.arm(order, (scan, request.scans[scan].lane), range, listing.limit, columns)
         };
         listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
     }
@@ -199,11 +273,11 @@ impl SnapshotScanner {
         scan: (usize, Lane),
         range: Literal,
         max: usize,
-        keys: bool,
+        columns: &str,
     ) -> String {
         let values = [
             ("scan", limit(scan.0)),
-            ("key_columns", Literal::raw(if keys { KEY_COLUMNS } else { "" })),
+            ("key_columns", Literal::raw(columns)),
             ("lane", int(scan.1.0)),
             ("range", range),
             ("limit", limit(max)),
@@ -245,7 +319,8 @@ impl PageLoader<'_> {
             Some(rows) => rows,
             None if listing.scans.is_empty() => Vec::new(),
             None => {
-                let sql = self.scanner.listing(self.order, self.selection.read, listing);
+                let sql =
+                    self.scanner.listing(self.schedule.session, self.order, self.selection.read, listing);
                 self.schedule.session.rows(&sql).await?
             }
         };

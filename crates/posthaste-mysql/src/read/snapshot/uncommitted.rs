@@ -41,7 +41,7 @@ impl UncommittedCheck {
             } else if reached.end || reached.position.is_some() {
                 let until = if reached.end { scan.until } else { reached.position };
                 let range = order.between(scan.after, until);
-                arms.push(scanner.arm(order, (index, scan.lane), range, visible[index].len() + 1, false));
+                arms.push(scanner.arm(order, (index, scan.lane), range, visible[index].len() + 1, ""));
             }
         }
         let index_scan = |arms: &[String]| {

@@ -1,0 +1,127 @@
+//! Detects a large open transaction, and gives scans the time to cross its rows.
+//!
+//! The server looks up the row of every uncommitted index entry, and no `LIMIT` bounds that work. A scan that times out for this
+//! reason would never succeed, so it is repeated with a longer limit. Any other keeps the usual one, which detects a dead server.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use mysql_async::Row;
+use posthaste::Error;
+use tokio::time::Instant;
+
+use crate::connection::{Purpose, Session, first, get, missing_result};
+use crate::error::Failure;
+use crate::table::Table;
+use crate::table::value::{bytes, int, limit, list};
+
+const OPERATION: &str = "looking for uncommitted messages";
+/// The sample covers about a million pending rows.
+const STRIDE: u64 = 512;
+const MAX_SAMPLE: usize = 2_000;
+/// MariaDB turns a list of 1,000 values into a join.
+const MAX_IDS: usize = 500;
+/// Fewer uncommitted rows do no harm.
+const MIN_ROWS: u64 = 5_000;
+/// An estimate is used for this many times as long as it took.
+const REUSE_FACTOR: u32 = 20;
+/// Delivery depends on the estimate, also on a busy server.
+const ESTIMATE_LIMIT: Duration = Duration::from_secs(20);
+const TIME_PER_ROW: Duration = Duration::from_micros(50);
+const MAX_LIMIT: Duration = Duration::from_mins(30);
+
+#[derive(Default)]
+pub(super) struct Backfill(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The last estimate, and when it expires.
+    estimate: Option<(Option<u64>, Instant)>,
+    /// The time limit of scans, if it is not the usual one.
+    limit: Option<Duration>,
+}
+
+impl Table {
+    /// About how many pending rows are uncommitted, if they are many.
+    pub(crate) async fn uncommitted_backlog(&self, purpose: Purpose) -> Result<Option<u64>, Error> {
+        if let Some((rows, _)) = self.backfill().estimate.filter(|(_, until)| Instant::now() < *until) {
+            return Ok(rows);
+        }
+        let mut session = self.session(purpose, OPERATION).await?;
+        session.set_time_limit(self.timeout.max(ESTIMATE_LIMIT));
+        let began = Instant::now();
+        let estimate = self.estimate(&mut session).await;
+        let rows = Some(self.finish(session, OPERATION, estimate).await?).filter(|rows| *rows >= MIN_ROWS);
+        let mut state = self.backfill();
+        (state.estimate, state.limit) =
+            (Some((rows, began + began.elapsed() * REUSE_FACTOR)), rows.and(state.limit));
+        Ok(rows)
+    }
+
+    async fn estimate(&self, session: &mut Session) -> Result<u64, Failure> {
+        let sample = self.sql.sample_pending.bind(&[("stride", int(STRIDE)), ("limit", limit(MAX_SAMPLE))]);
+        let mut uncommitted = 0;
+        for rows in session.rows_at(&sample, 1).await?.chunks(MAX_IDS) {
+            let ids = rows.iter().map(|row| get::<Vec<u8>>(row, "id").map(|id| bytes(&id)));
+            let ids = list(ids.collect::<Result<Vec<_>, _>>()?);
+            let results = session.query(&self.sql.count_rows.bind(&[("ids", ids)])).await?;
+            let [committed, _, all] = &results[..] else { return Err(missing_result()) };
+            uncommitted += first::<u64>(&all.rows, "total")?.saturating_sub(first(&committed.rows, "total")?);
+        }
+        Ok((uncommitted * STRIDE + 500) / 1_000 * 1_000)
+    }
+
+    /// Like [`Table::query`], for an operator's statement that may scan pending rows.
+    pub(crate) async fn scan(&self, operation: &str, sql: &str) -> Result<Vec<Row>, Error> {
+        loop {
+            let mut session = self.scan_session(Purpose::Other, operation).await?;
+            let result = session.rows(sql).await;
+            if let Some(rows) = self.finish_scan(session, (Purpose::Other, operation), result).await? {
+                return Ok(rows);
+            }
+        }
+    }
+
+    /// Borrows a connection for statements that scan pending rows.
+    pub(crate) async fn scan_session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
+        if self.backfill().limit.is_some() {
+            // This restores the usual limit once the transaction has ended.
+            self.uncommitted_backlog(purpose).await?;
+        }
+        let mut session = self.session(purpose, operation).await?;
+        if let Some(limit) = self.backfill().limit {
+            session.set_time_limit(limit);
+        }
+        Ok(session)
+    }
+
+    /// Like [`Table::finish`], but returns `None` if the scan must be repeated, because its time limit has been raised.
+    pub(crate) async fn finish_scan<T>(
+        &self,
+        session: Session,
+        (purpose, operation): (Purpose, &str),
+        result: Result<T, Failure>,
+    ) -> Result<Option<T>, Error> {
+        let has_timed_out = matches!(result, Err(Failure::TimedOut));
+        let result = self.finish(session, operation, result).await;
+        if has_timed_out && let Ok(Some(rows)) = self.uncommitted_backlog(purpose).await {
+            let mut state = self.backfill();
+            let (old, needed) =
+                (state.limit.unwrap_or(self.timeout), TIME_PER_ROW * u32::try_from(rows).unwrap_or(0));
+            if old < MAX_LIMIT {
+                let limit = *state.limit.insert((old * 4).max(needed).min(MAX_LIMIT));
+                tracing::warn!(
+                    rows,
+                    ?limit,
+                    "an open transaction holds many uncommitted messages; reads get more time"
+                );
+                return Ok(None);
+            }
+        }
+        result.map(Some)
+    }
+
+    fn backfill(&self) -> MutexGuard<'_, State> {
+        self.backfill.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
