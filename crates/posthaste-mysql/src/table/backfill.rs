@@ -3,7 +3,7 @@
 //! The server looks up the row of every uncommitted index entry, and no `LIMIT` bounds that work. A scan that times out for this
 //! reason would never succeed, so it is repeated with a longer limit. Any other keeps the usual one, which detects a dead server.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use crate::connection::{Purpose, Session, first, get, missing_result};
 use crate::error::Failure;
-use crate::table::Table;
 use crate::table::value::{bytes, int, limit, list};
+use crate::table::{Backfill, Table};
 
 const OPERATION: &str = "looking for uncommitted messages";
 /// The sample covers about a million pending rows.
@@ -29,17 +29,6 @@ const REUSE_FACTOR: u32 = 20;
 const ESTIMATE_LIMIT: Duration = Duration::from_secs(20);
 const TIME_PER_ROW: Duration = Duration::from_micros(50);
 const MAX_LIMIT: Duration = Duration::from_mins(30);
-
-#[derive(Default)]
-pub(super) struct Backfill(Mutex<State>);
-
-#[derive(Default)]
-struct State {
-    /// The last estimate, and when it expires.
-    estimate: Option<(Option<u64>, Instant)>,
-    /// The time limit of scans, if it is not the usual one.
-    limit: Option<Duration>,
-}
 
 impl Table {
     /// About how many pending rows are uncommitted, if they are many.
@@ -121,7 +110,7 @@ impl Table {
         result.map(Some)
     }
 
-    fn backfill(&self) -> MutexGuard<'_, State> {
-        self.backfill.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn backfill(&self) -> MutexGuard<'_, Backfill> {
+        self.backfill.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,13 +8,14 @@ mod order;
 mod sql;
 pub(crate) mod value;
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::Error;
 use posthaste::dialect::MySqlTable;
+use tokio::time::Instant;
 
-use self::backfill::Backfill;
 pub(crate) use self::order::{Order, OrderCache, RELOAD_INTERVAL};
 pub(crate) use self::sql::{MAX_ARMS, Statement, statements};
 use crate::connection::{Connections, Purpose, Session};
@@ -35,7 +36,16 @@ pub(crate) struct Table {
     /// The time limit for one statement or short transaction.
     pub(crate) timeout: Duration,
     pub(crate) sql: SharedSql,
-    backfill: Backfill,
+    backfill: Mutex<Backfill>,
+}
+
+/// What `backfill.rs` knows of a large open transaction.
+#[derive(Default)]
+struct Backfill {
+    /// The last estimate of its rows, and when that expires.
+    estimate: Option<(Option<u64>, Instant)>,
+    /// The time limit of scans, if it is not the usual one.
+    limit: Option<Duration>,
 }
 
 impl Table {
@@ -50,7 +60,7 @@ impl Table {
         } else {
             configured.clone()
         };
-        let (sql, backfill) = (SharedSql::new(&name), Backfill::default());
+        let (sql, backfill) = (SharedSql::new(&name), Mutex::default());
         Ok(Self { name, configured, database, connections, timeout, sql, backfill })
     }
 
