@@ -1,8 +1,10 @@
 //! Combines the registries of several outboxes. The text format allows each family and each label set only once.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 
+use posthaste::internal::text::is_invisible;
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 
@@ -30,10 +32,30 @@ impl Exposition {
                 index = *self.by_help.entry(line.to_owned()).or_insert(self.families.len());
                 self.families.resize_with(self.by_help.len(), Family::default);
             }
-            self.families.get_mut(index).ok_or(fmt::Error)?.add(line);
+            self.families.get_mut(index).ok_or(fmt::Error)?.add(&escape_invisible(line));
         }
         Ok(())
     }
+}
+
+/// Makes the value of each label [printable](crate::escape::printable). The format allows control characters, but they would reach terminals and
+/// alerts.
+fn escape_invisible(line: &str) -> Cow<'_, str> {
+    if !line.contains(|character| character == '\\' || is_invisible(character)) {
+        return line.into();
+    }
+    let (mut safe, mut characters) = (String::new(), line.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => match characters.next() {
+                Some('n') => safe.push_str(r"\\n"),
+                escaped => safe.extend(['\\'].into_iter().chain(escaped)),
+            },
+            _ if is_invisible(character) => safe.extend(['\\'].into_iter().chain(character.escape_default())),
+            _ => safe.push(character),
+        }
+    }
+    safe.into()
 }
 
 impl Family {
@@ -83,6 +105,19 @@ mod tests {
     use prometheus_client::metrics::gauge::ConstGauge;
 
     use super::*;
+
+    #[test]
+    fn labels_have_no_invisible_characters_and_stay_unique() {
+        let mut exposition = Exposition::default();
+        for label in ["a\n\r\u{1b}\u{202e}\"é", r#"a\n\r\u{1b}\u{202e}"é"#] {
+            let mut registry = Registry::with_labels(std::iter::once(("outbox".into(), label.into())));
+            registry.register("queued", "Help", ConstGauge::new(1));
+            exposition.add(&registry).unwrap();
+        }
+        let text = exposition.to_string();
+        assert_eq!(text.lines().last(), Some(r#"queued{outbox="a\\n\\r\\u{1b}\\u{202e}\"é"} 2"#));
+        assert_eq!(text.lines().count(), 3, "{text}");
+    }
 
     #[test]
     fn a_shared_series_has_the_sum_or_the_worse_value() {
