@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{PublishError, Record};
 use posthaste_connect::cloud::is_word;
-use posthaste_connect::metadata;
+use posthaste_connect::{Template, metadata};
 use sha2::{Digest, Sha256};
 
 pub(crate) const DATA_TYPE: &str = "String";
@@ -54,6 +54,11 @@ impl Entry {
             group_id: is_fifo.then(|| fifo_id(group())),
             deduplication_id: is_fifo.then(|| fifo_id(metadata::deduplication_id(record))),
         })
+    }
+
+    /// Sets the group for fair queueing. It only affects scheduling, so a record that has none is still sent.
+    pub(crate) fn in_group(self, template: &Template, record: &Record) -> Self {
+        Self { group_id: template.render(record).ok().filter(|group| !group.is_empty()).map(fifo_id), ..self }
     }
 
     /// The size as the services count it.

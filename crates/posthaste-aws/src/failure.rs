@@ -13,6 +13,17 @@ use posthaste_connect::cloud::{is_word, network_cause};
 
 use crate::http::ProxyFailure;
 
+const EXPIRED: [&str; 3] = ["ExpiredToken", "RequestExpired", "TokenRefreshRequired"];
+const NOT_ACCEPTED: [&str; 7] = [
+    "InvalidClientTokenId",
+    "UnrecognizedClient",
+    "SignatureDoesNotMatch",
+    "InvalidSignature",
+    "InvalidSecurity",
+    "IncompleteSignature",
+    "InvalidToken",
+];
+
 /// A request that failed as a whole.
 pub(crate) enum Failure {
     Refused(Refusal),
@@ -34,6 +45,16 @@ impl Failure {
     /// Whether the credentials are valid, but lack a permission.
     pub(crate) fn is_denied(&self) -> bool {
         matches!(self, Self::Refused(refusal) if matches!(refusal.name(), "AccessDenied" | "AuthorizationError"))
+    }
+
+    /// Whether the service does not accept the credentials at all.
+    pub(crate) fn refuses_credentials(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if EXPIRED.contains(&refusal.name()) || NOT_ACCEPTED.contains(&refusal.name()))
+    }
+
+    /// Whether the service finds fault with the request, so that another role or account could succeed.
+    pub(crate) fn is_client_error(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.is_sender_fault)
     }
 
     /// `subject` names the queue or topic.
@@ -123,15 +144,10 @@ impl Refusal {
             "QueueDoesNotExist" | "NonExistentQueue" | "NotFound" => {
                 outage("it does not exist in this account and region, or is not accessible")
             }
-            "ExpiredToken" | "RequestExpired" | "TokenRefreshRequired" => {
-                outage("the credentials have expired")
+            name if EXPIRED.contains(&name) => outage("the credentials have expired"),
+            name if NOT_ACCEPTED.contains(&name) => {
+                outage("the credentials or the signature are not accepted")
             }
-            "InvalidClientTokenId"
-            | "UnrecognizedClient"
-            | "SignatureDoesNotMatch"
-            | "InvalidSignature"
-            | "InvalidSecurity"
-            | "IncompleteSignature" => outage("the credentials or the signature are not accepted"),
             "InvalidMessageContents" => {
                 PublishError::rejected(reason("the message has forbidden characters"))
             }
@@ -146,7 +162,8 @@ impl Refusal {
             | "ValidationError" => {
                 if self.mentions(&["groupid", "deduplication", "queue type", "topic type"]) {
                     outage(
-                        "the FIFO parameters are refused; a name must end in .fifo if and only if it is FIFO",
+                        "the message group or deduplication id is refused; a name must end in .fifo if and only if it is \
+                         FIFO, and an emulator may not support message_group",
                     )
                 } else if self.mentions(&["topicarn", "topic name", "queueurl", "queue name", "namespace"]) {
                     outage("its name or address is refused")

@@ -35,9 +35,6 @@ pub(crate) fn client(proxy: &Proxy, connect_timeout: Duration) -> Result<SharedH
             .tls_provider(TLS);
         connectors.push((server.clone(), connector.build()));
     }
-    if connectors.is_empty() {
-        return Ok(direct);
-    }
     // The SDK allows plain HTTP for it only on loopback and link-local addresses.
     let container_url =
         std::env::var("AWS_CONTAINER_CREDENTIALS_FULL_URI").ok().filter(|url| url.starts_with("http://"));
@@ -55,13 +52,13 @@ struct Proxies {
 }
 
 impl Proxies {
-    fn choose(&self, request: &HttpRequest) -> Option<&(ProxyServer, Connector)> {
+    fn choose(&self, request: &HttpRequest) -> Result<Option<&(ProxyServer, Connector)>, posthaste::Error> {
         // Their addresses can be configured, so they are not always link-local.
         let is_metadata = METADATA_HEADERS.iter().any(|name| request.headers().contains_key(name))
             || request.method() == "GET"
                 && self.container_url.as_ref().is_some_and(|url| request.uri().starts_with(url));
-        let server = self.proxy.server_for(request.uri()).filter(|_| !is_metadata)?;
-        self.connectors.iter().find(|(known, _)| known == server)
+        let server = if is_metadata { None } else { self.proxy.server_for(request.uri())? };
+        Ok(self.connectors.iter().find(|(known, _)| Some(known) == server))
     }
 }
 
@@ -73,13 +70,15 @@ struct Router {
 
 impl HttpConnector for Router {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
-        let Some((server, connector)) = self.proxies.choose(&request) else {
-            return self.direct.call(request);
+        let failure = |reason| ConnectorError::io(Box::new(ProxyFailure(reason)));
+        let (server, connector) = match self.proxies.choose(&request) {
+            Ok(Some(chosen)) => chosen,
+            Ok(None) => return self.direct.call(request),
+            Err(error) => return HttpConnectorFuture::ready(Err(failure(error.to_string()))),
         };
         let is_forwarded = request.uri().starts_with("http:");
         let (server, response) = (server.clone(), connector.call(request));
         HttpConnectorFuture::new(async move {
-            let failure = |reason| ConnectorError::io(Box::new(ProxyFailure(reason)));
             let response = response.await.map_err(|error| failure(server.describe_error(&error)))?;
             match server.describe_status(response.status().as_u16()) {
                 Some(reason) if is_forwarded => Err(failure(reason)),
@@ -130,7 +129,7 @@ mod tests {
         {
             let mut request = HttpRequest::get("http://metadata.invalid/latest").unwrap();
             request.headers_mut().insert(header, "1");
-            assert_eq!(proxies.choose(&request).is_some(), is_proxied, "{header}");
+            assert_eq!(proxies.choose(&request).unwrap().is_some(), is_proxied, "{header}");
         }
     }
 }

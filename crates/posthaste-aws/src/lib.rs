@@ -10,7 +10,7 @@
 //! use posthaste::Relay;
 //! use posthaste_aws::{AwsOptions, AwsPublisher};
 //!
-//! let publisher = AwsPublisher::new(AwsOptions::from_url("sqs://orders.fifo?region=eu-west-1")?);
+//! let publisher = AwsPublisher::new(AwsOptions::from_url("sqs://orders.fifo")?.region("eu-west-1")?);
 //! Relay::builder(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
@@ -20,6 +20,7 @@
 mod entry;
 mod failure;
 mod http;
+mod kind;
 mod options;
 mod publisher;
 mod resource;
@@ -30,6 +31,10 @@ mod sns;
 #[cfg(feature = "sqs")]
 mod sqs;
 
+#[cfg(feature = "sns")]
+pub use kind::SNS;
+#[cfg(feature = "sqs")]
+pub use kind::SQS;
 pub use options::AwsOptions;
-pub use posthaste_connect::{Parameters, Proxy};
+pub use posthaste_connect::{Parameters, Proxy, Secret};
 pub use publisher::AwsPublisher;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
-use posthaste_connect::cloud::{parse_endpoint, parse_url, take_batching, take_limit, take_region};
+use posthaste_connect::cloud::{check_limit, parse_endpoint, parse_region, parse_url};
 use posthaste_connect::watch_variable_or_home;
-use posthaste_connect::{Overrides, Parameters, Proxy, Secret, invalid};
+use posthaste_connect::{Overrides, Parameters, Proxy, Secret, SetSome, Template, invalid};
 
 use crate::resource::{Resource, region_in};
 use crate::service::{MAX_BYTES, Service};
@@ -27,9 +27,11 @@ const BATCH_LIMITS: Batching = Batching::new(10, BatchKeys::OnePerKey);
 pub struct AwsOptions {
     pub(crate) service: &'static Service,
     pub(crate) resource: Resource,
+    region: Option<String>,
     pub(crate) access_key: Option<(String, Secret)>,
     pub(crate) profile_files: EnvConfigFiles,
     pub(crate) proxy: Option<Proxy>,
+    pub(crate) message_group: Option<Template>,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
     pub(crate) overrides: Overrides,
@@ -54,16 +56,7 @@ impl AwsOptions {
         let service = SERVICES.iter().find(|service| service.scheme == scheme).ok_or_else(|| {
             invalid("an AWS URL begins with sqs:// or sns://, and needs the Cargo feature of that name")
         })?;
-        let mut resource = (service.parse)(&resource)?;
-        if let Some(endpoint) = parameters.take("endpoint") {
-            resource.endpoint = Some(parse_endpoint("endpoint", &endpoint)?);
-        }
-        resource.region = match (resource.region, take_region(&mut parameters)?) {
-            (Some(own), Some(given)) if own != given => {
-                return Err(invalid(format!("region is {given}, but the {} is in {own}", service.noun)));
-            }
-            (own, given) => own.or(given).or_else(|| region_in(resource.endpoint.as_ref()?)),
-        };
+        let resource = (service.parse)(&resource)?;
         let access_key =
             match (parameters.take("access_key_id"), parameters.take_secret("secret_access_key")?) {
                 (Some(id), Some(secret)) => Some((id, secret)),
@@ -72,20 +65,99 @@ impl AwsOptions {
             };
         let profile_files =
             if access_key.is_none() { watch_profile_files() } else { EnvConfigFiles::default() };
-        let options = Self {
+        let defaults = Self {
             service,
             resource,
+            region: None,
             access_key,
             profile_files,
             proxy: Proxy::take_from(&mut parameters)?,
-            batching: take_batching(&mut parameters, BATCH_LIMITS)?,
-            max_message_bytes: take_limit(&mut parameters, "max_message_bytes", MAX_BYTES)?
-                .unwrap_or(service.default_max_bytes),
+            message_group: None,
+            batching: BATCH_LIMITS,
+            max_message_bytes: service.default_max_bytes,
             overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
+        let options = defaults
+            .try_set_some(parameters.take("endpoint").as_deref(), Self::endpoint)?
+            .try_set_some(parameters.take("region").as_deref(), Self::region)?
+            .try_set_some(parameters.take("message_group").as_deref(), Self::message_group)?
+            .try_set_some(parameters.take_integer("max_message_bytes")?, Self::max_message_bytes)?
+            .try_set_some(parameters.take_integer("batch_size")?, Self::batch_size)?
+            .set_some(parameters.take_delay("batch_linger")?, Self::batch_linger);
         parameters.deny_unknown(&format!("docs/{scheme}.md"))?;
+        options.proxy.as_ref().map(|proxy| proxy.server_for(&options.likely_endpoint())).transpose()?;
         Ok(options)
+    }
+
+    /// Sets the region. Default: that of the ARN, queue URL or endpoint, or else the SDK's.
+    ///
+    /// # Errors
+    /// It is malformed, or the ARN or queue URL names another.
+    pub fn region(self, region: &str) -> Result<Self, Error> {
+        let given = parse_region(region)?;
+        match &self.resource.region {
+            Some(own) if *own != given => {
+                Err(invalid(format!("region is {given}, but the {} is in {own}", self.service.noun)))
+            }
+            _ => Ok(Self { region: Some(given), ..self }),
+        }
+    }
+
+    /// Sends requests to an emulator or a VPC endpoint.
+    ///
+    /// # Errors
+    /// It is neither an HTTP URL nor `host:port`.
+    pub fn endpoint(mut self, endpoint: &str) -> Result<Self, Error> {
+        self.resource.endpoint = Some(parse_endpoint("endpoint", endpoint)?);
+        Ok(self)
+    }
+
+    /// Uses this key instead of the SDK's credential chain.
+    #[must_use]
+    pub fn access_key(self, id: impl Into<String>, secret: impl Into<Secret>) -> Self {
+        Self { access_key: Some((id.into(), secret.into())), ..self }
+    }
+
+    /// Sets the message group on a standard queue or topic by a [template](Template), such as `{header.tenant}`. SQS then
+    /// queues the groups fairly. A message without that header, or with an empty result, has no group. Default: none.
+    ///
+    /// # Errors
+    /// The template is invalid, or the queue or topic is FIFO.
+    pub fn message_group(self, template: &str) -> Result<Self, Error> {
+        if self.resource.is_fifo() {
+            let noun = self.service.noun;
+            return Err(invalid(format!(
+                "message_group is for a standard {noun}; on a FIFO {noun} the group is always the message's key"
+            )));
+        }
+        if ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(template.trim())) {
+            return Err(invalid("message_group takes a template, such as {header.tenant} or {outbox}"));
+        }
+        Ok(Self { message_group: Some(Template::parse("message_group", template.trim())?), ..self })
+    }
+
+    /// Limits the size of a message or a batch. Default: 1 MiB on SQS, and 256 KiB on SNS.
+    ///
+    /// # Errors
+    /// It is not from 1 byte to 1 MiB.
+    pub fn max_message_bytes(self, bytes: usize) -> Result<Self, Error> {
+        Ok(Self { max_message_bytes: check_limit("max_message_bytes", bytes, MAX_BYTES)?, ..self })
+    }
+
+    /// Sets the most messages in one request. Default: 10.
+    ///
+    /// # Errors
+    /// It is not from 1 to 10.
+    pub fn batch_size(mut self, messages: usize) -> Result<Self, Error> {
+        self.batching.max_records = check_limit("batch_size", messages, BATCH_LIMITS.max_records)?;
+        Ok(self)
+    }
+
+    /// Lets a message wait this long for its batch to fill. Default: zero.
+    #[must_use]
+    pub fn batch_linger(self, linger: Duration) -> Self {
+        Self { batching: self.batching.linger(linger.min(MAX_DELAY)), ..self }
     }
 
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
@@ -119,9 +191,27 @@ impl AwsOptions {
     pub fn publish_timeout(self, timeout: Duration) -> Self {
         Self { publish_timeout: timeout.min(MAX_DELAY), ..self }
     }
+
+    /// The region, unless the SDK has to find it.
+    pub(crate) fn known_region(&self) -> Option<String> {
+        let Resource { region, endpoint, .. } = &self.resource;
+        region.clone().or_else(|| self.region.clone()).or_else(|| region_in(endpoint.as_ref()?))
+    }
+
+    /// Where requests go, unless the profile says otherwise. It tells which proxy they need.
+    pub(crate) fn likely_endpoint(&self) -> String {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let own = || variable(&format!("AWS_ENDPOINT_URL_{}", self.service.name));
+        self.resource.endpoint.clone().or_else(own).or_else(|| variable("AWS_ENDPOINT_URL")).unwrap_or_else(
+            || {
+                let region = self.known_region().or_else(|| variable("AWS_REGION")).unwrap_or_default();
+                format!("https://{}.{region}.amazonaws.com", self.service.scheme)
+            },
+        )
+    }
 }
 
-/// The profile files. A reloading publisher gets their current contents, and any other reads them for each session.
+/// The profile files. A reloading publisher gets their current contents, and any other reads them whenever it loads credentials.
 fn watch_profile_files() -> EnvConfigFiles {
     let config = watch_variable_or_home("AWS_CONFIG_FILE", ".aws/config");
     let credentials = watch_variable_or_home("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");

@@ -4,18 +4,21 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::{
+    BatchOutcome, Batching, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+};
 use posthaste_connect::cloud::Session;
-use posthaste_connect::{LazyConnection, Proxy};
+use posthaste_connect::{LazyConnection, Proxy, SetSome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::entry::Entry;
 use crate::failure::Failure;
 use crate::options::AwsOptions;
-use crate::sdk;
+use crate::sdk::Chain;
 use crate::service::Client;
 
 const CHECK: &str = "destination";
+const LOADING: &str = "loading the AWS region and credentials";
 
 /// Sends records to an SQS queue or an SNS topic, in batches of up to ten with one record per key. A record is published
 /// once the response lists its entry as successful. Clones share their credentials and connections.
@@ -32,6 +35,7 @@ struct Shared {
     proxy: Proxy,
     /// The queue or topic, for reasons.
     subject: String,
+    chain: Chain,
     session: LazyConnection<Session<Box<dyn Client>>>,
 }
 
@@ -40,31 +44,8 @@ impl AwsPublisher {
     pub fn new(options: AwsOptions) -> Self {
         let subject = format!("{} {} {}", options.service.name, options.service.noun, options.resource.name);
         let proxy = Proxy::or_default(options.proxy.as_ref());
-        Self(Arc::new(Shared { options, proxy, subject, session: LazyConnection::default() }))
-    }
-
-    /// As [`Publisher::probe`], and also returns risks and what could not be verified.
-    #[doc(hidden)]
-    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        let Shared { options, subject, .. } = &*self.0;
-        let check = self.run(|session| async move {
-            match session.client.check().await {
-                Err(failure) if failure.is_denied() => Ok(false),
-                result => result.map(|()| true),
-            }
-        });
-        let mut findings = Vec::new();
-        if !check.await? {
-            let message = format!("the credentials are valid, but cannot verify that {subject} exists");
-            let fix = format!("allow {}; publishing does not need that", options.service.check_actions);
-            findings.push(Finding::info(CHECK, message, fix));
-        }
-        if !options.resource.is_fifo() {
-            let message = format!("{subject} is not FIFO, so it keeps no order and drops no duplicates");
-            let fix = format!("if consumers rely on the order of a key, use a FIFO {}", options.service.noun);
-            findings.push(Finding::info(CHECK, message, fix));
-        }
-        Ok(findings)
+        let chain = Chain::new(options.clone(), proxy.clone());
+        Self(Arc::new(Shared { options, proxy, subject, chain, session: LazyConnection::default() }))
     }
 
     /// Runs a request within the publish timeout.
@@ -72,33 +53,49 @@ impl AwsPublisher {
         &self,
         request: impl FnOnce(Arc<Session<Box<dyn Client>>>) -> F,
     ) -> Result<T, PublishError> {
-        let Shared { options, proxy, subject, session } = &*self.0;
-        let deadline = Instant::now() + options.publish_timeout;
-        let open = session.get(Session::is_usable, || async {
-            let config = sdk::load(options, proxy).await?;
+        let Shared { options, proxy, subject, chain, session } = &*self.0;
+        let start = Instant::now();
+        let deadline = start + options.publish_timeout;
+        let loaded = timeout_at(deadline, chain.0.get()).await.map_err(|_| self.timed_out(LOADING))??;
+        let was_slow_to_load = start.elapsed() > options.publish_timeout / 2;
+        let open = || async {
+            let config = chain.client_config(&loaded, options, proxy)?;
             Ok(Session::new((options.service.client)(&config, &options.resource)))
-        });
-        let session = timeout_at(deadline, open)
-            .await
-            .map_err(|_| self.timed_out("loading the AWS region and credentials"))??;
-        let result = match timeout_at(deadline, request(session.clone())).await {
-            Ok(result) => result.map_err(|failure| failure.classify(subject)),
-            Err(_) => Err(self.timeout_error()),
         };
-        result.inspect_err(|error| session.observe(error))
+        let session = session.get(Session::is_usable, open).await?;
+        let error = match timeout_at(deadline, request(session.clone())).await {
+            Ok(Ok(result)) => {
+                chain.0.accepted();
+                return Ok(result);
+            }
+            Ok(Err(failure)) => {
+                let error = failure.classify(subject);
+                if failure.refuses_credentials() {
+                    chain.0.discard(&loaded);
+                } else if failure.is_client_error() && error.class() == FailureClass::Unavailable {
+                    chain.0.doubt();
+                }
+                error
+            }
+            Err(_) if was_slow_to_load => self.timed_out(LOADING),
+            Err(_) => self.timeout_error(),
+        };
+        session.observe(&error);
+        Err(error)
     }
 
     fn timed_out(&self, activity: &str) -> PublishError {
         let reason = format!("timed out {activity}");
-        let endpoint = self.0.options.resource.endpoint.as_deref().unwrap_or("https://amazonaws.com");
-        let annotated = self.0.proxy.server_for(endpoint).map(|server| server.annotate(&reason));
-        PublishError::unavailable(annotated.unwrap_or(reason))
+        let server = self.0.proxy.server_for(&self.0.options.likely_endpoint()).ok().flatten();
+        PublishError::unavailable(server.map(|server| server.annotate(&reason)).unwrap_or(reason))
+            .with_timeout()
     }
 
     fn entry(&self, index: usize, record: &Arc<Record>) -> Result<Entry, PublishError> {
         let options = &self.0.options;
         let record = options.overrides.apply(record.clone())?;
-        let entry = Entry::new(index, &record, options.resource.is_fifo())?;
+        let entry = Entry::new(index, &record, options.resource.is_fifo())?
+            .set_some(options.message_group.as_ref(), |entry, template| entry.in_group(template, &record));
         let (size, limit) = (entry.size(), options.max_message_bytes);
         if size > limit {
             return Err(PublishError::rejected(format!(
@@ -162,11 +159,44 @@ impl Publisher for AwsPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
+        if self.0.chain.0.is_waiting() {
+            return self.timed_out(LOADING);
+        }
         self.timed_out(&format!("waiting for {}", self.0.subject))
     }
 
     fn latency_limit(&self) -> Option<Duration> {
         Some(self.0.options.publish_timeout)
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        let Shared { options, subject, .. } = &*self.0;
+        let check = self.run(|session| async move {
+            match session.client.check().await {
+                Err(failure) if failure.is_denied() => Ok(false),
+                result => result.map(|()| true),
+            }
+        });
+        let mut findings = Vec::new();
+        if !check.await? {
+            let message = format!("the credentials are valid, but cannot verify that {subject} exists");
+            let fix = format!("allow {}; publishing does not need that", options.service.check_actions);
+            findings.push(Finding::info(CHECK, message, fix));
+        }
+        if !options.resource.is_fifo() {
+            let message = format!("{subject} is not FIFO, so it keeps no order and drops no duplicates");
+            let fix = format!("if consumers rely on the order of a key, use a FIFO {}", options.service.noun);
+            findings.push(Finding::info(CHECK, message, fix));
+        }
+        Ok(findings)
+    }
+
+    async fn close(&self) {
+        self.0.session.close();
+    }
+
+    fn trace_address(&self, _record: &Record) -> TraceAddress {
+        TraceAddress::named(&self.0.options.resource.name)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

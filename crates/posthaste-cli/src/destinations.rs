@@ -1,63 +1,35 @@
-//! The kinds of destination. Each has one file here and one line in [`KINDS`], which every command uses.
+//! The kinds of destination. Each crate declares its own, and has one line in the list that every command uses.
 
-#[cfg(any(feature = "sns", feature = "sqs"))]
-mod aws;
-#[cfg(feature = "http")]
-mod http;
-#[cfg(feature = "kafka")]
-mod kafka;
-mod kind;
-#[cfg(feature = "nats")]
-mod nats;
 mod null;
-#[cfg(feature = "pubsub")]
-mod pubsub;
-#[cfg(feature = "rabbitmq")]
-mod rabbitmq;
-#[cfg(feature = "redis")]
-mod redis;
 mod reloading;
-mod setting;
 mod stdout;
 
-pub(crate) use self::kind::{BenchmarkClients, Client, Config, Kind, Spec};
+pub(crate) use posthaste_connect::kind::{Config, Kind, Setting, Spec, Type};
+
 pub(crate) use self::null::Null;
 pub(crate) use self::reloading::reloading;
-pub(crate) use self::setting::{Setting, Type};
+pub(crate) use self::stdout::TERMINATION as STDOUT_TERMINATION;
 use crate::failure::Failure;
 
-const KINDS: &[Kind] = &[
-    #[cfg(feature = "http")]
-    http::KIND,
-    #[cfg(feature = "rabbitmq")]
-    rabbitmq::KIND,
-    #[cfg(feature = "kafka")]
-    kafka::KIND,
-    #[cfg(feature = "nats")]
-    nats::KIND,
-    #[cfg(feature = "redis")]
-    redis::KIND,
-    #[cfg(feature = "sqs")]
-    aws::SQS,
-    #[cfg(feature = "sns")]
-    aws::SNS,
-    #[cfg(feature = "pubsub")]
-    pubsub::KIND,
-    stdout::KIND,
-    null::KIND,
-];
+macro_rules! optional_kinds {
+    ($($feature:literal, $scheme:literal => $kind:path;)*) => {
+        const KINDS: &[Kind] = &[$(#[cfg(feature = $feature)] $kind,)* stdout::KIND, null::KIND];
+        /// The start of a URL scheme, and the Cargo feature that provides it.
+        const FEATURES: &[(&str, &str)] = &[$(($scheme, $feature)),*];
+    };
+}
 
-/// The start of a URL scheme, and the Cargo feature that provides it.
-const FEATURES: [(&str, &str); 8] = [
-    ("amqp", "rabbitmq"),
-    ("http", "http"),
-    ("kafka", "kafka"),
-    ("nats", "nats"),
-    ("pubsub", "pubsub"),
-    ("redis", "redis"),
-    ("sns", "sns"),
-    ("sqs", "sqs"),
-];
+// The Cargo feature, the scheme by which a build without it recognizes a URL, and the declaration.
+optional_kinds! {
+    "http", "http" => posthaste_http::KIND;
+    "rabbitmq", "amqp" => posthaste_rabbitmq::KIND;
+    "kafka", "kafka" => posthaste_kafka::KIND;
+    "nats", "nats" => posthaste_nats::KIND;
+    "redis", "redis" => posthaste_redis::KIND;
+    "sqs", "sqs" => posthaste_aws::SQS;
+    "sns", "sns" => posthaste_aws::SNS;
+    "pubsub", "pubsub" => posthaste_pubsub::KIND;
+}
 
 /// Finds the kind of `to`. Errors name `origin` instead of quoting the value, which may contain a secret.
 pub(crate) fn find_kind(to: &str, origin: &str) -> Result<&'static Kind, Failure> {
@@ -98,11 +70,70 @@ pub(crate) fn help() -> String {
     let describe = |kind: &Kind| {
         let keys = kind.keys().map(|(name, value_type)| match value_type {
             Type::Secret | Type::Secrets => format!("{name}, {name}_file"),
-            Type::Map | Type::Headers => format!("{name}.NAME"),
+            Type::Map | Type::SecretMap | Type::Headers => format!("{name}.NAME"),
             _ => (*name).to_owned(),
         });
         format!("  {}: {}\n      {}", kind.name, kind.example, keys.collect::<Vec<_>>().join(", "))
     };
     let kinds: Vec<_> = kinds().filter(|kind| !kind.settings.is_empty()).map(describe).collect();
     format!("Destinations and their keys for --set (see docs/destinations.md):\n{}", kinds.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use posthaste_connect::Parameters;
+
+    use super::*;
+
+    fn configure(kind: &Kind, settings: Parameters) -> Result<(), String> {
+        let spec = Spec::new(kind.example, settings, Duration::from_secs(1));
+        (kind.configure)(spec).map(drop).map_err(|error| error.to_string())
+    }
+
+    /// The names under which a setting reaches the parser.
+    fn spellings((name, value_type): &Setting) -> Vec<String> {
+        match value_type {
+            Type::Secret | Type::Secrets => vec![(*name).to_owned(), format!("{name}_file")],
+            Type::Map | Type::SecretMap | Type::Headers => vec![format!("{name}.client.id")],
+            _ => vec![(*name).to_owned()],
+        }
+    }
+
+    #[test]
+    fn each_parser_takes_the_declared_keys_and_no_key_of_another_kind() {
+        for kind in kinds().filter(|kind| !kind.settings.is_empty()) {
+            assert_eq!(configure(kind, Parameters::default()), Ok(()), "{}", kind.name);
+            for setting in kinds().flat_map(Kind::keys) {
+                let is_declared = kind.keys().any(|own| own == setting);
+                for key in spellings(setting) {
+                    let error =
+                        configure(kind, Parameters::from_iter([(&*key, "1")])).err().unwrap_or_default();
+                    let is_consistent =
+                        if is_declared { !error.contains("unknown parameter") } else { !error.is_empty() };
+                    assert!(is_consistent, "{} with {key}: {error}", kind.name);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_page_of_each_kind_names_its_keys() {
+        let read = |page: &str| {
+            std::fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+        };
+        let shared = read("destinations.md");
+        for kind in kinds().filter(|kind| !kind.settings.is_empty()) {
+            let row =
+                shared.lines().find(|line| line.starts_with(&format!("| [`{}", kind.schemes[0]))).unwrap();
+            // The page of SNS lists only how it differs from SQS.
+            let page = read(&row.split(['(', ')']).nth(1).unwrap().replace("sns", "sqs"));
+            for (name, _) in kind.keys() {
+                let is_named =
+                    |text: &str| ["`", "."].iter().any(|end| text.contains(&format!("`{name}{end}")));
+                assert!(is_named(&page) || is_named(&shared), "{}: {name}", kind.name);
+            }
+        }
+    }
 }

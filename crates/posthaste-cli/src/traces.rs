@@ -3,8 +3,6 @@
 //! Spans do not go through `tracing`, so the log level has no effect on them. No problem with them stops or delays the
 //! relay: it causes a warning.
 
-#[cfg(feature = "otel")]
-mod address;
 #[cfg(not(feature = "otel"))]
 mod disabled;
 #[cfg(feature = "otel")]
@@ -20,12 +18,9 @@ mod transport;
 mod variables;
 
 #[cfg(not(feature = "otel"))]
-pub(crate) use self::disabled::{Address, Traces, check};
+pub(crate) use self::disabled::{Traces, check};
 #[cfg(feature = "otel")]
-pub(crate) use self::{
-    address::Address,
-    enabled::{Traces, check},
-};
+pub(crate) use self::enabled::{Traces, check};
 
 /// For `--help`.
 pub(crate) const HELP: &str = "\

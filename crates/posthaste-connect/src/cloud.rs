@@ -5,7 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use posthaste::{Batching, Error, FailureClass, PublishError};
+use posthaste::{Error, FailureClass, PublishError};
 use tokio::time::Instant;
 
 use crate::connection_string::{MAX_BYTES, decode};
@@ -62,40 +62,29 @@ pub fn parse_endpoint(name: &str, text: &str) -> Result<String, Error> {
     Ok(format!("{scheme}://{rest}"))
 }
 
-/// Takes `region`, which becomes part of a host name.
+/// Normalizes a region, which becomes part of a host name.
 ///
 /// # Errors
 /// It has other characters than letters, digits and hyphens.
-pub fn take_region(parameters: &mut Parameters) -> Result<Option<String>, Error> {
-    match parameters.take("region").map(|region| region.trim().to_ascii_lowercase()) {
-        Some(region) if !is_word(&region, 63, "-") => {
-            Err(invalid("region must be the code of a region, of letters, digits and hyphens"))
-        }
-        region => Ok(region),
-    }
+pub fn parse_region(text: &str) -> Result<String, Error> {
+    Some(text.trim().to_ascii_lowercase())
+        .filter(|region| is_word(region, 63, "-"))
+        .ok_or_else(|| invalid("region must be the code of a region, of letters, digits and hyphens"))
 }
 
-/// Takes `batch_size` and `batch_linger`. The service's `limits` are the default.
-///
-/// # Errors
-/// A value is malformed or out of range.
-pub fn take_batching(parameters: &mut Parameters, limits: Batching) -> Result<Batching, Error> {
-    let mut batching = limits;
-    batching.max_records =
-        take_limit(parameters, "batch_size", limits.max_records)?.unwrap_or(limits.max_records);
-    batching.linger = parameters.take_delay("batch_linger")?.unwrap_or(limits.linger);
-    Ok(batching)
-}
-
-/// Takes a positive integer that the service limits.
+/// Checks a positive integer that the service limits.
 ///
 /// # Errors
 /// It is not from 1 to `max`.
-pub fn take_limit(parameters: &mut Parameters, name: &str, max: usize) -> Result<Option<usize>, Error> {
-    match parameters.take_integer(name) {
-        Ok(value) if value.is_none_or(|value| (1..=max).contains(&value)) => Ok(value),
-        _ => Err(invalid(format!("{name} must be from 1 to {max}, the limit of the service"))),
-    }
+pub fn check_limit(name: &str, value: usize, max: usize) -> Result<usize, Error> {
+    Some(value)
+        .filter(|value| (1..=max).contains(value))
+        .ok_or_else(|| invalid(format!("{name} must be from 1 to {max}, the limit of the service")))
+}
+
+/// The time after which a request for credentials is given up. A publish that waits for it can end earlier.
+pub fn credentials_timeout(publish_timeout: Duration) -> Duration {
+    publish_timeout.max(Duration::from_secs(30))
 }
 
 /// Whether the text has 1 to `max` ASCII letters, digits or `punctuation`.
@@ -122,8 +111,8 @@ pub fn network_cause(error: &(dyn StdError + 'static)) -> String {
     cause
 }
 
-/// A client with its credentials and connections. After an outage it is replaced, at most once a second, so that
-/// corrected credentials and a changed address take effect without a restart.
+/// A client with its connections, but not its credentials. After an outage it is replaced, at most once a second, so that
+/// a changed address takes effect without a restart.
 pub struct Session<C> {
     /// The client.
     pub client: C,

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::time::UNIX_EPOCH;
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use posthaste::{Error, Record};
 
 use crate::metadata::{Header, aggregate_key};
@@ -43,7 +44,7 @@ impl CloudEvents {
         is_enabled.then(|| Self::new(source.as_deref().unwrap_or(DEFAULT_SOURCE))).transpose()
     }
 
-    /// The attributes of a record other than `datacontenttype`, without prefix or encoding.
+    /// The attributes of a record other than `datacontenttype`, without prefix, as valid [strings](Self::string).
     pub fn attributes<'a>(&'a self, record: &'a Record) -> Vec<Header<'a>> {
         let mut attributes = vec![
             ("specversion", Cow::Borrowed("1.0")),
@@ -62,6 +63,56 @@ impl CloudEvents {
         for name in ["traceparent", "tracestate"] {
             attributes.extend(record.headers.get(name).map(|value| (name, value.as_str().into())));
         }
-        attributes
+        attributes.into_iter().map(|(name, value)| (name, Self::string(value))).collect()
+    }
+
+    /// Text as the value of an attribute. If it has a [forbidden](Self::forbids) character, those and `%` are
+    /// percent-encoded. A strict receiver would refuse the event otherwise.
+    pub fn string<'a>(text: impl Into<Cow<'a, str>>) -> Cow<'a, str> {
+        let text = text.into();
+        if !text.contains(Self::forbids) {
+            return text;
+        }
+        let mut valid = String::new();
+        for character in text.chars() {
+            if character == '%' || Self::forbids(character) {
+                valid.extend(utf8_percent_encode(character.encode_utf8(&mut [0; 4]), NON_ALPHANUMERIC));
+            } else {
+                valid.push(character);
+            }
+        }
+        valid.into()
+    }
+
+    /// Whether a character is a control character or a Unicode noncharacter, which no attribute may contain.
+    pub fn forbids(character: char) -> bool {
+        character.is_control()
+            || matches!(character, '\u{fdd0}'..='\u{fdef}')
+            || u32::from(character) & 0xfffe == 0xfffe
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use posthaste::Key;
+    use posthaste_testkit::broker::with_header;
+
+    use super::*;
+
+    #[test]
+    fn no_attribute_has_a_forbidden_character() {
+        let text = "5%\n\t\u{7f}\u{85}\u{fdd0}\u{1ffff}é";
+        let record = Record {
+            event_type: text.into(),
+            aggregate: Key::new("t", text),
+            idempotency_key: Some(text.into()),
+            ..with_header("tracestate", text)
+        };
+        let events = CloudEvents::new("/s").unwrap();
+        let encoded = "5%25%0A%09%7F%C2%85%EF%B7%90%F0%9F%BF%BFé";
+        let names = events.attributes(&record).into_iter().filter(|(_, value)| value.ends_with(encoded));
+        let names: Vec<_> = names.map(|(name, _)| name).collect();
+        assert_eq!(names, ["id", "type", "subject", "partitionkey", "tracestate"]);
+        assert_eq!(CloudEvents::string("5% é \u{fffd}"), "5% é \u{fffd}");
     }
 }

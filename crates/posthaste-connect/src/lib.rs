@@ -9,14 +9,20 @@
 #[doc(hidden)]
 pub mod cloud;
 mod cloud_events;
+#[cfg(feature = "command")]
+#[doc(hidden)]
+pub mod command;
 mod connection_string;
 mod content_type;
+#[doc(hidden)]
+pub mod credentials;
 mod encoding;
 mod endpoint;
 #[doc(hidden)]
 pub mod files;
 mod grace;
 mod keywords;
+pub mod kind;
 mod lazy_connection;
 pub mod metadata;
 mod overrides;
@@ -47,6 +53,8 @@ pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;
 pub use overrides::Overrides;
 pub use parameters::{Parameters, choose};
+#[doc(hidden)]
+pub use parameters::{SetSome, same as is_same_name};
 pub use proxy::Proxy;
 #[doc(hidden)]
 pub use proxy::ProxyServer;

@@ -180,6 +180,12 @@ impl Parameters {
     }
 }
 
+impl<'a, V: Into<String>> FromIterator<(&'a str, V)> for Parameters {
+    fn from_iter<I: IntoIterator<Item = (&'a str, V)>>(pairs: I) -> Self {
+        Self(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect())
+    }
+}
+
 /// Looks up the value of parameter `name` in `choices`, regardless of case, `-` and `_`.
 ///
 /// # Errors
@@ -191,7 +197,37 @@ pub fn choose<T: Copy>(name: &str, value: &str, choices: &[(&str, T)]) -> Result
     })
 }
 
-fn same(left: &str, right: &str) -> bool {
+/// Lets a parser apply the typed setters of its options, so that each value is validated in one place.
+pub trait SetSome: Sized {
+    /// Calls `setter` if there is a value.
+    #[must_use]
+    fn set_some<T>(self, value: Option<T>, setter: impl FnOnce(Self, T) -> Self) -> Self {
+        match value {
+            Some(value) => setter(self, value),
+            None => self,
+        }
+    }
+
+    /// As [`set_some`](Self::set_some), for a setter that validates.
+    ///
+    /// # Errors
+    /// That of the setter.
+    fn try_set_some<T, E>(
+        self,
+        value: Option<T>,
+        setter: impl FnOnce(Self, T) -> Result<Self, E>,
+    ) -> Result<Self, E> {
+        match value {
+            Some(value) => setter(self, value),
+            None => Ok(self),
+        }
+    }
+}
+
+impl<T> SetSome for T {}
+
+/// Whether two names are equal regardless of case, `-` and `_`.
+pub fn same(left: &str, right: &str) -> bool {
     fn folded(text: &str) -> impl Iterator<Item = u8> {
         text.bytes().filter(|byte| !b"-_".contains(byte)).map(|byte| byte.to_ascii_lowercase())
     }

@@ -20,7 +20,7 @@ use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use self::admission::{Admission, Class};
-pub use self::password::PasswordProvider;
+pub use self::password::{Login, PasswordProvider};
 pub use self::source::{Source, Target, read_url};
 
 /// A call that fails after this long has stalled. It is less than the lock timeouts of shared pools.

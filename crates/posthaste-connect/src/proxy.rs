@@ -31,10 +31,13 @@ const BYPASS_VARIABLES: [&str; 2] = ["no_proxy", "NO_PROXY"];
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Proxy {
-    http: Option<ProxyServer>,
-    https: Option<ProxyServer>,
+    http: Option<Choice>,
+    https: Option<Choice>,
     bypass: Bypass,
 }
+
+/// A server, or why the variable that names it is unusable. That matters only if a request needs it.
+type Choice = Result<ProxyServer, String>;
 
 impl Proxy {
     /// Connects directly, whatever the environment says.
@@ -48,31 +51,34 @@ impl Proxy {
     /// # Errors
     /// The URL is malformed, or has another scheme such as `socks5`.
     pub fn from_url(url: &str) -> Result<Self, Error> {
-        let server = ProxyServer::parse(url).map_err(|cause| invalid(format!("invalid proxy: {cause}")))?;
-        Ok(Self { http: Some(server.clone()), https: Some(server), bypass: Bypass::default() })
+        let server =
+            ProxyServer::parse(url, None).map_err(|cause| invalid(format!("invalid proxy: {cause}")))?;
+        Ok(Self { http: Some(Ok(server.clone())), https: Some(Ok(server)), bypass: Bypass::default() })
     }
 
-    /// Reads `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` now. Their lowercase forms take precedence.
+    /// Reads `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` now. Their lowercase forms take precedence. A proxy without a
+    /// scheme uses plain HTTP, by default on port 80.
     ///
     /// # Errors
-    /// A variable holds a URL that [`from_url`](Self::from_url) refuses.
+    /// None. An unusable variable, such as a SOCKS proxy, fails only the publishers that would use it.
     pub fn from_env() -> Result<Self, Error> {
-        Self::from_variables(read_variable)
+        Ok(Self::from_variables(read_variable))
     }
 
-    fn from_variables(read: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+    fn from_variables(read: impl Fn(&str) -> Option<String>) -> Self {
         let server = |names| {
-            let parse = |(name, url): (&str, String)| {
-                ProxyServer::parse(&url).map_err(|cause| invalid(format!("invalid proxy in {name}: {cause}")))
-            };
-            first_set(names, &read).map(parse).transpose()
+            let (name, url) = first_set(names, &read)?;
+            Some(
+                ProxyServer::parse(&url, Some(80))
+                    .map_err(|cause| format!("invalid proxy in {name}: {cause}")),
+            )
         };
         let bypass = first_set(BYPASS_VARIABLES, &read).map(|(_, list)| Bypass::parse(&list));
-        Ok(Self {
-            http: server(HTTP_VARIABLES)?,
-            https: server(HTTPS_VARIABLES)?,
+        Self {
+            http: server(HTTP_VARIABLES),
+            https: server(HTTPS_VARIABLES),
             bypass: bypass.unwrap_or_default(),
-        })
+        }
     }
 
     /// Takes a destination's `proxy` or `proxy_file`.
@@ -102,22 +108,23 @@ impl Proxy {
         chosen.cloned().unwrap_or_default()
     }
 
-    /// Its distinct servers.
+    /// Its distinct, usable servers.
     #[doc(hidden)]
     pub fn servers(&self) -> impl Iterator<Item = &ProxyServer> {
-        self.http.iter().chain(self.https.iter().filter(|https| self.http.as_ref() != Some(https)))
+        self.http.iter().chain(self.https.iter().filter(|https| self.http.as_ref() != Some(https))).flatten()
     }
 
-    /// The server for a request to a URL without credentials, or `None` if it is sent directly.
+    /// The server for a request to a URL without credentials, or `None` if it is sent directly. It fails if the variable
+    /// for that URL is unusable.
     #[doc(hidden)]
-    pub fn server_for(&self, url: &str) -> Option<&ProxyServer> {
-        let (scheme, rest) = split_scheme(url)?;
-        let (server, default_port) =
+    pub fn server_for(&self, url: &str) -> Result<Option<&ProxyServer>, Error> {
+        let Some((scheme, rest)) = split_scheme(url) else { return Ok(None) };
+        let (choice, default_port) =
             if scheme.eq_ignore_ascii_case("https") { (&self.https, 443) } else { (&self.http, 80) };
         let address = rest.split(['/', '?']).next().and_then(split_port);
         let is_direct =
             address.is_some_and(|(host, port)| self.bypass.matches(host, port.unwrap_or(default_port)));
-        server.as_ref().filter(|_| !is_direct)
+        choice.as_ref().filter(|_| !is_direct).map(Result::as_ref).transpose().map_err(invalid)
     }
 }
 
@@ -152,7 +159,7 @@ fn first_set(
 mod tests {
     use super::*;
 
-    fn from_variables(variables: &[(&str, &str)]) -> Result<Proxy, Error> {
+    fn from_variables(variables: &[(&str, &str)]) -> Proxy {
         Proxy::from_variables(|name| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned()))
     }
 
@@ -165,16 +172,37 @@ mod tests {
             ("HTTPS_PROXY", "http://secure:2"),
             ("NO_PROXY", "internal,example.com:443"),
         ]);
-        let proxy = proxy.unwrap();
         for (url, expected) in [
             ("http://example.com/a", Some("lower:1")),
             ("https://example.org?a", Some("secure:2")),
             ("https://example.com", None),
             ("http://shop.internal:8080/", None),
         ] {
-            assert_eq!(proxy.server_for(url).map(ToString::to_string).as_deref(), expected, "{url}");
+            assert_eq!(proxy.server_for(url).unwrap().map(ToString::to_string).as_deref(), expected, "{url}");
         }
-        assert!(from_variables(&[("HTTP_PROXY", "a:1")]).unwrap().server_for("https://host").is_none());
+        assert!(from_variables(&[("HTTP_PROXY", "a:1")]).server_for("https://host").unwrap().is_none());
+    }
+
+    #[test]
+    fn a_variable_needs_no_scheme_or_port() {
+        for (value, expected) in [("Proxy.corp", "proxy.corp:80"), ("ann:pw@10.0.0.1/", "10.0.0.1:80")] {
+            let proxy = from_variables(&[("HTTPS_PROXY", value)]);
+            assert_eq!(proxy.server_for("https://host").unwrap().unwrap().to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn an_unusable_variable_fails_only_the_requests_that_need_it() {
+        let proxy = from_variables(&[
+            ("HTTP_PROXY", "socks5://ann:s3cret@host"),
+            ("HTTPS_PROXY", "secure:1"),
+            ("NO_PROXY", "internal"),
+        ]);
+        assert!(proxy.server_for("https://shop").unwrap().is_some());
+        assert!(proxy.server_for("http://internal").unwrap().is_none());
+        let error = proxy.server_for("http://shop").unwrap_err().to_string();
+        assert!(error.contains("HTTP_PROXY: the scheme socks5"), "{error}");
+        assert!(!format!("{error} {proxy:?}").contains("s3cret"));
     }
 
     #[test]
@@ -193,8 +221,6 @@ mod tests {
             let error = text.parse::<Proxy>().unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains("s3cret"), "{text}: {error}");
         }
-        let error = from_variables(&[("HTTPS_PROXY", "socks5://host")]).unwrap_err().to_string();
-        assert!(error.contains("HTTPS_PROXY: the scheme socks5"), "{error}");
     }
 
     #[test]
@@ -206,8 +232,8 @@ mod tests {
             (r"http://corp\ann:a%40b@c/d#@proxy:3128", "http://corp%5Cann:a%40b%40c%2Fd%23@proxy:3128"),
         ] {
             let proxy: Proxy = text.parse().unwrap();
-            assert_eq!(proxy.server_for("http://localhost").unwrap().url().expose(), expected);
+            assert_eq!(proxy.server_for("http://localhost").unwrap().unwrap().url().expose(), expected);
         }
-        assert!(" None".parse::<Proxy>().unwrap().server_for("http://host").is_none());
+        assert!(" None".parse::<Proxy>().unwrap().server_for("http://host").unwrap().is_none());
     }
 }

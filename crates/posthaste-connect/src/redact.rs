@@ -9,7 +9,7 @@ const HTTP_SCHEMES: &str = "http https";
 /// Schemes in which a user name without a password is a token.
 const TOKEN_SCHEMES: &str = "nats tls redis rediss valkey valkeys";
 const SECRET_SUFFIXES: &str = "password passwd pwd pass passphrase secret token apikey api_key api-key authorization \
-    signature sig seed nkey jwt credentials creds .pem jaas.config oauthbearer.config \
+    signature sig seed nkey jwt assertion credentials creds .pem jaas.config oauthbearer.config \
     accesskey access_key access-key proxy";
 
 /// Replaces the secrets in URLs, Go DSNs and `keyword=value` strings with `***`. Where the end of a secret is

@@ -8,13 +8,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{BatchOutcome, Batching, Error, FailureClass, PublishError, Publisher, Record, async_trait};
+use posthaste::{
+    BatchOutcome, Batching, Error, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress,
+    async_trait,
+};
 
-use self::generations::Generations;
+use self::generations::{Generation, Generations};
 pub use self::refusals::Unauthorized;
 use self::watcher::Watcher;
 use crate::files::Snapshot;
-use crate::secret::Secret;
 
 /// The maximum number of publishers that one publish is tried with.
 const MAX_TRIES: usize = 4;
@@ -28,7 +30,7 @@ const MAX_TRIES: usize = 4;
 ///
 /// If a file is missing or empty, or the factory fails, the current publisher stays and a warning is logged. A replaced
 /// publisher is kept until its successor has published a record, and takes the records that the successor fails. Then it
-/// is dropped, after its last publish has ended.
+/// is [closed](Publisher::close) and dropped, after its last publish has ended.
 ///
 /// The relay keeps the [`batching`](Publisher::batching) and the [`latency_limit`](Publisher::latency_limit) of the first
 /// publisher. Give it a publish timeout of twice the publisher's own, which leaves time for a repeat.
@@ -68,14 +70,14 @@ impl<P: Publisher> ReloadingPublisher<P> {
     /// # Errors
     /// The factory fails, or there is no Tokio runtime.
     pub fn new(factory: impl Fn() -> Result<P, Error> + Send + Sync + 'static) -> Result<Self, Error> {
-        Self::from_snapshot(&Snapshot::default(), move || Ok((factory()?, None)))
+        Self::from_snapshot(&Snapshot::default(), factory)
     }
 
-    /// As [`new`](Self::new), with files that have been read already, and a factory that also returns the publisher's URL.
+    /// As [`new`](Self::new), with files that have been read already.
     #[doc(hidden)]
     pub fn from_snapshot(
         files: &Snapshot,
-        factory: impl Fn() -> Result<(P, Option<Secret>), Error> + Send + Sync + 'static,
+        factory: impl Fn() -> Result<P, Error> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
         let (created, files) = files.record(&factory);
         let generations = Arc::new(Generations::new(created?));
@@ -87,12 +89,6 @@ impl<P: Publisher> ReloadingPublisher<P> {
     /// The publishers in use, the preferred one first. There is more than one until new files have been accepted.
     pub fn publishers(&self) -> Vec<Arc<P>> {
         self.generations.in_use()
-    }
-
-    /// The URL of the preferred publisher.
-    #[doc(hidden)]
-    pub fn url(&self) -> Option<Secret> {
-        self.generations.preferred().url.clone()
     }
 
     /// Stops watching the files. Returns every publisher that has not been dropped yet, for the caller to close.
@@ -126,11 +122,16 @@ impl<P: Publisher> ReloadingPublisher<P> {
             // A server that finds fault with a message is working, so the one that it replaces must not get the message.
             let blames_message = error.class() == FailureClass::Failed && error.scope().is_none();
             failures.push((generation.number, outcome));
+            let first = match request {
+                Request::One(record) => Some(record),
+                Request::Batch(records) => records.first(),
+            };
+            let server = |of: &Generation<P>| of.publisher.trace_address(first?).server;
             let untried = self.generations.newest_except(|other| {
                 failures.iter().any(|it| it.0 == other.number)
                     || blames_message
                         && other.number < generation.number
-                        && other.server() != generation.server()
+                        && server(other) != server(&generation)
             });
             match untried {
                 Some(next) if failures.len() < MAX_TRIES => generation = next,
@@ -195,6 +196,25 @@ impl<P: Publisher> Publisher for ReloadingPublisher<P> {
             first_error.get_or_insert(error);
         }
         first_error.map_or(Ok(()), Err)
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.generations.preferred().publisher.diagnose().await
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        let faults: Option<Vec<_>> = self.publishers().iter().map(Publisher::known_fault).collect();
+        faults?.into_iter().next()
+    }
+
+    async fn close(&self) {
+        for publisher in self.stop() {
+            publisher.close().await;
+        }
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        self.generations.preferred().publisher.trace_address(record)
     }
 
     fn revision(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use posthaste::{Error, PublishError, Record};
+use posthaste::{Error, PublishError, Record, TraceAddress};
 
 use crate::invalid;
 
@@ -126,13 +126,25 @@ impl Template {
         if self.as_literal().is_some() { None } else { self.render(record).ok() }
     }
 
+    /// The name of the result in a trace. That is the template itself if it has a header, an aggregate id or a message id,
+    /// because their values are unbounded or private.
+    pub fn trace_address(&self, record: &Record) -> TraceAddress {
+        let is_shown = |part: &Part| {
+            matches!(part, Part::Text(_) | Part::EventType | Part::AggregateType | Part::Outbox)
+        };
+        if self.parts.iter().all(is_shown) {
+            return TraceAddress::named(self.render(record).unwrap_or_default());
+        }
+        let mut address = TraceAddress::named(self.parts.iter().map(Part::source).collect::<String>());
+        address.is_template = true;
+        address
+    }
+
     /// The template with the placeholders of the key and the id turned into text, if it has any.
     #[doc(hidden)]
     pub fn without_key(&self) -> Option<Self> {
         let part = |part: &Part| match part {
-            Part::AggregateId => Part::Text("{aggregate_id}".to_owned()),
-            Part::Id => Part::Text("{id}".to_owned()),
-            Part::MessageId => Part::Text("{message_id}".to_owned()),
+            Part::AggregateId | Part::Id | Part::MessageId => Part::Text(part.source()),
             other => other.clone(),
         };
         Some(Self { setting: self.setting, parts: self.parts.iter().map(part).collect() })
@@ -191,6 +203,21 @@ impl Template {
 }
 
 impl Part {
+    /// The part as it is written in a template.
+    fn source(&self) -> String {
+        let field = match self {
+            Self::Text(text) => return text.replace('{', "{{").replace('}', "}}"),
+            Self::Header(name) | Self::HiddenHeader(name) => return format!("{{header.{name}}}"),
+            Self::EventType => "event_type",
+            Self::AggregateType => "aggregate_type",
+            Self::AggregateId => "aggregate_id",
+            Self::Id => "id",
+            Self::MessageId => "message_id",
+            Self::Outbox => "outbox",
+        };
+        format!("{{{field}}}")
+    }
+
     fn field(name: &str) -> Option<Self> {
         Some(match name {
             "event_type" => Self::EventType,

@@ -40,23 +40,36 @@ fn attributes(record: &Record, cloud_events: &CloudEvents) -> Map<String, Value>
         set("id", record.id.to_string().into());
     }
     if let Some(content_type) = content_type(record) {
-        set("datacontenttype", content_type.into());
+        set("datacontenttype", CloudEvents::string(content_type).into());
     }
     set("outboxattempt", i32::try_from(record.attempt()).unwrap_or(i32::MAX).into());
     if let Some(aggregate_type) = metadata::aggregate_type(record) {
-        set("outboxaggregatetype", aggregate_type.into());
+        set("outboxaggregatetype", CloudEvents::string(aggregate_type).into());
     }
     if let Some(name) = record.outbox_if_several() {
-        set("outboxname", name.into());
+        set("outboxname", CloudEvents::string(name).into());
     }
     if record.payload.is_none() {
         set("outboxtombstone", true.into());
     }
     // Most header names are not valid attribute names, and an attribute cannot be an object.
     if !record.headers.is_empty() {
-        set("outboxheaders", Value::from_iter(record.headers.clone()).to_string().into());
+        set("outboxheaders", escape_forbidden(&Value::from_iter(record.headers.clone()).to_string()).into());
     }
     attributes
+}
+
+/// Escapes the characters that JSON allows in a string, but CloudEvents does not. The result parses to the same value.
+fn escape_forbidden(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        if CloudEvents::forbids(character) {
+            escaped.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }
 
 /// The record's content type, or else its header of that name.

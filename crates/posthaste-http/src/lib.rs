@@ -22,6 +22,7 @@ mod event;
 mod failure;
 mod handshake;
 mod headers;
+mod kind;
 mod oauth;
 mod options;
 mod publisher;
@@ -29,7 +30,10 @@ mod signature;
 mod target;
 mod transport;
 
+pub use kind::KIND;
 pub use oauth::OAuthOptions;
+#[doc(hidden)]
+pub use oauth::TokenEndpoint;
 pub use options::HttpOptions;
 pub use posthaste_connect::{CloudEvents, Parameters, Proxy, Secret, TlsOptions};
 pub use publisher::HttpPublisher;

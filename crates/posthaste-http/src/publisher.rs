@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use posthaste::{
     BatchOutcome, Batching, Clock, Error, MAX_DELAY, PublishError, Publisher, Record, SystemClock,
-    async_trait,
+    TraceAddress, async_trait,
 };
 use posthaste_connect::{Proxy, TlsOptions, invalid};
 use reqwest::header::{AUTHORIZATION, HeaderMap};
@@ -14,7 +14,7 @@ use reqwest::{Body, RequestBuilder, Response, StatusCode, Url};
 
 use crate::batch::{self, Batch, Batcher};
 use crate::headers::Headers;
-use crate::oauth::{Token, TokenCache, TokenEndpoint};
+use crate::oauth::{TokenEndpoint, Tokens, authorize};
 use crate::options::HttpOptions;
 use crate::target::Target;
 use crate::transport::{Network, Transport};
@@ -37,7 +37,7 @@ struct Inner {
     headers: Headers,
     batcher: Option<Batcher>,
     transport: Transport,
-    tokens: Option<Arc<TokenCache>>,
+    tokens: Option<Tokens>,
 }
 
 impl HttpPublisher {
@@ -75,7 +75,7 @@ impl HttpPublisher {
             return Err(invalid("ca_file, cert_file and key_file need an https:// URL"));
         }
         let headers = Headers::new(&options, transport.forwarder().is_some())?;
-        let (batcher, tokens) = (Batcher::new(&options, &target, &headers)?, endpoint.map(TokenCache::new));
+        let (batcher, tokens) = (Batcher::new(&options, &target, &headers)?, endpoint.map(Tokens::new));
         Ok(Self(Arc::new(Inner { options, target, headers, batcher, transport, tokens })))
     }
 
@@ -86,7 +86,7 @@ impl HttpPublisher {
     /// The reason why the endpoint is unavailable.
     pub async fn connected(&self) -> Result<(), PublishError> {
         if let Some(tokens) = &self.0.tokens {
-            tokens.get().await?;
+            tokens.cache.get().await?;
         }
         self.0.transport.probe().await
     }
@@ -136,21 +136,20 @@ impl HttpPublisher {
     async fn send_with_token(
         &self,
         request: RequestBuilder,
-        tokens: &Arc<TokenCache>,
+        Tokens { cache: tokens, .. }: &Tokens,
     ) -> Result<Response, PublishError> {
-        // Unlike `header`, `headers` replaces a message's own `Authorization`.
-        let authorize = |request: RequestBuilder, token: &Token| {
-            request.headers(HeaderMap::from_iter([(AUTHORIZATION, token.authorization.clone())]))
-        };
         let is_refused = |response: &Response| response.status() == StatusCode::UNAUTHORIZED;
         let (token, repeat) = (tokens.get().await?, request.try_clone());
         let response = self.send(authorize(request, &token)).await?;
         let Some(repeat) = repeat.filter(|_| is_refused(&response)) else { return Ok(response) };
-        let Some(token) = tokens.renew(&token).await? else { return Ok(response) };
+        if !tokens.discard(&token) {
+            return Ok(response);
+        }
         drop(response);
+        let token = tokens.get().await?;
         let response = self.send(authorize(repeat, &token)).await?;
         if !is_refused(&response) {
-            tokens.renewal_helped();
+            tokens.accepted();
         }
         Ok(response)
     }
@@ -214,8 +213,16 @@ impl Publisher for HttpPublisher {
         self.connected().await
     }
 
+    fn trace_address(&self, _record: &Record) -> TraceAddress {
+        // The path is often a credential.
+        let url = &self.0.target.url;
+        let (host, port) =
+            (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
+        TraceAddress::named(format!("{host}:{port}")).server(host, port)
+    }
+
     fn timeout_error(&self) -> PublishError {
-        let waiting = self.0.tokens.as_ref().and_then(|tokens| tokens.timeout_error());
+        let waiting = self.0.tokens.as_ref().and_then(Tokens::timeout_error);
         waiting.unwrap_or_else(|| self.0.transport.timed_out())
     }
 }

@@ -45,7 +45,7 @@ struct Route {
 impl Transport {
     /// Creates a transport for the origin of a URL without credentials.
     pub(crate) fn new(url: &Url, network: &Network<'_>) -> Result<Self, Error> {
-        let proxy = network.proxy.server_for(url.as_str()).cloned();
+        let proxy = network.proxy.server_for(url.as_str())?.cloned();
         let uses_tls = url.scheme() == "https" || proxy.as_ref().is_some_and(|proxy| proxy.uses_tls);
         let route = Route {
             url: url.clone(),
@@ -93,7 +93,9 @@ impl Transport {
         let connect = handshake::check(url, proxy.as_ref(), tls.as_ref());
         match timeout(*connect_timeout.min(request_timeout), connect).await {
             Ok(result) => result.map_err(|error| self.outage(error)),
-            Err(_) => Err(PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT))),
+            Err(_) => {
+                Err(PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)).with_timeout())
+            }
         }
     }
 
@@ -110,7 +112,9 @@ impl Transport {
     /// request's fault.
     pub(crate) fn classify(&self, error: reqwest::Error) -> PublishError {
         match (error.is_connect(), error.is_timeout()) {
-            (true, true) => PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)),
+            (true, true) => {
+                PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)).with_timeout()
+            }
             (false, true) => self.timed_out(),
             (true, false) => self.outage(error.without_url()),
             (false, false) => failure::after_connecting(self.outage(error.without_url())),
@@ -118,7 +122,7 @@ impl Transport {
     }
 
     pub(crate) fn timed_out(&self) -> PublishError {
-        failure::after_connecting(PublishError::unavailable(self.annotate(failure::TIMED_OUT)))
+        failure::after_connecting(PublishError::unavailable(self.annotate(failure::TIMED_OUT)).with_timeout())
     }
 
     fn outage(&self, error: impl StdError + Send + Sync + 'static) -> PublishError {

@@ -7,13 +7,16 @@
 //! use posthaste::Relay;
 //! use posthaste_kafka::{KafkaOptions, KafkaPublisher};
 //!
-//! let publisher = KafkaPublisher::new(KafkaOptions::from_url("kafka://localhost:9092?topic=events")?);
+//! let publisher = KafkaPublisher::new(KafkaOptions::new("kafka://localhost:9092", "events")?);
 //! Relay::builder(store).publisher(publisher.clone()).build()?.drain().await?;
 //! publisher.close().await;
 //! # Ok(())
 //! # }
 //! ```
 
+mod bearer;
+mod kind;
+mod login;
 mod message;
 mod options;
 mod partitioner;
@@ -23,6 +26,11 @@ mod publisher;
 mod route;
 mod topics;
 
+pub use bearer::OAuthBearer;
+pub use kind::KIND;
+pub use message::KeyFormat;
 pub use options::KafkaOptions;
-pub use posthaste_connect::Parameters;
+pub use posthaste_connect::{CloudEvents, Parameters, Proxy, Secret, TlsOptions};
+pub use posthaste_http::OAuthOptions;
+pub use properties::SaslMechanism;
 pub use publisher::KafkaPublisher;

@@ -9,17 +9,21 @@ const TOPIC_RULE: &str = "use 1 to 249 ASCII letters, digits, dots, underscores 
 #[derive(Debug, Clone)]
 pub(crate) struct Mapping {
     pub(crate) topic: Template,
-    key: Option<Template>,
-    key_format: KeyFormat,
+    pub(crate) key: Option<Template>,
+    pub(crate) key_format: KeyFormat,
     is_debezium: bool,
-    cloud_events: Option<CloudEvents>,
+    pub(crate) cloud_events: Option<CloudEvents>,
 }
 
 /// The encodings of Kafka Connect's converters. The encoded bytes choose the partition.
-#[derive(Debug, Clone, Copy)]
-enum KeyFormat {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeyFormat {
+    /// `StringConverter`: the text itself.
     String,
+    /// `JsonConverter` with `schemas.enable=false`: a JSON string.
     Json,
+    /// `JsonConverter`: a JSON object with the schema.
     JsonSchema,
 }
 
@@ -33,17 +37,13 @@ impl Mapping {
         let Some(topic) = parameters.take("topic") else {
             return Err(invalid("topic is required, as in kafka://host:9092?topic=events"));
         };
-        let topic = Template::parse("topic", &topic)?;
-        if !is_valid_topic(&topic.sample()) {
-            return Err(invalid(format!("invalid topic: {TOPIC_RULE}")));
-        }
         let formats = [
             ("string", KeyFormat::String),
             ("json", KeyFormat::Json),
             ("json_schema", KeyFormat::JsonSchema),
         ];
         Ok(Self {
-            topic,
+            topic: parse_topic(&topic)?,
             key: parameters.take("key").map(|key| Template::parse("key", &key)).transpose()?,
             key_format: parameters.take_choice("key_format", &formats)?.unwrap_or(KeyFormat::String),
             is_debezium,
@@ -97,6 +97,12 @@ impl Mapping {
         }
         Ok(record.headers.iter().fold(headers, |headers, (name, value)| add(headers, name, value)))
     }
+}
+
+pub(crate) fn parse_topic(template: &str) -> Result<Template, Error> {
+    Some(Template::parse("topic", template)?)
+        .filter(|topic| is_valid_topic(&topic.sample()))
+        .ok_or_else(|| invalid(format!("invalid topic: {TOPIC_RULE}")))
 }
 
 fn is_valid_topic(topic: &str) -> bool {

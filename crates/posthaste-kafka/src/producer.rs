@@ -2,17 +2,28 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use posthaste_connect::Secret;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext, Message};
 use tokio::sync::oneshot;
 
+const TOKEN_START_CHARS: usize = 12;
+
 pub(crate) type Producer = ThreadedProducer<Context>;
 
 /// Passes on delivery reports. It also keeps the last connection error, because a report only says "timed out".
 #[derive(Clone, Default)]
-pub(crate) struct Context(Arc<Mutex<Option<ConnectionError>>>);
+pub(crate) struct Context(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    last_error: Option<ConnectionError>,
+    was_login_refused: bool,
+    /// The start of the OAUTHBEARER token.
+    token_start: Option<String>,
+}
 
 #[derive(Clone)]
 pub(crate) struct ConnectionError {
@@ -24,17 +35,34 @@ pub(crate) struct ConnectionError {
 impl Context {
     /// The last error since the last delivery.
     pub(crate) fn last_error(&self) -> Option<ConnectionError> {
-        self.lock().clone()
+        self.lock().last_error.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<ConnectionError>> {
+    /// Whether a broker has refused a login since the last call.
+    pub(crate) fn take_refusal(&self) -> bool {
+        std::mem::take(&mut self.lock().was_login_refused)
+    }
+
+    /// Keeps a token out of reasons and logs, even if a broker quotes it and librdkafka truncates that.
+    pub(crate) fn hide(&self, token: &Secret) {
+        self.lock().token_start = Some(token.expose().chars().take(TOKEN_START_CHARS).collect());
+    }
+
+    fn without_token(&self, text: &str) -> String {
+        match self.lock().token_start.as_ref().and_then(|start| text.split_once(start)) {
+            Some((before, _)) => format!("{before}***"),
+            None => text.to_owned(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ClientContext for Context {
     fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
-        tracing::debug!(facility, "librdkafka: {message}");
+        tracing::debug!(facility, "librdkafka: {}", self.without_token(message));
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
@@ -44,8 +72,10 @@ impl ClientContext for Context {
             code => matches!(code, RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SSL),
         };
         // The timing at the end would make each occurrence a different reason.
-        let text = reason.rsplit_once(" (after ").map_or(reason, |(text, _)| text).to_owned();
-        *self.lock() = Some(ConnectionError { text, is_security });
+        let text = self.without_token(reason.rsplit_once(" (after ").map_or(reason, |(text, _)| text));
+        let mut state = self.lock();
+        state.last_error = Some(ConnectionError { text, is_security });
+        state.was_login_refused |= code(&error) == RDKafkaErrorCode::Authentication;
     }
 }
 
@@ -58,7 +88,7 @@ impl ProducerContext for Context {
             // after a producer's first write to a partition, where brokers accept any sequence number.
             Ok(message) if message.offset() < 0 => Err(RDKafkaErrorCode::Inconsistent),
             Ok(_) => {
-                *self.lock() = None;
+                self.lock().last_error = None;
                 Ok(())
             }
             Err((error, _)) => Err(code(error)),

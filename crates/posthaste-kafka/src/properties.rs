@@ -9,6 +9,8 @@ use posthaste::Error;
 use posthaste_connect::{Parameters, Secret, TlsOptions, decode_text, files, invalid, watch_file};
 use rdkafka::ClientConfig;
 
+use crate::bearer::NEEDS_SOURCE;
+
 const DEFAULTS: [(&str, &str); 7] = [
     ("acks", "all"),
     ("enable.idempotence", "true"),
@@ -39,13 +41,27 @@ const PEM_FILES: [(&str, &str); 3] = [
     ("ssl.key.location", "ssl.key.pem"),
 ];
 
-const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const OAUTHBEARER: &str = "OAUTHBEARER";
+const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER];
+
+/// A SASL mechanism with a user name and a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SaslMechanism {
+    /// `PLAIN`, which sends the password. Use it with TLS.
+    Plain,
+    /// `SCRAM-SHA-256`.
+    ScramSha256,
+    /// `SCRAM-SHA-512`.
+    ScramSha512,
+}
 
 /// The properties that follow from the user's settings.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Properties {
     values: BTreeMap<String, Secret>,
     message_timeout_ms: Option<NonZeroU32>,
+    uses_tls: bool,
 }
 
 impl Properties {
@@ -57,32 +73,69 @@ impl Properties {
         for (name, value) in parameters.take_matching(is_property) {
             properties.pass_through(name.strip_prefix("properties.").unwrap_or(&name), value)?;
         }
-        let protocol =
-            properties.values.get("security.protocol").map(|value| value.expose().to_ascii_lowercase());
         let has_ca = parameters.get("ca_file").is_some() || properties.values.contains_key("ssl.ca.location");
         let uses_tls = parameters.take_bool("tls")?.unwrap_or(has_ca)
             || scheme_has_tls
-            || protocol.as_ref().is_some_and(|protocol| protocol.ends_with("ssl"));
-        properties.take_tls(parameters, uses_tls)?;
-        if files::is_recording() {
-            properties.record_files()?;
+            || properties.lowercase("security.protocol").is_some_and(|protocol| protocol.ends_with("ssl"));
+        if let Some(tls) = TlsOptions::take_from(parameters, uses_tls)? {
+            properties.set_tls(&tls)?;
         }
-        let required = match (properties.take_sasl(parameters)?, uses_tls) {
-            (false, false) => "plaintext",
-            (false, true) => "ssl",
-            (true, false) => "sasl_plaintext",
-            (true, true) => "sasl_ssl",
-        };
-        if protocol.is_some_and(|protocol| protocol != required) {
+        properties.set("sasl.username", parameters.take("user"));
+        properties.set("sasl.password", parameters.take_secret("password")?);
+        let mechanism = parameters.take_choice("sasl_mechanism", &MECHANISMS.map(|name| (name, name)))?;
+        properties.set("sasl.mechanism", mechanism);
+        Ok(properties)
+    }
+
+    /// Checks the settings together, after any of them has changed.
+    pub(crate) fn complete(&mut self, has_tokens: bool) -> Result<(), Error> {
+        if files::is_recording() {
+            self.record_files()?;
+        }
+        if has_tokens || self.values.keys().any(|name| name.starts_with("sasl.")) {
+            let default = if has_tokens { OAUTHBEARER } else { "PLAIN" };
+            self.values.entry("sasl.mechanism".into()).or_insert_with(|| default.into());
+        }
+        let is_bearer =
+            self.lowercase("sasl.mechanism").is_some_and(|name| name.eq_ignore_ascii_case(OAUTHBEARER));
+        let has_password =
+            ["sasl.username", "sasl.password"].iter().any(|name| self.values.contains_key(*name));
+        let has_test_tokens = self.values.contains_key("enable.sasl.oauthbearer.unsecure.jwt");
+        if has_tokens && (!is_bearer || has_password || has_test_tokens) {
+            return Err(invalid(
+                "a token source needs sasl_mechanism=OAUTHBEARER, and excludes user and password",
+            ));
+        }
+        if is_bearer && !has_tokens && !has_test_tokens {
+            return Err(invalid(format!("OAUTHBEARER {NEEDS_SOURCE}")));
+        }
+        if is_bearer {
+            // librdkafka knows no other spelling.
+            self.set("sasl.mechanism", Some(OAUTHBEARER));
+        }
+        let required = self.protocol();
+        if self.lowercase("security.protocol").is_some_and(|protocol| protocol != required) {
             return Err(invalid(format!(
                 "security.protocol conflicts with the TLS settings and credentials, which imply {required}"
             )));
         }
-        properties.set("security.protocol", Some(required));
-        Ok(properties)
+        Ok(())
     }
 
-    fn pass_through(&mut self, mut name: &str, value: String) -> Result<(), Error> {
+    fn protocol(&self) -> &'static str {
+        match (self.values.contains_key("sasl.mechanism"), self.uses_tls) {
+            (false, false) => "plaintext",
+            (false, true) => "ssl",
+            (true, false) => "sasl_plaintext",
+            (true, true) => "sasl_ssl",
+        }
+    }
+
+    fn lowercase(&self, name: &str) -> Option<String> {
+        self.values.get(name).map(|value| value.expose().to_ascii_lowercase())
+    }
+
+    pub(crate) fn pass_through(&mut self, mut name: &str, value: String) -> Result<(), Error> {
         // librdkafka also accepts topic properties with this prefix.
         while let Some(rest) =
             name.strip_prefix("topic.").filter(|rest| !rest.starts_with("metadata.") && *rest != "blacklist")
@@ -102,6 +155,9 @@ impl Properties {
             }
             "transactional.id" | "delivery.report.only.error" => return refuse("is not supported"),
             "bootstrap.servers" => return refuse("is not supported; list the brokers in the URL"),
+            _ if name.starts_with("sasl.oauthbearer.") && name != "sasl.oauthbearer.config" => {
+                return refuse("is not supported; use oauth_token_url, token_file or token_command");
+            }
             "message.timeout.ms" => match value.parse() {
                 Ok(millis) => self.message_timeout_ms = Some(millis),
                 Err(_) => return refuse("must be a positive integer"),
@@ -111,8 +167,16 @@ impl Properties {
         Ok(())
     }
 
-    fn take_tls(&mut self, parameters: &mut Parameters, uses_tls: bool) -> Result<(), Error> {
-        let tls = TlsOptions::take_from(parameters, uses_tls)?.unwrap_or_default();
+    /// Enables TLS.
+    pub(crate) fn set_tls(&mut self, tls: &TlsOptions) -> Result<(), Error> {
+        let mut others = tls.clone();
+        (others.ca_file, others.cert_file, others.key_file) = (None, None, None);
+        if others != TlsOptions::default() {
+            return Err(invalid(
+                "Kafka takes only ca_file, cert_file and key_file; set the rest as ssl.* properties",
+            ));
+        }
+        self.uses_tls = true;
         for (name, path) in [
             ("ssl.ca.location", tls.ca_file.as_ref()),
             ("ssl.certificate.location", tls.cert_file.as_ref()),
@@ -156,17 +220,15 @@ impl Properties {
         Ok(())
     }
 
-    /// Returns whether SASL is used.
-    fn take_sasl(&mut self, parameters: &mut Parameters) -> Result<bool, Error> {
-        self.set("sasl.username", parameters.take("user"));
-        self.set("sasl.password", parameters.take_secret("password")?);
-        let mechanism = parameters.take_choice("sasl_mechanism", &MECHANISMS.map(|name| (name, name)))?;
-        self.set("sasl.mechanism", mechanism);
-        let uses_sasl = self.values.keys().any(|name| name.starts_with("sasl."));
-        if uses_sasl {
-            self.values.entry("sasl.mechanism".into()).or_insert_with(|| "PLAIN".into());
-        }
-        Ok(uses_sasl)
+    pub(crate) fn set_login(&mut self, mechanism: SaslMechanism, user: String, password: Secret) {
+        let name = match mechanism {
+            SaslMechanism::Plain => "PLAIN",
+            SaslMechanism::ScramSha256 => "SCRAM-SHA-256",
+            SaslMechanism::ScramSha512 => "SCRAM-SHA-512",
+        };
+        self.set("sasl.mechanism", Some(name));
+        self.set("sasl.username", Some(user));
+        self.set("sasl.password", Some(password));
     }
 
     fn set(&mut self, name: &str, value: Option<impl Into<Secret>>) {
@@ -194,6 +256,7 @@ impl Properties {
         // A record cannot be withdrawn, so it must expire before the relay sends it again.
         let expiry = self.message_timeout_ms.map_or(u128::MAX, |millis| millis.get().into());
         config.set("message.timeout.ms", expiry.min(millis * 9 / 10).to_string());
+        config.set("security.protocol", self.protocol());
         for (name, value) in &self.values {
             config.set(name, value.expose());
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::FailureScope::Unknown;
-use posthaste::{PublishError, Publisher, Record, async_trait};
+use posthaste::{PublishError, Publisher, Record, TraceAddress, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::producer::{BaseRecord, Producer as _};
@@ -13,6 +13,8 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::KafkaOptions;
+use crate::login::Login;
+use crate::options::DEFAULT_PORT;
 use crate::producer::{self, ConnectionError, Context, Producer};
 use crate::route::Route;
 use crate::topics::Topics;
@@ -45,8 +47,9 @@ pub struct KafkaPublisher(Arc<Shared>);
 struct Shared {
     options: KafkaOptions,
     context: Context,
-    batched: LazyConnection<Producer>,
-    unbatched: LazyConnection<Producer>,
+    login: Option<Arc<Login>>,
+    batched: LazyConnection<Arc<Producer>>,
+    unbatched: LazyConnection<Arc<Producer>>,
     topics: Topics,
     unroutable: UnroutablePolicy,
 }
@@ -62,6 +65,7 @@ impl KafkaPublisher {
     pub fn new(options: KafkaOptions) -> Self {
         Self(Arc::new(Shared {
             unroutable: UnroutablePolicy::new(&options.mapping.topic),
+            login: options.bearer.clone().map(Login::new),
             options,
             context: Context::default(),
             batched: LazyConnection::default(),
@@ -74,8 +78,11 @@ impl KafkaPublisher {
     /// that could create it.
     ///
     /// # Errors
-    /// The TLS handshake or the login fails, or no broker answers within the publish timeout.
+    /// There is no token, the TLS handshake or the login fails, or no broker answers within the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
+        if let Some(login) = &self.0.login {
+            login.ready(self.0.options.publish_timeout).await?;
+        }
         let producer = self.producer(Batching::On).await?;
         // librdkafka's own wait blocks a thread and cannot be cancelled.
         let poll = async {
@@ -98,17 +105,22 @@ impl KafkaPublisher {
     }
 
     async fn producer(&self, batching: Batching) -> Result<Arc<Producer>, PublishError> {
-        let Shared { options, context, batched, unbatched, .. } = &*self.0;
+        let Shared { options, context, login, batched, unbatched, .. } = &*self.0;
         let create = || async move {
             let mut config = options.properties.client_config(options.publish_timeout);
-            config.set("bootstrap.servers", &options.brokers);
+            let brokers: Vec<_> = options.brokers.iter().map(|host| host.address(DEFAULT_PORT)).collect();
+            config.set("bootstrap.servers", brokers.join(","));
             if batching == Batching::Off {
                 config.set("batch.num.messages", "1");
             }
-            producer::create(&config, context.clone())
+            let producer = Arc::new(producer::create(&config, context.clone())?);
+            if let Some(login) = login {
+                tokio::spawn(login.clone().supply(Arc::downgrade(&producer)));
+            }
+            Ok(producer)
         };
         let slot = if batching == Batching::On { batched } else { unbatched };
-        slot.get(producer::is_usable, create).await
+        slot.get(|producer| producer::is_usable(producer), create).await.map(Arc::unwrap_or_clone)
     }
 
     async fn deliver(&self, record: &Record, route: &Route) -> Result<(), PublishError> {
@@ -211,11 +223,18 @@ impl KafkaPublisher {
         let partition =
             route.partition().map(|partition| format!(", partition {partition}")).unwrap_or_default();
         let reason = format!("timed out waiting for the leader of Kafka topic {:?}{partition}", route.name);
-        self.unavailable(reason).with_scope(Unknown)
+        self.unavailable(reason).with_scope(Unknown).with_timeout()
     }
 
     fn unavailable(&self, reason: String) -> PublishError {
-        PublishError::unavailable(match self.0.context.last_error() {
+        let last_error = self.0.context.last_error();
+        // librdkafka reports a repeated refusal only twice a minute.
+        if let Some(login) =
+            self.0.login.as_ref().filter(|_| last_error.as_ref().is_some_and(|error| error.is_security))
+        {
+            login.tokens.doubt();
+        }
+        PublishError::unavailable(match last_error {
             Some(error) => format!("{reason}; last error: {}", error.text),
             None => reason,
         })
@@ -226,7 +245,11 @@ impl KafkaPublisher {
 impl Publisher for KafkaPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = self.0.options.overrides.apply(record)?;
-        let Shared { options, topics, .. } = &*self.0;
+        let Shared { options, topics, login, .. } = &*self.0;
+        // This precedes the timeout, which must outlast a queued record.
+        if let Some(login) = login {
+            login.ready(options.publish_timeout / 2).await?;
+        }
         let route = Route::of(&record, options, topics)?;
         let result = timeout(options.publish_timeout, self.deliver(&record, &route)).await;
         result.unwrap_or_else(|_| Err(self.timed_out(&route)))
@@ -244,8 +267,29 @@ impl Publisher for KafkaPublisher {
         self.connected().await
     }
 
+    async fn close(&self) {
+        Self::close(self).await;
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        let Shared { options, topics, .. } = &*self.0;
+        let first = &options.brokers[0];
+        let address = options
+            .mapping
+            .topic
+            .trace_address(record)
+            .server(&first.name, first.port.unwrap_or(DEFAULT_PORT));
+        match Route::of(record, options, topics).ok().and_then(|route| route.partition()) {
+            Some(partition) => address.attribute("messaging.destination.partition.id", partition.to_string()),
+            None => address,
+        }
+    }
+
     fn timeout_error(&self) -> PublishError {
-        self.unavailable("timed out waiting for Kafka".into())
+        if self.0.login.as_ref().is_some_and(|login| login.tokens.is_waiting()) {
+            return Login::timed_out();
+        }
+        self.unavailable("timed out waiting for Kafka".into()).with_timeout()
     }
 }
 

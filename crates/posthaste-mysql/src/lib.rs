@@ -26,5 +26,5 @@ pub use maintenance::partitions::{PartitionPlan, PartitionReport};
 pub use options::{MySqlOptions, Partition, Payload};
 pub use pool::{MySqlPool, MySqlPools};
 #[doc(inline)]
-pub use posthaste_connect::pool::PasswordProvider;
+pub use posthaste_connect::pool::{Login, PasswordProvider};
 pub use store::MySqlStore;

@@ -44,10 +44,10 @@ impl Connection {
             .map_err(|error| error.to_string())?
             .name("posthaste")
             .custom_inbox_prefix(&options.inbox_prefix)
-            .connection_timeout(options.connect_timeout())
+            .connection_timeout(options.connect_limit())
             .ping_interval(half_timeout.max(Duration::from_secs(1)))
             .request_timeout(None)
-            .max_reconnects(options.servers.len() + EXTRA_RECONNECTS)
+            .max_reconnects(options.hosts.len() + EXTRA_RECONNECTS)
             .event_callback(move |event| {
                 // An error means that the connection was dropped.
                 let _ = sender.send(event);
@@ -61,7 +61,7 @@ impl Connection {
         if options.tls_first {
             connect = connect.tls_first();
         }
-        match connect.connect(options.servers.clone()).await {
+        match connect.connect(options.servers()).await {
             Ok(client) => {
                 Ok(Self { client, events, opened: Instant::now(), is_discarded: AtomicBool::new(false) })
             }
@@ -76,7 +76,7 @@ impl Connection {
                 } else {
                     ""
                 };
-                Err(format!("cannot connect to NATS at {}: {error}{hint}", options.servers.join(",")))
+                Err(format!("cannot connect to NATS at {}: {error}{hint}", options.servers().join(",")))
             }
         }
     }

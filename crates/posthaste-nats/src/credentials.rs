@@ -1,5 +1,7 @@
 //! The ways to log in.
 
+use std::path::{Path, PathBuf};
+
 use async_nats::ConnectOptions;
 use posthaste::Error;
 use posthaste_connect::files::is_recording;
@@ -12,7 +14,7 @@ pub(crate) enum Credentials {
     Token(Secret),
     Nkey(Secret),
     /// The path of a `.creds` file, which holds a JWT and a seed. Without its content, it is read for each connection.
-    File(String, Option<Secret>),
+    File(PathBuf, Option<Secret>),
 }
 
 impl Credentials {
@@ -27,20 +29,23 @@ impl Credentials {
         let others = [
             parameters.take_secret("token")?.map(Self::Token),
             parameters.take_secret("nkey")?.map(Self::Nkey),
-            parameters.take("credentials_file").map(Self::from_file).transpose()?,
+            parameters.take("credentials_file").map(|path| Self::from_file(path.as_ref())).transpose()?,
         ];
         let mut configured = others.into_iter().flatten().chain(login);
         let credentials = configured.next().unwrap_or(Self::None);
         if configured.next().is_some() {
             return Err(invalid("use only one of user and password, token, nkey and credentials_file"));
         }
-        credentials.connect_options()?;
-        Ok(credentials)
+        credentials.checked()
     }
 
-    fn from_file(path: String) -> Result<Self, Error> {
-        let content = is_recording().then(|| read_file(&path)).transpose()?;
-        Ok(Self::File(path, content))
+    pub(crate) fn from_file(path: &Path) -> Result<Self, Error> {
+        let content = is_recording().then(|| read_file(path)).transpose()?;
+        Ok(Self::File(path.to_owned(), content))
+    }
+
+    pub(crate) fn checked(self) -> Result<Self, Error> {
+        self.connect_options().map(|_| self)
     }
 
     pub(crate) fn connect_options(&self) -> Result<ConnectOptions, Error> {
@@ -57,13 +62,13 @@ impl Credentials {
                 let content = content.clone().map_or_else(|| read_file(path), Ok)?;
                 // The client's parser needs the final line break.
                 options.credentials(&format!("{}\n", content.expose())).map_err(|_| {
-                    invalid(format!("credentials_file: {path} does not hold a user JWT and seed"))
+                    invalid(format!("credentials_file: {} does not hold a user JWT and seed", path.display()))
                 })?
             }
         })
     }
 }
 
-fn read_file(path: &str) -> Result<Secret, Error> {
+fn read_file(path: &Path) -> Result<Secret, Error> {
     Secret::from_file(path).map_err(|error| invalid(format!("credentials_file: {error}")))
 }

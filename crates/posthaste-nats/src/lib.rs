@@ -7,7 +7,7 @@
 //! use posthaste::Relay;
 //! use posthaste_nats::{NatsOptions, NatsPublisher};
 //!
-//! let publisher = NatsPublisher::new(NatsOptions::from_url("nats://localhost?subject=events.{event_type}")?);
+//! let publisher = NatsPublisher::new(NatsOptions::new("nats://localhost", "events.{event_type}")?);
 //! Relay::builder(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
@@ -15,12 +15,14 @@
 
 mod connection;
 mod credentials;
+mod kind;
 mod lookup;
 mod message;
 mod options;
 mod publisher;
 mod subject;
 
+pub use kind::KIND;
 pub use options::NatsOptions;
-pub use posthaste_connect::Parameters;
+pub use posthaste_connect::{CloudEvents, Parameters, Secret, TlsOptions};
 pub use publisher::NatsPublisher;

@@ -3,7 +3,7 @@
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::{HeaderMap, HeaderName, HeaderValue};
 use posthaste::{PublishError, Record};
-use posthaste_connect::metadata;
+use posthaste_connect::{CloudEvents, metadata};
 
 use crate::NatsOptions;
 use crate::subject::check_subject;
@@ -35,7 +35,8 @@ pub(crate) fn headers(record: &Record, options: &NatsOptions) -> Result<HeaderMa
         headers.insert(header_name(name)?, header_value(name, value)?);
     }
     if let Some(cloud_events) = &options.cloud_events {
-        let content_type = record.content_type.as_deref().map(|value| ("datacontenttype", value.into()));
+        let content_type =
+            record.content_type.as_deref().map(|value| ("datacontenttype", CloudEvents::string(value)));
         for (attribute, value) in cloud_events.attributes(record).into_iter().chain(content_type) {
             let name = format!("ce-{attribute}");
             metadata::check_reserved(record, |own| own.eq_ignore_ascii_case(&name))?;

@@ -1,19 +1,23 @@
 //! The settings of a NATS destination.
 
+use std::path::Path;
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::{CloudEvents, Endpoint, Overrides, Parameters, Template, Tls, TlsOptions, invalid};
+use posthaste_connect::{
+    CloudEvents, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
+};
 
 use crate::credentials::Credentials;
 use crate::subject::check_subject;
 
-const DEFAULT_PORT: u16 = 4222;
+pub(crate) const DEFAULT_PORT: u16 = 4222;
 
 /// Validated settings of a [`NatsPublisher`](crate::NatsPublisher).
 #[derive(Debug, Clone)]
 pub struct NatsOptions {
-    pub(crate) servers: Vec<String>,
+    /// At least one.
+    pub(crate) hosts: Vec<Host>,
     pub(crate) credentials: Credentials,
     pub(crate) tls: Option<Tls>,
     pub(crate) tls_first: bool,
@@ -27,6 +31,14 @@ pub struct NatsOptions {
 }
 
 impl NatsOptions {
+    /// Publishes to the subject that a [template](Template) names, on the servers at a URL such as `nats://a:4222,b:4222`.
+    ///
+    /// # Errors
+    /// As [`from_url`](Self::from_url).
+    pub fn new(url: &str, subject: &str) -> Result<Self, Error> {
+        Self::from_settings(url, Parameters::from_iter([("subject", subject)]))
+    }
+
     /// Parses `nats://user:password@host:4222,host2:4222?subject=events.{event_type}`, or `tls://…` for TLS.
     ///
     /// # Errors
@@ -50,15 +62,7 @@ impl NatsOptions {
         };
         let subject = Template::parse("subject", &subject)?;
         check_subject(&subject.sample()).map_err(|cause| invalid(format!("subject {cause}")))?;
-        let inbox_prefix = parameters.take("inbox_prefix").unwrap_or_else(|| "_INBOX".into());
-        check_subject(&inbox_prefix).map_err(|cause| invalid(format!("inbox_prefix {cause}")))?;
         parameters.alias("js_domain", "domain");
-        let domain = parameters.take("domain");
-        if domain.as_deref().is_some_and(|domain| domain.contains('.') || check_subject(domain).is_err()) {
-            return Err(invalid(
-                "domain must be the name of a JetStream domain, without dots, wildcards or whitespace",
-            ));
-        }
         parameters.alias("handshake_first", "tls_first");
         let tls_first = parameters.take_bool("tls_first")?.unwrap_or(false);
         let uses_tls =
@@ -67,21 +71,108 @@ impl NatsOptions {
         if tls_first && !uses_tls {
             return Err(invalid("tls_first conflicts with tls=false"));
         }
-        let options = Self {
-            servers: hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect(),
+        let defaults = Self {
+            hosts,
             credentials: Credentials::take_from(&mut parameters)?,
-            tls: TlsOptions::take_from(&mut parameters, uses_tls)?.map(Tls::new).transpose()?,
+            tls: None,
             tls_first,
             subject,
-            domain,
-            inbox_prefix,
+            domain: None,
+            inbox_prefix: "_INBOX".into(),
             cloud_events: CloudEvents::take_from(&mut parameters)?,
             connect_timeout: parameters.take_duration("connect_timeout")?,
             overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
+        let options = defaults
+            .try_set_some(TlsOptions::take_from(&mut parameters, uses_tls)?, Self::tls)?
+            .try_set_some(parameters.take("domain"), Self::domain)?
+            .try_set_some(parameters.take("inbox_prefix"), Self::inbox_prefix)?;
         parameters.deny_unknown("docs/nats.md")?;
         Ok(options)
+    }
+
+    /// Logs in with a password. Like the other ways to log in, it replaces any earlier one.
+    #[must_use]
+    pub fn login(self, user: impl Into<String>, password: impl Into<Secret>) -> Self {
+        Self { credentials: Credentials::Password(user.into(), password.into()), ..self }
+    }
+
+    /// Logs in with a token.
+    #[must_use]
+    pub fn token(self, token: impl Into<Secret>) -> Self {
+        Self { credentials: Credentials::Token(token.into()), ..self }
+    }
+
+    /// Logs in with a user's seed.
+    ///
+    /// # Errors
+    /// It does not begin with `SU`.
+    pub fn nkey(self, seed: impl Into<Secret>) -> Result<Self, Error> {
+        Ok(Self { credentials: Credentials::Nkey(seed.into()).checked()?, ..self })
+    }
+
+    /// Logs in with a `.creds` file.
+    ///
+    /// # Errors
+    /// It is unreadable, or does not hold a JWT and a seed.
+    pub fn credentials_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        Ok(Self { credentials: Credentials::from_file(path.as_ref())?.checked()?, ..self })
+    }
+
+    /// Uses TLS, with these roots and this client certificate.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid, or a server name is set, which the client does not support.
+    pub fn tls(self, tls: TlsOptions) -> Result<Self, Error> {
+        if tls.server_name.is_some() {
+            return Err(invalid("NATS does not support a TLS server name other than the URL's host"));
+        }
+        Ok(Self { tls: Some(Tls::new(tls)?), ..self })
+    }
+
+    /// As [`tls`](Self::tls), for a server with `handshake_first`.
+    ///
+    /// # Errors
+    /// As [`tls`](Self::tls).
+    pub fn tls_first(self, tls: TlsOptions) -> Result<Self, Error> {
+        Self { tls_first: true, ..self }.tls(tls)
+    }
+
+    /// Sets the JetStream domain in which streams are looked up. Default: that of the server.
+    ///
+    /// # Errors
+    /// It is not one token of a subject.
+    pub fn domain(self, domain: impl Into<String>) -> Result<Self, Error> {
+        let domain = domain.into();
+        if domain.contains('.') || check_subject(&domain).is_err() {
+            return Err(invalid(
+                "domain must be the name of a JetStream domain, without dots, wildcards or whitespace",
+            ));
+        }
+        Ok(Self { domain: Some(domain), ..self })
+    }
+
+    /// Sets the prefix of the subjects on which replies arrive. Default: `_INBOX`.
+    ///
+    /// # Errors
+    /// It is not a subject.
+    pub fn inbox_prefix(self, prefix: impl Into<String>) -> Result<Self, Error> {
+        let inbox_prefix = prefix.into();
+        check_subject(&inbox_prefix).map_err(|cause| invalid(format!("inbox_prefix {cause}")))?;
+        Ok(Self { inbox_prefix, ..self })
+    }
+
+    /// Adds the `ce-*` headers of CloudEvents binary mode.
+    #[must_use]
+    pub fn cloud_events(self, cloud_events: CloudEvents) -> Self {
+        Self { cloud_events: Some(cloud_events), ..self }
+    }
+
+    /// Limits the time to connect to one server. Default: half of the publish timeout.
+    #[must_use]
+    pub fn connect_timeout(self, timeout: Duration) -> Self {
+        Self { connect_timeout: Some(timeout.min(MAX_DELAY)), ..self }
     }
 
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
@@ -108,9 +199,14 @@ impl NatsOptions {
         Self { publish_timeout: timeout.min(MAX_DELAY), ..self }
     }
 
+    /// `host:port` of each server.
+    pub(crate) fn servers(&self) -> Vec<String> {
+        self.hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect()
+    }
+
     /// The time to connect to one server. If that took a whole publish, the other servers would never be tried.
-    pub(crate) fn connect_timeout(&self) -> Duration {
-        let leaves_time = |timeout: &Duration| self.servers.len() == 1 || *timeout < self.publish_timeout;
+    pub(crate) fn connect_limit(&self) -> Duration {
+        let leaves_time = |timeout: &Duration| self.hosts.len() == 1 || *timeout < self.publish_timeout;
         self.connect_timeout.filter(leaves_time).unwrap_or(self.publish_timeout / 2)
     }
 }

@@ -9,12 +9,13 @@ use async_nats::jetstream::publish::PublishAck;
 use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
 use posthaste::FailureScope::{Target, Unknown};
-use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
 use posthaste_connect::{LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::connection::{Connection, NoReply};
 use crate::lookup::{Lookup, Stream};
+use crate::options::DEFAULT_PORT;
 use crate::{NatsOptions, message};
 
 const BACKPRESSURE_DELAY: Duration = Duration::from_secs(1);
@@ -54,29 +55,6 @@ impl NatsPublisher {
     /// A check fails, or takes longer than the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
         self.diagnose().await.map(drop)
-    }
-
-    /// As [`connected`](Self::connected), and also returns what could not be verified.
-    #[doc(hidden)]
-    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        let Shared { options, lookup, .. } = &*self.0;
-        let check = async {
-            let connection = self.connection().await?;
-            match (lookup.stream(&connection, &options.subject.sample()).await?, options.subject.as_literal())
-            {
-                (Stream::Missing, Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
-                (Stream::Disconnected, Some(subject)) => {
-                    Err(PublishError::unavailable(disconnected(subject)))
-                }
-                (Stream::Unknown(blocker), _) => {
-                    let (cause, fix) = lookup.explain(blocker);
-                    let message = format!("cannot verify that a stream captures the subject: {cause}");
-                    Ok(vec![Finding::info("destination", message, fix)])
-                }
-                _ => Ok(Vec::new()),
-            }
-        };
-        timeout(self.0.options.publish_timeout, check).await.map_err(|_| self.timeout_error())?
     }
 
     async fn connection(&self) -> Result<Arc<Connection>, PublishError> {
@@ -153,7 +131,7 @@ impl Publisher for NatsPublisher {
             Ok(result) => result,
             Err(_) if connection.is_connected() => {
                 let reason = format!("timed out waiting for NATS to acknowledge subject {subject:?}");
-                Err(PublishError::unavailable(reason).with_scope(Unknown))
+                Err(PublishError::unavailable(reason).with_scope(Unknown).with_timeout())
             }
             Err(_) => Err(self.timeout_error()),
         };
@@ -172,12 +150,42 @@ impl Publisher for NatsPublisher {
         self.0.options.subject.as_literal().is_none().then_some(self.0.options.publish_timeout)
     }
 
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        let Shared { options, lookup, .. } = &*self.0;
+        let check = async {
+            let connection = self.connection().await?;
+            match (lookup.stream(&connection, &options.subject.sample()).await?, options.subject.as_literal())
+            {
+                (Stream::Missing, Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
+                (Stream::Disconnected, Some(subject)) => {
+                    Err(PublishError::unavailable(disconnected(subject)))
+                }
+                (Stream::Unknown(blocker), _) => {
+                    let (cause, fix) = lookup.explain(blocker);
+                    let message = format!("cannot verify that a stream captures the subject: {cause}");
+                    Ok(vec![Finding::info("destination", message, fix)])
+                }
+                _ => Ok(Vec::new()),
+            }
+        };
+        timeout(self.0.options.publish_timeout, check).await.map_err(|_| self.timeout_error())?
+    }
+
+    async fn close(&self) {
+        self.0.connection.close();
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        let NatsOptions { subject, hosts, .. } = &self.0.options;
+        subject.trace_address(record).server(&hosts[0].name, hosts[0].port.unwrap_or(DEFAULT_PORT))
+    }
+
     async fn probe(&self) -> Result<(), PublishError> {
         self.connected().await
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable("timed out waiting for NATS")
+        PublishError::unavailable("timed out waiting for NATS").with_timeout()
     }
 }
 

@@ -26,7 +26,7 @@ pub use maintenance::partitions::{PartitionPlan, PartitionReport};
 pub use options::{Partition, PostgresOptions};
 pub use pool::{PostgresPool, PostgresPools};
 #[doc(inline)]
-pub use posthaste_connect::pool::PasswordProvider;
+pub use posthaste_connect::pool::{Login, PasswordProvider};
 #[doc(hidden)]
 pub use schema::search_path::schema_in_url;
 pub use store::PostgresStore;

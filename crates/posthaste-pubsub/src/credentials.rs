@@ -1,27 +1,129 @@
 //! Google's application default credentials.
 
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
 use google_cloud_auth::credentials::service_account::AccessSpecifier;
 use google_cloud_auth::credentials::{
-    Builder, Credentials, external_account, external_account_authorized_user, impersonated, service_account,
-    user_account,
+    Builder, CacheableResource, Credentials, external_account, external_account_authorized_user,
+    impersonated, service_account, user_account,
 };
-use posthaste_connect::Secret;
+use posthaste::PublishError;
+use posthaste_connect::cloud::credentials_timeout;
+use posthaste_connect::credentials::{Cache, Grant};
+use posthaste_connect::{Secret, install_default_provider};
+use reqwest::header::HeaderMap;
 use serde_json::Value;
+use tokio::time::timeout;
 
+use crate::options::PubSubOptions;
+
+pub(crate) const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+/// In the home directory.
+pub(crate) const DEFAULT_FILE: &str = ".config/gcloud/application_default_credentials.json";
 const SCOPES: [&str; 1] = ["https://www.googleapis.com/auth/pubsub"];
 const MALFORMED: &str = "is malformed or of an unknown type";
+const UNREADABLE: &str = "is missing or unreadable";
+const TIMED_OUT: &str = "timed out waiting for a Google access token";
 
-/// Loads the credentials from the contents of their file, or else from wherever the library finds them. Its errors are
-/// not quoted, because they can contain values from the file.
-pub(crate) fn load(contents: Option<&Secret>) -> Result<Credentials, String> {
-    let loaded = match contents {
-        Some(contents) => parse(contents.expose()).ok_or(MALFORMED),
-        None => (Builder::default().with_scopes(SCOPES).build())
-            .map_err(|error| if error.is_loading() { "is missing or unreadable" } else { MALFORMED }),
+/// Credentials that have produced a token. The library refreshes that itself, so they are kept until they fail.
+pub(crate) struct Login {
+    cache: Cache<Credentials>,
+    hint: &'static str,
+}
+
+/// The headers of one request, and where they came from.
+pub(crate) struct Authorization {
+    pub(crate) headers: HeaderMap,
+    credentials: Arc<Credentials>,
+}
+
+impl Login {
+    pub(crate) fn new(options: &PubSubOptions, has_proxy: bool) -> Self {
+        let hint = if has_proxy { "; token requests follow HTTPS_PROXY, not the proxy setting" } else { "" };
+        let (contents, limit) = (options.credentials.clone(), credentials_timeout(options.publish_timeout));
+        let cache = Cache::new(move || {
+            let contents = contents.clone();
+            Box::pin(async move {
+                install_default_provider();
+                let credentials = load(contents.as_ref())?;
+                timeout(limit, headers(&credentials, hint))
+                    .await
+                    .map_err(|_| format!("{TIMED_OUT}{hint}"))??;
+                Ok(Grant { refresh_after: Some(Duration::from_hours(24)), ..Grant::new(credentials, None) })
+            })
+        });
+        Self { cache, hint }
+    }
+
+    /// Gets a token within a time limit.
+    pub(crate) async fn authorize(&self, limit: Duration) -> Result<Authorization, PublishError> {
+        let mut used = None;
+        let authorize = async {
+            let credentials = used.insert(self.cache.get().await?).clone();
+            let headers = headers(&credentials, self.hint).await.map_err(PublishError::unavailable)?;
+            Ok(Authorization { headers, credentials })
+        };
+        let result = timeout(limit, authorize).await.unwrap_or_else(|_| Err(self.timed_out()));
+        // Their token has expired, and the library cannot replace it.
+        if let Some(credentials) = used.filter(|_| result.is_err()) {
+            self.cache.discard(&credentials);
+        }
+        result
+    }
+
+    /// Records the status of the response to an authorized request.
+    pub(crate) fn observe(&self, authorization: &Authorization, status: u16) {
+        match status {
+            200 => self.cache.accepted(),
+            401 => _ = self.cache.discard(&authorization.credentials),
+            // The instance may get another service account.
+            403 => self.cache.doubt(),
+            _ => {}
+        }
+    }
+
+    /// The error for a publish that timed out, if publishes are waiting for a token.
+    pub(crate) fn timeout_error(&self) -> Option<PublishError> {
+        self.cache.is_waiting().then(|| self.timed_out())
+    }
+
+    fn timed_out(&self) -> PublishError {
+        PublishError::unavailable(format!("{TIMED_OUT}{}", self.hint)).with_timeout()
+    }
+}
+
+async fn headers(credentials: &Credentials, hint: &str) -> Result<HeaderMap, String> {
+    #[expect(
+        clippy::default_trait_access,
+        reason = "the type belongs to a crate that is not a direct dependency"
+    )]
+    let cause = match credentials.headers(Default::default()).await {
+        Ok(CacheableResource::New { data, .. }) => return Ok(data),
+        Err(error) if error.is_transient() => {
+            "there are no application default credentials and no metadata server, or the token service is unavailable"
+        }
+        // The error is not quoted, because it contains the token service's response.
+        _ => "the application default credentials are missing, invalid, expired or revoked",
     };
-    loaded.map_err(|cause| {
-        format!("cannot load Google credentials: the file {cause}; check GOOGLE_APPLICATION_CREDENTIALS")
-    })
+    Err(format!("cannot get a Google access token: {cause}{hint}"))
+}
+
+/// Loads the credentials from the contents of their file, from that file, or else from wherever the library finds them. Its
+/// errors are not quoted, because they can contain values from the file.
+fn load(contents: Option<&Secret>) -> Result<Credentials, String> {
+    let read = || {
+        let named = std::env::var_os(FILE_VARIABLE).map(PathBuf::from);
+        Secret::from_file(named.or_else(|| Some(std::env::home_dir()?.join(DEFAULT_FILE)))?).ok()
+    };
+    let loaded = match contents.cloned().or_else(read) {
+        Some(contents) => parse(contents.expose()).ok_or(MALFORMED),
+        None => Builder::default()
+            .build()
+            .map_err(|error| if error.is_loading() { UNREADABLE } else { MALFORMED }),
+    };
+    loaded.map_err(|cause| format!("cannot load Google credentials: the file {cause}; check {FILE_VARIABLE}"))
 }
 
 /// Does what [`Builder`] does with a file. That takes no contents.
@@ -39,7 +141,8 @@ fn parse(text: &str) -> Option<Credentials> {
         };
     }
     match json["type"].as_str()? {
-        "authorized_user" => build!(user_account::Builder::new(json).with_scopes(SCOPES)),
+        // A refresh must not ask for a scope that the login was not granted (RFC 6749, section 6).
+        "authorized_user" => build!(user_account::Builder::new(json)),
         "service_account" => {
             build!(
                 service_account::Builder::new(json)
@@ -69,7 +172,7 @@ mod tests {
             json!({ "type": kind, "client_id": "i", "client_secret": "s", "refresh_token": "r", "token_uri": url,
                 "token_url": url, "audience": "a" })
         };
-        posthaste_connect::install_default_provider();
+        install_default_provider();
         for file in [
             user("authorized_user"),
             user("external_account_authorized_user"),

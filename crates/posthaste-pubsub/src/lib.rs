@@ -9,7 +9,7 @@
 //! use posthaste::Relay;
 //! use posthaste_pubsub::{PubSubOptions, PubSubPublisher};
 //!
-//! let options = PubSubOptions::from_url("pubsub://my-project/orders?region=europe-west1")?;
+//! let options = PubSubOptions::from_url("pubsub://my-project/orders")?.region("europe-west1")?;
 //! Relay::builder(store).publisher(PubSubPublisher::new(options)).build()?.drain().await?;
 //! # Ok(())
 //! # }
@@ -17,11 +17,13 @@
 
 mod client;
 mod credentials;
+mod kind;
 mod message;
 mod options;
 mod publisher;
 mod response;
 
+pub use kind::KIND;
 pub use options::PubSubOptions;
-pub use posthaste_connect::{Parameters, Proxy};
+pub use posthaste_connect::{Parameters, Proxy, TlsOptions};
 pub use publisher::PubSubPublisher;

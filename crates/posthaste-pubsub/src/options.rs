@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
-use posthaste_connect::cloud::{is_word, parse_endpoint, parse_url, take_batching, take_limit, take_region};
+use posthaste_connect::cloud::{check_limit, is_word, parse_endpoint, parse_region, parse_url};
 use posthaste_connect::watch_variable_or_home;
-use posthaste_connect::{Overrides, Parameters, Proxy, Secret, Tls, TlsOptions, invalid};
+use posthaste_connect::{Overrides, Parameters, Proxy, Secret, SetSome, Tls, TlsOptions, invalid};
+
+use crate::credentials::{DEFAULT_FILE, FILE_VARIABLE};
 
 pub(crate) const GLOBAL_ENDPOINT: &str = "https://pubsub.googleapis.com";
 const EMULATOR_VARIABLE: &str = "PUBSUB_EMULATOR_HOST";
@@ -19,9 +21,11 @@ const BATCH_LIMITS: Batching = Batching::new(1000, BatchKeys::OneRun).max_bytes(
 pub struct PubSubOptions {
     /// `projects/PROJECT/topics/TOPIC`.
     pub(crate) topic: String,
-    pub(crate) endpoint: String,
-    pub(crate) authenticate: bool,
-    /// The credentials file's contents, for a reloading publisher. Any other reads the file for each session.
+    /// From the setting, or else from the emulator's variable.
+    endpoint: Option<String>,
+    region: Option<String>,
+    authenticate: Option<bool>,
+    /// The credentials file's contents, for a reloading publisher. Any other reads the file whenever it loads them.
     pub(crate) credentials: Option<Secret>,
     pub(crate) tls: Option<Tls>,
     pub(crate) proxy: Option<Proxy>,
@@ -50,35 +54,85 @@ impl PubSubOptions {
         if scheme != "pubsub" {
             return Err(invalid("a Pub/Sub URL begins with pubsub://"));
         }
-        let topic = parse_topic(&resource)?;
-        let endpoint = take_endpoint(&mut parameters, std::env::var(EMULATOR_VARIABLE).ok().as_deref())?;
-        let uses_tls = endpoint.starts_with("https:");
-        let proxy = Proxy::take_from(&mut parameters)?;
-        let is_proxy_tls = proxy
-            .as_ref()
-            .and_then(|proxy| proxy.server_for(&endpoint))
-            .is_some_and(|server| server.uses_tls);
         let mut options = Self {
-            topic,
-            endpoint,
-            authenticate: parameters.take_bool("authenticate")?.unwrap_or(uses_tls),
+            topic: parse_topic(&resource)?,
+            endpoint: take_endpoint(&mut parameters, std::env::var(EMULATOR_VARIABLE).ok().as_deref())?,
+            region: parameters.take("region").as_deref().map(parse_region).transpose()?,
+            authenticate: parameters.take_bool("authenticate")?,
             credentials: None,
-            tls: TlsOptions::take_from(&mut parameters, uses_tls || is_proxy_tls)?
-                .map(Tls::new)
-                .transpose()?,
-            proxy,
-            batching: take_batching(&mut parameters, BATCH_LIMITS)?,
-            max_message_bytes: take_limit(&mut parameters, "max_message_bytes", MAX_REQUEST_BYTES)?
-                .unwrap_or(MAX_REQUEST_BYTES),
+            tls: None,
+            proxy: Proxy::take_from(&mut parameters)?,
+            batching: BATCH_LIMITS,
+            max_message_bytes: MAX_REQUEST_BYTES,
             overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
+        let url = options.url();
+        let proxy = options.proxy.as_ref().map(|proxy| proxy.server_for(&url)).transpose()?.flatten();
+        let uses_tls = url.starts_with("https:") || proxy.is_some_and(|server| server.uses_tls);
+        options = options
+            .try_set_some(TlsOptions::take_from(&mut parameters, uses_tls)?, Self::tls)?
+            .try_set_some(parameters.take_integer("max_message_bytes")?, Self::max_message_bytes)?
+            .try_set_some(parameters.take_integer("batch_size")?, Self::batch_size)?
+            .set_some(parameters.take_delay("batch_linger")?, Self::batch_linger);
         parameters.deny_unknown("docs/pubsub.md")?;
-        if options.authenticate {
-            let default = ".config/gcloud/application_default_credentials.json";
-            options.credentials = watch_variable_or_home("GOOGLE_APPLICATION_CREDENTIALS", default);
+        Ok(options.watch_credentials())
+    }
+
+    /// Publishes to the endpoint of a region. Order needs the same one for all relays. Default: the global endpoint.
+    ///
+    /// # Errors
+    /// It is not the code of a region.
+    pub fn region(self, region: &str) -> Result<Self, Error> {
+        Ok(Self { region: Some(parse_region(region)?), ..self })
+    }
+
+    /// Publishes to an emulator or a private endpoint, whatever the region is.
+    ///
+    /// # Errors
+    /// It is neither an HTTP URL nor `host:port`.
+    pub fn endpoint(self, endpoint: &str) -> Result<Self, Error> {
+        Ok(Self { endpoint: Some(parse_endpoint("endpoint", endpoint)?), ..self }.watch_credentials())
+    }
+
+    /// Sets whether to look up credentials and send a token. Default: only over HTTPS.
+    #[must_use]
+    pub fn authenticate(self, authenticate: bool) -> Self {
+        Self { authenticate: Some(authenticate), ..self }.watch_credentials()
+    }
+
+    /// Sets the trusted roots and the client certificate. Default: the system's roots, and no client certificate.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid, or a server name is set, which the client does not support.
+    pub fn tls(self, tls: TlsOptions) -> Result<Self, Error> {
+        if tls.server_name.is_some() {
+            return Err(invalid("Pub/Sub does not support a TLS server name other than the endpoint's host"));
         }
-        Ok(options)
+        Ok(Self { tls: Some(Tls::new(tls)?), ..self })
+    }
+
+    /// Limits the size of a request. Default: 10,000,000.
+    ///
+    /// # Errors
+    /// It is zero, or more than the default.
+    pub fn max_message_bytes(self, bytes: usize) -> Result<Self, Error> {
+        Ok(Self { max_message_bytes: check_limit("max_message_bytes", bytes, MAX_REQUEST_BYTES)?, ..self })
+    }
+
+    /// Sets the most messages in one request. Default: 1,000.
+    ///
+    /// # Errors
+    /// It is not from 1 to 1,000.
+    pub fn batch_size(mut self, messages: usize) -> Result<Self, Error> {
+        self.batching.max_records = check_limit("batch_size", messages, BATCH_LIMITS.max_records)?;
+        Ok(self)
+    }
+
+    /// Lets a message wait this long for its batch to fill. Default: zero.
+    #[must_use]
+    pub fn batch_linger(self, linger: Duration) -> Self {
+        Self { batching: self.batching.linger(linger.min(MAX_DELAY)), ..self }
     }
 
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
@@ -113,6 +167,21 @@ impl PubSubOptions {
     pub fn publish_timeout(self, timeout: Duration) -> Self {
         Self { publish_timeout: timeout.min(MAX_DELAY), ..self }
     }
+
+    /// The URL of the service.
+    pub(crate) fn url(&self) -> String {
+        let regional = || Some(format!("https://{}-pubsub.googleapis.com", self.region.as_ref()?));
+        self.endpoint.clone().or_else(regional).unwrap_or_else(|| GLOBAL_ENDPOINT.to_owned())
+    }
+
+    pub(crate) fn needs_token(&self) -> bool {
+        self.authenticate.unwrap_or_else(|| self.url().starts_with("https:"))
+    }
+
+    fn watch_credentials(self) -> Self {
+        let credentials = self.needs_token().then(|| watch_variable_or_home(FILE_VARIABLE, DEFAULT_FILE));
+        Self { credentials: credentials.flatten(), ..self }
+    }
 }
 
 fn parse_topic(text: &str) -> Result<String, Error> {
@@ -136,15 +205,15 @@ fn parse_topic(text: &str) -> Result<String, Error> {
     Ok(format!("projects/{project}/topics/{topic}"))
 }
 
-fn take_endpoint(parameters: &mut Parameters, emulator: Option<&str>) -> Result<String, Error> {
+fn take_endpoint(parameters: &mut Parameters, emulator: Option<&str>) -> Result<Option<String>, Error> {
     let emulator = emulator.map(str::trim).filter(|host| !host.is_empty());
-    match (parameters.take("endpoint"), emulator, take_region(parameters)?) {
-        (Some(endpoint), ..) => parse_endpoint("endpoint", &endpoint),
-        (_, Some(host), _) => {
+    match (parameters.take("endpoint"), emulator) {
+        (Some(endpoint), _) => parse_endpoint("endpoint", &endpoint).map(Some),
+        (_, Some(host)) => {
             parse_endpoint(EMULATOR_VARIABLE, &format!("http://{}", host.trim_start_matches("http://")))
+                .map(Some)
         }
-        (.., Some(region)) => Ok(format!("https://{region}-pubsub.googleapis.com")),
-        _ => Ok(GLOBAL_ENDPOINT.to_owned()),
+        _ => Ok(None),
     }
 }
 
@@ -167,10 +236,23 @@ mod tests {
             ("endpoint=localhost:8085", None, "http://localhost:8085"),
             ("endpoint=HTTPS%3A%2F%2Fhost:8443/", None, "https://host:8443"),
         ] {
-            let (.., mut parameters) =
-                parse_url(&format!("pubsub://p/t?{query}"), Parameters::default()).unwrap();
-            assert_eq!(take_endpoint(&mut parameters, emulator).unwrap(), expected);
+            let url = format!("pubsub://p/t?{query}");
+            let (.., mut parameters) = parse_url(&url, Parameters::default()).unwrap();
+            let endpoint = take_endpoint(&mut parameters, emulator).unwrap();
+            assert_eq!(PubSubOptions { endpoint, ..PubSubOptions::from_url(&url).unwrap() }.url(), expected);
         }
+    }
+
+    #[test]
+    fn a_token_is_sent_over_https_unless_that_is_turned_off() {
+        let options = |endpoint| PubSubOptions::from_url("pubsub://p/t").unwrap().endpoint(endpoint).unwrap();
+        assert!(
+            options("https://host").needs_token()
+                && !options("https://host").authenticate(false).needs_token()
+        );
+        assert!(
+            !options("http://host").needs_token() && options("http://host").authenticate(true).needs_token()
+        );
     }
 
     #[test]

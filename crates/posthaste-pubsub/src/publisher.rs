@@ -4,14 +4,19 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::{
+    BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+};
 use posthaste_connect::cloud::Session;
 use posthaste_connect::{LazyConnection, Proxy, ProxyServer};
-use tokio::time::timeout;
+use reqwest::RequestBuilder;
+use tokio::time::{Instant, timeout_at};
 
 use crate::client::Client;
+use crate::credentials::Login;
 use crate::message;
 use crate::options::{GLOBAL_ENDPOINT, PubSubOptions};
+use crate::response::Response;
 
 const CHECK: &str = "destination";
 /// The size of a request without its messages.
@@ -28,56 +33,45 @@ pub struct PubSubPublisher(Arc<Shared>);
 
 struct Shared {
     options: PubSubOptions,
-    proxy: Option<ProxyServer>,
+    /// An error if the variable that names it is unusable.
+    proxy: Result<Option<ProxyServer>, String>,
+    login: Option<Login>,
     session: LazyConnection<Session<Client>>,
 }
 
 impl PubSubPublisher {
     /// Creates a publisher, which loads credentials and connects on first use.
     pub fn new(options: PubSubOptions) -> Self {
-        let proxy = Proxy::or_default(options.proxy.as_ref()).server_for(&options.endpoint).cloned();
-        Self(Arc::new(Shared { options, proxy, session: LazyConnection::default() }))
+        let proxy = Proxy::or_default(options.proxy.as_ref());
+        let proxy =
+            proxy.server_for(&options.url()).map(Option::<&_>::cloned).map_err(|error| error.to_string());
+        let login = options.needs_token().then(|| Login::new(&options, matches!(proxy, Ok(Some(_)))));
+        Self(Arc::new(Shared { options, proxy, login, session: LazyConnection::default() }))
     }
 
-    /// As [`Publisher::probe`], and also returns risks and what could not be verified.
-    #[doc(hidden)]
-    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        let PubSubOptions { topic, endpoint, .. } = &self.0.options;
-        let check = self.run(|session| async move {
-            match session.client.get_topic().await? {
-                response if response.status == 200 && response.body["name"].is_string() => Ok(true),
-                response if response.is_denied() => Ok(false),
-                response => Err(PublishError::unavailable(response.failure(topic).reason().to_owned())),
-            }
-        });
-        let mut findings = Vec::new();
-        if !check.await? {
-            let message = format!("the credentials are valid, but cannot verify that {topic} exists");
-            findings.push(Finding::info(
-                CHECK,
-                message,
-                "grant `pubsub.topics.get`; publishing does not need it",
-            ));
-        }
-        if endpoint == GLOBAL_ENDPOINT {
-            let message =
-                "the global endpoint keeps the order of a key only if all relays reach the same region";
-            findings.push(Finding::info(CHECK, message, "set the same `region` for all relays"));
-        }
-        Ok(findings)
-    }
-
-    /// Runs a request within the publish timeout.
-    async fn run<T, F: Future<Output = Result<T, PublishError>>>(
+    /// Sends a request within the publish timeout, and has its response checked.
+    async fn send<T>(
         &self,
-        request: impl FnOnce(Arc<Session<Client>>) -> F,
+        request: impl FnOnce(&Client) -> RequestBuilder,
+        check: impl FnOnce(Response) -> Result<T, PublishError>,
     ) -> Result<T, PublishError> {
-        let Shared { options, proxy, session } = &*self.0;
-        let session = session
-            .get(Session::is_usable, || async { Client::new(options, proxy.clone()).map(Session::new) })
-            .await?;
-        let result = timeout(options.publish_timeout, request(session.clone())).await;
-        result.unwrap_or_else(|_| Err(self.timeout_error())).inspect_err(|error| session.observe(error))
+        let Shared { options, proxy, login, session } = &*self.0;
+        let deadline = Instant::now() + options.publish_timeout;
+        let open = || async { Client::new(options, proxy.clone()?).map(Session::new) };
+        let session = session.get(Session::is_usable, open).await?;
+        let (mut request, mut authorized) = (request(&session.client), None);
+        if let Some(login) = login {
+            let authorization = login.authorize(options.publish_timeout).await?;
+            request = request.headers(authorization.headers.clone());
+            authorized = Some((login, authorization));
+        }
+        let response = timeout_at(deadline, session.client.send(request))
+            .await
+            .unwrap_or_else(|_| Err(self.timeout_error()));
+        if let (Some((login, authorization)), Ok(response)) = (authorized, &response) {
+            login.observe(&authorization, response.status);
+        }
+        response.and_then(check).inspect_err(|error| session.observe(error))
     }
 
     /// Encodes the first records that fit in one request. Also returns the error of the next one, if it can never be sent.
@@ -118,16 +112,15 @@ impl Publisher for PubSubPublisher {
         let count = messages.len();
         if count > 0 {
             let body = format!(r#"{{"messages":[{}]}}"#, messages.join(","));
-            let publish = self.run(|session| async move {
-                let response = session.client.publish(body).await?;
+            let check = |response: Response| {
                 let ids = response.body["messageIds"].as_array().map_or(0, Vec::len);
                 if response.status == 200 && ids == count {
                     Ok(())
                 } else {
                     Err(response.failure(&self.0.options.topic))
                 }
-            });
-            if let Err(error) = publish.await {
+            };
+            if let Err(error) = self.send(|client| client.publish(body), check).await {
                 return BatchOutcome::Failed(error);
             }
         }
@@ -135,14 +128,48 @@ impl Publisher for PubSubPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        let token = if self.0.options.authenticate { " or for a Google access token" } else { "" };
-        let service =
-            self.0.proxy.as_ref().map_or_else(|| "Pub/Sub".to_owned(), |proxy| proxy.annotate("Pub/Sub"));
-        PublishError::unavailable(format!("timed out waiting for {service}{token}"))
+        self.0.login.as_ref().and_then(Login::timeout_error).unwrap_or_else(|| {
+            let reason = "timed out waiting for Pub/Sub";
+            let proxy = self.0.proxy.iter().flatten().next();
+            PublishError::unavailable(proxy.map_or_else(|| reason.to_owned(), |proxy| proxy.annotate(reason)))
+                .with_timeout()
+        })
     }
 
     fn latency_limit(&self) -> Option<Duration> {
         Some(self.0.options.publish_timeout)
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        let topic = &self.0.options.topic;
+        let exists = |response: Response| match response {
+            response if response.status == 200 && response.body["name"].is_string() => Ok(true),
+            response if response.is_denied() => Ok(false),
+            response => Err(PublishError::unavailable(response.failure(topic).reason().to_owned())),
+        };
+        let mut findings = Vec::new();
+        if !self.send(Client::get_topic, exists).await? {
+            let message = format!("the credentials are valid, but cannot verify that {topic} exists");
+            findings.push(Finding::info(
+                CHECK,
+                message,
+                "grant `pubsub.topics.get`; publishing does not need it",
+            ));
+        }
+        if self.0.options.url() == GLOBAL_ENDPOINT {
+            let message =
+                "the global endpoint keeps the order of a key only if all relays reach the same region";
+            findings.push(Finding::info(CHECK, message, "set the same `region` for all relays"));
+        }
+        Ok(findings)
+    }
+
+    async fn close(&self) {
+        self.0.session.close();
+    }
+
+    fn trace_address(&self, _record: &Record) -> TraceAddress {
+        TraceAddress::named(self.0.options.topic.rsplit('/').next().unwrap_or_default())
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

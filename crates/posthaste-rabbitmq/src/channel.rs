@@ -14,9 +14,10 @@ use posthaste::{FailureClass, PublishError};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-use crate::failure::{Fault, NACKED, NOT_CONFIRMED, UNROUTABLE, classify_close, reply_code};
+use crate::failure::{Fault, classify_close, reply_code};
 use crate::in_flight::{InFlight, Outcome, Publish, Request};
 use crate::link::Link;
+use crate::refusals::Refusal;
 
 /// The channel is reopened once this many timed-out publishes are still unconfirmed.
 const MAX_ABANDONED: usize = 1_000;
@@ -64,7 +65,7 @@ pub(crate) async fn run(link: Arc<Link>, requests: UnboundedReceiver<Request>) {
 
 fn refuse(request: Request, fault: &Fault) {
     // The caller may have stopped waiting.
-    let _ = request.reply.send(Err(fault.unavailable()));
+    let _ = request.reply.send(Err(fault.unavailable().into()));
 }
 
 impl ChannelTask {
@@ -151,8 +152,8 @@ impl ChannelTask {
         for mut publish in settled {
             let result = match publish.outcome() {
                 Outcome::Acked => Ok(()),
-                Outcome::Nacked => Err(PublishError::failed(NACKED)),
-                Outcome::Returned => Err(PublishError::failed(UNROUTABLE)),
+                Outcome::Nacked => Err(Refusal::Nacked),
+                Outcome::Returned => Err(Refusal::Unroutable),
                 Outcome::Lost(error) => {
                     // Only one of the errors has the reply code. The others just report a closed channel.
                     if cause.is_none() || reply_code(&error).is_some() {
@@ -223,7 +224,7 @@ impl ChannelTask {
             // Its retry could close the channel again, and fail other publishes.
             self.link.suspects.add_all([culprit.id]);
         }
-        culprit.complete(Err(PublishError::new(class, reason).with_source(cause)));
+        culprit.complete(Err(PublishError::new(class, reason).with_source(cause).into()));
     }
 
     fn fail_suspects(&self, lost: Vec<Publish>, fault: &Fault) {
@@ -243,12 +244,12 @@ impl ChannelTask {
                 return Some(End::Link);
             }
             publish.complete(Err(if blocked {
-                Fault::BLOCKED.unavailable()
+                Fault::BLOCKED.unavailable().into()
             } else if waited_long_enough && self.link.has_confirmed_later_publish(publish.sent_at) {
                 // The broker confirms later publishes, so the problem is this one's queue.
-                PublishError::failed(NOT_CONFIRMED)
+                Refusal::NotConfirmed
             } else {
-                Fault::TIMEOUT.unavailable()
+                Fault::TIMEOUT.unavailable().into()
             }));
         }
         let abandoned = self.in_flight.len() - self.in_flight.awaited().count();
@@ -263,6 +264,6 @@ impl ChannelTask {
 
 fn fail_all(lost: Vec<Publish>, fault: &Fault) {
     for mut publish in lost {
-        publish.complete(Err(fault.unavailable()));
+        publish.complete(Err(fault.unavailable().into()));
     }
 }

@@ -9,6 +9,8 @@ use posthaste::{MessageId, PublishError, Record};
 use posthaste_connect::Template;
 use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_headers, outbox};
 
+use crate::header_properties::HeaderProperty;
+
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
 
@@ -52,6 +54,16 @@ impl Content {
             payload: record.payload.clone().unwrap_or_default(),
             properties_size: properties_size(record),
         })
+    }
+
+    /// Sets a property from the record's header, or rejects the record.
+    pub(crate) fn with_property(
+        self,
+        property: HeaderProperty,
+        record: &Record,
+    ) -> Result<Self, PublishError> {
+        let properties = property.apply(self.properties, record)?;
+        Ok(Self { properties, properties_size: self.properties_size + 256, ..self })
     }
 }
 

@@ -5,10 +5,6 @@ use std::io;
 use lapin::ErrorKind;
 use posthaste::{FailureClass, PublishError};
 
-pub(crate) const UNROUTABLE: &str = "unroutable";
-pub(crate) const NACKED: &str = "nacked";
-pub(crate) const NOT_CONFIRMED: &str = "not confirmed in time";
-
 /// A reason why the destination is unavailable.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
@@ -16,6 +12,7 @@ pub(crate) struct Fault {
     pub(crate) source: Option<lapin::Error>,
     /// Whether a message in flight may have caused it.
     pub(crate) caused_by_message: bool,
+    is_timeout: bool,
 }
 
 impl Fault {
@@ -23,14 +20,19 @@ impl Fault {
     pub(crate) const CLOSED: Self = Self::new("publisher is closed");
     pub(crate) const EXCHANGE_MISSING: Self = Self::new("exchange missing");
     pub(crate) const LOST: Self = Self::new("connection lost");
-    pub(crate) const TIMEOUT: Self = Self::new("no answer from the broker");
+    pub(crate) const TIMEOUT: Self = Self {
+        reason: "no answer from the broker",
+        source: None,
+        caused_by_message: false,
+        is_timeout: true,
+    };
     pub(crate) const NOT_CONNECTED: Self = Self::new("not connected");
     pub(crate) const ACCESS_REFUSED: Self = Self::new("access refused by the broker");
     pub(crate) const CHANNEL_CLOSED: Self = Self::new("channel closed");
     pub(crate) const DECLARATION_REFUSED: Self = Self::new("declaration refused");
 
     const fn new(reason: &'static str) -> Self {
-        Self { reason, source: None, caused_by_message: false }
+        Self { reason, source: None, caused_by_message: false, is_timeout: false }
     }
 
     pub(crate) fn with_source(mut self, source: lapin::Error) -> Self {
@@ -41,6 +43,7 @@ impl Fault {
     /// The error for a record that did not cause the fault.
     pub(crate) fn unavailable(&self) -> PublishError {
         let error = PublishError::unavailable(self.reason);
+        let error = if self.is_timeout { error.with_timeout() } else { error };
         match &self.source {
             Some(source) => error.with_source(source.clone()),
             None => error,

@@ -18,12 +18,13 @@ use lapin::message::BasicReturnMessage;
 use lapin::options::BasicPublishOptions;
 use lapin::types::{AMQPValue, ShortString};
 use lapin::{BasicProperties, Channel, Confirmation, PublisherConfirm};
-use posthaste::{MessageId, PublishError};
+use posthaste::MessageId;
 use posthaste_connect::metadata;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::content::Content;
+use crate::refusals::Refusal;
 use crate::returns::{ReturnState, Returns};
 use crate::settings::Settings;
 use crate::wakers::WakerSet;
@@ -33,7 +34,7 @@ use crate::wakers::WakerSet;
 pub(crate) struct Request {
     pub(crate) content: Content,
     pub(crate) deadline: Instant,
-    pub(crate) reply: oneshot::Sender<Result<(), PublishError>>,
+    pub(crate) reply: oneshot::Sender<Result<(), Refusal>>,
 }
 
 /// The outcome of a publish.
@@ -52,7 +53,7 @@ pub(crate) struct Publish {
     pub(crate) sent_at: Instant,
     pub(crate) deadline: Instant,
     /// `None` once the caller has a result.
-    pub(crate) reply: Option<oneshot::Sender<Result<(), PublishError>>>,
+    pub(crate) reply: Option<oneshot::Sender<Result<(), Refusal>>>,
     message_id: ShortString,
     outbox: Option<AMQPValue>,
     routing_key: ShortString,
@@ -69,7 +70,7 @@ enum Stage {
 
 impl Publish {
     /// Sends the result to the caller, unless it already has one.
-    pub(crate) fn complete(&mut self, result: Result<(), PublishError>) {
+    pub(crate) fn complete(&mut self, result: Result<(), Refusal>) {
         if let Some(reply) = self.reply.take() {
             // The caller may have stopped waiting.
             let _ = reply.send(result);

@@ -3,11 +3,14 @@
 //!
 //! **Audience:** applications.
 
+mod baseline;
 mod channel;
 mod connect;
 mod content;
 mod failure;
+mod header_properties;
 mod in_flight;
+mod kind;
 mod link;
 mod options;
 mod publisher;
@@ -22,6 +25,8 @@ mod transport;
 mod uri;
 mod wakers;
 
+pub use header_properties::HeaderProperty;
+pub use kind::KIND;
 pub use options::RabbitOptions;
 pub use publisher::RabbitPublisher;
 pub use topology::{ExchangeType, QueueSpec, Topology};

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
-use posthaste::{Error, ErrorKind};
+use posthaste::Error;
 use posthaste_connect::{Overrides, Template, invalid};
 
-use crate::connect::connect;
-use crate::failure::Fault;
+use crate::header_properties::HeaderProperty;
 use crate::settings::Settings;
 use crate::topology::{ExchangeType, Topology};
 use crate::transport::{self, Transport};
@@ -19,8 +18,8 @@ use crate::uri::{self, boolean, check_name, number};
 const MAX_CHANNELS: u16 = 64;
 /// The query parameters that [`RabbitOptions::from_url`] handles itself, for error messages.
 const PARAMETERS: &str = "exchange, routing_key, mandatory, unroutable_grace, persistent, default_content_type, \
-                          message_id, channels, heartbeat, connect_timeout, connection_timeout, connection_name, \
-                          cacertfile, declare";
+                          message_id, header_properties, channels, heartbeat, connect_timeout, connection_timeout, \
+                          connection_name, cacertfile, declare";
 
 /// Connection and publishing settings for a [`RabbitPublisher`](crate::RabbitPublisher).
 ///
@@ -71,6 +70,7 @@ pub struct RabbitOptions {
     pub ca_file: Option<PathBuf>,
     /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
+    header_properties: Vec<HeaderProperty>,
     overrides: Overrides,
     transport: Transport,
 }
@@ -93,6 +93,7 @@ impl RabbitOptions {
             connection_name: "posthaste".to_owned(),
             ca_file: None,
             declare: None,
+            header_properties: Vec::new(),
             overrides: Overrides::default(),
             transport: Transport::default(),
         }
@@ -100,13 +101,13 @@ impl RabbitOptions {
 
     /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory` and `persistent` (`true` or
     /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`,
-    /// `default_content_type`, `message_id` and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
+    /// `default_content_type`, `message_id`, `header_properties` (a list) and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
     ///
     /// RabbitMQ's standard parameters work too: `certfile`, `keyfile`, `verify`, `server_name_indication`,
     /// `auth_mechanism`, `connection_timeout` (milliseconds), `channel_max` and `frame_max`.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if the URL is invalid or has an unknown parameter. The error never quotes the URL.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the URL is invalid or has an unknown parameter. The error never quotes the URL.
     ///
     /// ```
     /// use posthaste_rabbitmq::RabbitOptions;
@@ -134,6 +135,7 @@ impl RabbitOptions {
                         options.default_content_type(&(essence.trim().replace(' ', "+") + parameters))?;
                 }
                 "message_id" => options = options.message_id(&value)?,
+                "header_properties" => options.header_properties.extend(HeaderProperty::parse_list(&value)?),
                 "channels" => options.channels = number(&name, &value)?,
                 // Other clients turn heartbeats off this way. The publisher needs them to detect a dead connection.
                 "heartbeat" if value == "0" => {}
@@ -170,22 +172,10 @@ impl RabbitOptions {
     /// Validates the options as [`RabbitPublisher::start`](crate::RabbitPublisher::start) does, without connecting.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if an option is invalid or a certificate file cannot be read. The error never quotes
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if an option is invalid or a certificate file cannot be read. The error never quotes
     /// the URL.
     pub fn check(&self) -> Result<(), Error> {
         self.clone().into_settings().map(|_| ())
-    }
-
-    /// Opens a bare lapin connection for `posthaste bench`. Dropping the second value ends it. Not a stable API.
-    #[doc(hidden)]
-    pub async fn connect_bare(&self) -> Result<(lapin::Connection, Box<dyn Send + Sync>), Error> {
-        let settings = self.clone().into_settings()?;
-        let connected = tokio::time::timeout(settings.connect_timeout, connect(&settings)).await;
-        let (connection, socket) = connected.unwrap_or(Err(Fault::TIMEOUT)).map_err(|fault| {
-            Error::new(ErrorKind::Unavailable, "cannot connect to the broker")
-                .with_source(fault.unavailable())
-        })?;
-        Ok((connection, Box::new(socket)))
     }
 
     /// Sets the exchange.
@@ -234,6 +224,13 @@ impl RabbitOptions {
     pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
         self.overrides.set_message_id(template)?;
         Ok(self)
+    }
+
+    /// Sets these properties from the headers of the same names, regardless of case, `-` and `_`. The headers are sent too.
+    /// A message with an invalid value is rejected. Default: none.
+    pub fn header_properties(mut self, properties: impl IntoIterator<Item = HeaderProperty>) -> Self {
+        self.header_properties = properties.into_iter().collect();
+        self
     }
 
     /// Sets the number of publishing channels.
@@ -317,6 +314,7 @@ impl RabbitOptions {
             routing_key: Template::parse("routing_key", &self.routing_key)?,
             mandatory: self.mandatory,
             persistent: self.persistent,
+            header_properties: self.header_properties,
             overrides: self.overrides,
             channels: self.channels.min(self.transport.max_channels()),
             connect_timeout: self.connect_timeout,
@@ -341,6 +339,7 @@ impl fmt::Debug for RabbitOptions {
             .field("mandatory", &self.mandatory)
             .field("unroutable_grace", &self.unroutable_grace)
             .field("persistent", &self.persistent)
+            .field("header_properties", &self.header_properties)
             .field("overrides", &self.overrides)
             .field("channels", &self.channels)
             .field("connect_timeout", &self.connect_timeout)
@@ -356,6 +355,8 @@ impl fmt::Debug for RabbitOptions {
 
 #[cfg(test)]
 mod tests {
+    use posthaste::ErrorKind;
+
     use super::*;
     use crate::topology::QueueSpec;
 

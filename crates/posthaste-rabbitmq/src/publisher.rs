@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{Error, PublishError, Publisher, Record};
+use posthaste::{Error, PublishError, Publisher, Record, TraceAddress};
 use posthaste_connect::TargetNames;
 use posthaste_connect::invalid;
 use tokio::runtime::Handle;
@@ -17,7 +17,7 @@ use crate::failure::Fault;
 use crate::in_flight::Request;
 use crate::link::Link;
 use crate::options::RabbitOptions;
-use crate::refusals::classify;
+use crate::refusals::Refusal;
 use crate::settings::Settings;
 use crate::supervisor::{self, State};
 
@@ -131,11 +131,11 @@ impl RabbitPublisher {
         }
     }
 
-    async fn send(&self, content: Content, deadline: Instant) -> Result<(), PublishError> {
+    async fn send(&self, content: Content, deadline: Instant) -> Result<(), Refusal> {
         let link = self.link().await.map_err(|fault| fault.unavailable())?;
         if content.properties_size > link.frame_max() {
             let reason = format!("headers exceed the broker's frame size ({})", link.frame_max());
-            return Err(PublishError::rejected(reason));
+            return Err(PublishError::rejected(reason).into());
         }
         let is_suspect = link.suspects.contains(content.id);
         let (reply, result) = oneshot::channel();
@@ -148,8 +148,8 @@ impl RabbitPublisher {
             link.next_channel().send(request)
         };
         let result = match sent {
-            Ok(()) => result.await.unwrap_or_else(|_| Err(Fault::LOST.unavailable())),
-            Err(_) => Err(link.check().err().unwrap_or(Fault::LOST).unavailable()),
+            Ok(()) => result.await.unwrap_or_else(|_| Err(Fault::LOST.unavailable().into())),
+            Err(_) => Err(link.check().err().unwrap_or(Fault::LOST).unavailable().into()),
         };
         drop(isolation_guard);
         result
@@ -162,10 +162,14 @@ impl Publisher for RabbitPublisher {
         let settings = &self.0.settings;
         let record = settings.overrides.apply(record)?;
         let content = Content::new(&record, &settings.routing_key, settings.persistent)?;
+        let content = settings
+            .header_properties
+            .iter()
+            .try_fold(content, |content, it| content.with_property(*it, &record))?;
         let deadline = Instant::now() + settings.publish_timeout;
         match timeout_at(deadline + TIMEOUT_MARGIN, self.send(content, deadline)).await {
-            Ok(result) => result.map_err(|error| {
-                self.0.targets.confine(classify(error, &record, self.0.unroutable_grace), &record)
+            Ok(result) => result.map_err(|refusal| {
+                self.0.targets.confine(refusal.classify(&record, self.0.unroutable_grace), &record)
             }),
             Err(_elapsed) => Err(self.timeout_error()),
         }
@@ -182,6 +186,29 @@ impl Publisher for RabbitPublisher {
 
     async fn probe(&self) -> Result<(), PublishError> {
         self.connected().await
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        self.trouble().map(str::to_owned)
+    }
+
+    async fn close(&self) {
+        Self::close(self).await;
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        let Settings { routing_key, exchange, uri, .. } = &*self.0.settings;
+        let mut address = routing_key.trace_address(record).server(&uri.authority.host, uri.authority.port);
+        let routing_key = std::mem::take(&mut address.name);
+        address.name = match (exchange.as_str(), routing_key.as_str()) {
+            ("", "") => "amq.default".to_owned(),
+            ("", only) | (only, "") => only.to_owned(),
+            (exchange, routing_key) => format!("{exchange}:{routing_key}"),
+        };
+        if routing_key.is_empty() || address.is_template {
+            return address;
+        }
+        address.attribute("messaging.rabbitmq.destination.routing_key", routing_key)
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -4,32 +4,52 @@ use std::time::Duration;
 
 use posthaste::{Clock, FailureClass, FailureHint, FailureScope, PublishError, Record, SystemClock};
 
-use crate::failure::{NACKED, NOT_CONFIRMED, UNROUTABLE};
-
+const UNROUTABLE: &str = "unroutable";
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 const UNROUTABLE_DELAY: Duration = Duration::from_millis(500);
 
-/// Converts the error of a publish into the error for the relay.
-pub(crate) fn classify(error: PublishError, record: &Record, unroutable_grace: Duration) -> PublishError {
-    match error.reason() {
+/// Why a publish was not confirmed.
+#[derive(Debug)]
+pub(crate) enum Refusal {
+    Nacked,
+    /// The broker has confirmed later publishes, but not this one.
+    NotConfirmed,
+    Unroutable,
+    Other(PublishError),
+}
+
+impl From<PublishError> for Refusal {
+    fn from(error: PublishError) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl Refusal {
+    /// The error for the relay.
+    pub(crate) fn classify(self, record: &Record, unroutable_grace: Duration) -> PublishError {
         // The routing key's other queues get a copy at every attempt, so the relay must probe sparingly.
-        reason @ (NACKED | NOT_CONFIRMED) => {
-            PublishError::backpressure(MIN_RETRY_DELAY, reason.to_owned()).with_scope(FailureScope::Target)
+        let backpressure =
+            |reason| PublishError::backpressure(MIN_RETRY_DELAY, reason).with_scope(FailureScope::Target);
+        match self {
+            Self::Nacked => backpressure("nacked"),
+            Self::NotConfirmed => backpressure("not confirmed in time").with_timeout(),
+            Self::Unroutable if unroutable_grace.is_zero() => PublishError::failed(UNROUTABLE),
+            // The period starts with the later of the message and the routing key's first failure.
+            Self::Unroutable => {
+                let age = SystemClock.now().duration_since(record.enqueued_at).unwrap_or(Duration::MAX);
+                let error = if age < unroutable_grace {
+                    PublishError::within_grace_period(UNROUTABLE_DELAY, UNROUTABLE)
+                } else {
+                    PublishError::failed(UNROUTABLE)
+                };
+                error.with_scope(FailureScope::Unknown).with_hint(FailureHint::GracePeriod(unroutable_grace))
+            }
+            // A missing permission or an internal error can affect every message alike.
+            Self::Other(error) if error.class() == FailureClass::Failed => {
+                error.with_scope(FailureScope::Unknown)
+            }
+            Self::Other(error) => error,
         }
-        UNROUTABLE if unroutable_grace.is_zero() => error,
-        // The period starts with the later of the message and the routing key's first failure.
-        UNROUTABLE => {
-            let age = SystemClock.now().duration_since(record.enqueued_at).unwrap_or(Duration::MAX);
-            let error = if age < unroutable_grace {
-                PublishError::within_grace_period(UNROUTABLE_DELAY, UNROUTABLE)
-            } else {
-                error
-            };
-            error.with_scope(FailureScope::Unknown).with_hint(FailureHint::GracePeriod(unroutable_grace))
-        }
-        // A missing permission or an internal error can affect every message alike.
-        _ if error.class() == FailureClass::Failed => error.with_scope(FailureScope::Unknown),
-        _ => error,
     }
 }
 
@@ -58,8 +78,7 @@ mod tests {
             sleep(Duration::from_millis(2)).await;
             let has_capacity = self.acks.load(Relaxed) < (self.capacity)(self.start.elapsed().as_secs());
             if has_capacity { &self.acks } else { &self.nacks }.fetch_add(1, Relaxed);
-            let result = if has_capacity { Ok(()) } else { Err(PublishError::failed(NACKED)) };
-            result.map_err(|error| classify(error, &record, Duration::ZERO))
+            if has_capacity { Ok(()) } else { Err(Refusal::Nacked.classify(&record, Duration::ZERO)) }
         }
 
         fn target(&self, record: &Record) -> Option<String> {

@@ -6,6 +6,7 @@ use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
 use posthaste_connect::{Overrides, Template, Tls};
 
+use crate::header_properties::HeaderProperty;
 use crate::topology::Topology;
 
 pub(crate) struct Settings {
@@ -15,6 +16,7 @@ pub(crate) struct Settings {
     pub(crate) routing_key: Template,
     pub(crate) mandatory: bool,
     pub(crate) persistent: bool,
+    pub(crate) header_properties: Vec<HeaderProperty>,
     pub(crate) overrides: Overrides,
     pub(crate) channels: u16,
     pub(crate) connect_timeout: Duration,

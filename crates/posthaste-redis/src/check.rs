@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use posthaste::{Finding, PublishError};
-use redis::{Cmd, FromRedisValue, Value};
+use redis::{Cmd, FromRedisValue, InfoDict, Value};
 
 use crate::RedisOptions;
 use crate::connection::{Connection, describe, is_key_forbidden};
@@ -55,7 +55,32 @@ pub(crate) async fn run(
         findings.push(Finding::info(CHECK, message, fix));
     }
     connection.wait(connection.replication.start(), options).await?;
+    findings.extend(check_replicas(connection, options.replicas).await);
     Ok(findings)
+}
+
+/// A failover can promote any replica, so an entry is safe only once all of them have it.
+async fn check_replicas(connection: &Connection, wait: u16) -> Option<Finding> {
+    let info = match connection.query::<InfoDict>(redis::cmd("INFO").arg("replication")).await {
+        Ok(info) => info,
+        Err(error) => {
+            let message =
+                format!("cannot verify that wait ({wait}) covers every replica: {}", describe(&error));
+            return Some(Finding::info(
+                CHECK,
+                message,
+                "grant the user `+info`; publishing does not need it",
+            ));
+        }
+    };
+    info.get::<u16>("connected_slaves").filter(|replicas| *replicas > wait).map(|replicas| {
+        let noun = if replicas == 1 { "replica" } else { "replicas" };
+        let message = format!(
+            "wait is {wait}, but the server has {replicas} {noun}; a failover, even a planned one, can lose messages \
+             that count as published"
+        );
+        Finding::warning(CHECK, message, format!("set wait={replicas}; delivery then pauses while a replica is down"))
+    })
 }
 
 /// Sends `XADD` with the id 0-0, which is never valid. Redis notices that only after it has checked the ACL, the cluster

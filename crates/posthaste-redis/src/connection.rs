@@ -17,9 +17,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::RedisOptions;
+use crate::options::DEFAULT_PORT;
 use crate::replication::{Replication, Start};
 
-const DEFAULT_PORT: u16 = 6379;
 const MAX_AGE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
@@ -149,7 +149,7 @@ impl Connection {
         }
         let send = || async {
             // Zero would block forever.
-            let millis = options.wait_timeout().as_millis().max(1).to_string();
+            let millis = options.wait_limit().as_millis().max(1).to_string();
             let reply = self.query(redis::cmd("WAIT").arg(options.replicas).arg(millis)).await;
             reply.map_err(|error| self.unavailable(&error))
         };

@@ -7,7 +7,7 @@
 //! use posthaste::Relay;
 //! use posthaste_redis::{RedisOptions, RedisPublisher};
 //!
-//! let publisher = RedisPublisher::new(RedisOptions::from_url("redis://localhost?stream=events")?);
+//! let publisher = RedisPublisher::new(RedisOptions::new("redis://localhost", "events")?.wait(2));
 //! Relay::builder(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
@@ -17,10 +17,12 @@ mod append;
 mod check;
 mod connection;
 mod entry;
+mod kind;
 mod options;
 mod publisher;
 mod replication;
 
+pub use kind::KIND;
 pub use options::RedisOptions;
-pub use posthaste_connect::Parameters;
+pub use posthaste_connect::{Parameters, Secret, TlsOptions};
 pub use publisher::RedisPublisher;

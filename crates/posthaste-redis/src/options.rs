@@ -1,13 +1,16 @@
 //! The settings of a Redis destination.
 
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
 use posthaste::{Error, Finding, MAX_DELAY};
-use posthaste_connect::{Endpoint, Host, Overrides, Parameters, Secret, Template, Tls, TlsOptions, invalid};
+use posthaste_connect::{
+    Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
+};
 
 /// Redis's default `proto-max-bulk-len`.
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 512 * 1024 * 1024;
+pub(crate) const DEFAULT_PORT: u16 = 6379;
 const DEFAULT_BATCH_SIZE: usize = 256;
 const MAX_BATCH_SIZE: usize = 10_000;
 
@@ -33,6 +36,14 @@ pub struct RedisOptions {
 }
 
 impl RedisOptions {
+    /// Appends to the stream that a [template](Template) names, on the server at a URL such as `redis://host:6379/0`.
+    ///
+    /// # Errors
+    /// As [`from_url`](Self::from_url).
+    pub fn new(url: &str, stream: &str) -> Result<Self, Error> {
+        Self::from_settings(url, Parameters::from_iter([("stream", stream)]))
+    }
+
     /// Parses `redis://user:password@host:6379/0?stream=events`, or `rediss://…` for TLS.
     ///
     /// # Errors
@@ -65,34 +76,118 @@ impl RedisOptions {
         };
         let uses_tls = parameters.take_bool("tls")? == Some(true) || scheme == "rediss";
         parameters.alias("wait_replicas", "wait");
-        let options = Self {
+        let defaults = Self {
             host,
-            database: parameters.take_integer("db")?.unwrap_or(database),
+            database,
             user,
             password,
-            tls: TlsOptions::take_from(&mut parameters, uses_tls)?.map(Tls::new).transpose()?,
+            tls: None,
             stream: Template::parse("stream", &stream)?,
-            create_stream: parameters.take_bool("create_stream")?.unwrap_or(true),
-            maxlen: parameters.take_integer("maxlen")?,
-            maxlen_approximate: parameters.take_bool("maxlen_approximate")?.unwrap_or(false),
-            replicas: parameters.take_integer("wait")?.unwrap_or(0),
-            wait_timeout: parameters.take_duration("wait_timeout")?,
-            max_message_bytes: parameters
-                .take_integer("max_message_bytes")?
-                .map_or(DEFAULT_MAX_MESSAGE_BYTES, std::num::NonZeroUsize::get),
-            batch_size: parameters.take_integer("batch_size")?.unwrap_or(DEFAULT_BATCH_SIZE),
-            batch_linger: parameters.take_delay("batch_linger")?.unwrap_or_default(),
+            create_stream: true,
+            maxlen: None,
+            maxlen_approximate: false,
+            replicas: 0,
+            wait_timeout: None,
+            max_message_bytes: DEFAULT_MAX_MESSAGE_BYTES,
+            batch_size: DEFAULT_BATCH_SIZE,
+            batch_linger: Duration::ZERO,
             overrides: Overrides::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
+        let options = defaults
+            .set_some(parameters.take_integer("db")?, Self::database)
+            .try_set_some(TlsOptions::take_from(&mut parameters, uses_tls)?, Self::tls)?
+            .set_some(parameters.take_bool("create_stream")?, Self::create_stream)
+            .set_some(parameters.take_integer("maxlen")?, Self::maxlen)
+            .set_some(parameters.take_bool("maxlen_approximate")?, Self::maxlen_approximate)
+            .set_some(parameters.take_integer("wait")?, Self::wait)
+            .set_some(parameters.take_duration("wait_timeout")?, Self::wait_timeout)
+            .try_set_some(parameters.take_integer("max_message_bytes")?, Self::max_message_bytes)?
+            .try_set_some(parameters.take_integer("batch_size")?, Self::batch_size)?
+            .set_some(parameters.take_delay("batch_linger")?, Self::batch_linger);
         parameters.deny_unknown("docs/redis.md")?;
         if options.wait_timeout.is_some() && options.replicas == 0 {
             return Err(invalid("wait_timeout requires wait, the number of replicas"));
         }
-        if !(1..=MAX_BATCH_SIZE).contains(&options.batch_size) {
+        Ok(options)
+    }
+
+    /// Sets the database number. Default: the URL's path, or 0.
+    #[must_use]
+    #[doc(alias = "db")]
+    pub fn database(self, database: u32) -> Self {
+        Self { database, ..self }
+    }
+
+    /// Logs in as an ACL user. The user of `requirepass` is `default`.
+    #[must_use]
+    pub fn login(self, user: impl Into<String>, password: impl Into<Secret>) -> Self {
+        Self { user: Some(user.into()), password: Some(password.into()), ..self }
+    }
+
+    /// Uses TLS, with these roots and this client certificate.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid.
+    pub fn tls(self, tls: TlsOptions) -> Result<Self, Error> {
+        Ok(Self { tls: Some(Tls::new(tls)?), ..self })
+    }
+
+    /// Sets whether a missing stream is created. Default: `true`.
+    #[must_use]
+    pub fn create_stream(self, create_stream: bool) -> Self {
+        Self { create_stream, ..self }
+    }
+
+    /// Trims the stream to this length, including unread entries. Default: no limit.
+    #[must_use]
+    pub fn maxlen(self, entries: NonZeroU32) -> Self {
+        Self { maxlen: Some(entries), ..self }
+    }
+
+    /// Lets Redis keep more entries than [`maxlen`](Self::maxlen), which is faster. Default: `false`.
+    #[must_use]
+    pub fn maxlen_approximate(self, maxlen_approximate: bool) -> Self {
+        Self { maxlen_approximate, ..self }
+    }
+
+    /// Sets how many replicas must acknowledge each entry. With fewer than all, a failover can lose entries. Default: 0.
+    #[must_use]
+    pub fn wait(self, replicas: u16) -> Self {
+        Self { replicas, ..self }
+    }
+
+    /// Limits [`wait`](Self::wait), to at most three quarters of the publish timeout. Default: one quarter.
+    #[must_use]
+    pub fn wait_timeout(self, timeout: Duration) -> Self {
+        Self { wait_timeout: Some(timeout), ..self }
+    }
+
+    /// Rejects a message whose command is larger. Default: 512 MiB.
+    ///
+    /// # Errors
+    /// It is zero.
+    pub fn max_message_bytes(self, bytes: usize) -> Result<Self, Error> {
+        let bytes =
+            NonZeroUsize::new(bytes).ok_or_else(|| invalid("max_message_bytes must be at least 1"))?;
+        Ok(Self { max_message_bytes: bytes.get(), ..self })
+    }
+
+    /// Sets the most messages in one round trip. Default: 256.
+    ///
+    /// # Errors
+    /// It is not from 1 to 10,000.
+    pub fn batch_size(self, batch_size: usize) -> Result<Self, Error> {
+        if !(1..=MAX_BATCH_SIZE).contains(&batch_size) {
             return Err(invalid("batch_size must be from 1 to 10000; 1 turns batches off"));
         }
-        Ok(options)
+        Ok(Self { batch_size, ..self })
+    }
+
+    /// Lets a message wait this long for its batch to fill. Default: zero.
+    #[must_use]
+    pub fn batch_linger(self, linger: Duration) -> Self {
+        Self { batch_linger: linger.min(MAX_DELAY), ..self }
     }
 
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
@@ -121,14 +216,13 @@ impl RedisOptions {
     }
 
     /// The timeout of `WAIT`. It must end before the publish does, or the connection would look dead and be replaced.
-    pub(crate) fn wait_timeout(&self) -> Duration {
+    pub(crate) fn wait_limit(&self) -> Duration {
         self.wait_timeout.unwrap_or(self.publish_timeout / 4).min(self.publish_timeout / 4 * 3)
     }
 
     /// A warning if `wait_timeout` is too long for the publish timeout.
-    #[doc(hidden)]
-    pub fn wait_timeout_warning(&self) -> Option<Finding> {
-        let (used, publish) = (self.wait_timeout(), self.publish_timeout);
+    pub(crate) fn wait_timeout_warning(&self) -> Option<Finding> {
+        let (used, publish) = (self.wait_limit(), self.publish_timeout);
         let configured = self.wait_timeout.filter(|configured| *configured > used)?;
         let message = format!(
             "wait_timeout ({configured:?}) is reduced to {used:?}, three quarters of the publish timeout ({publish:?})"

@@ -3,13 +3,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-use posthaste::{BatchKeys, BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::{
+    BatchKeys, BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
+};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use tokio::time::{Instant, timeout_at};
 
 use crate::append::Appender;
 use crate::connection::Connection;
 use crate::entry::Entry;
+use crate::options::DEFAULT_PORT;
 use crate::{RedisOptions, check};
 
 /// Redis closes the connection when a command exceeds one of these, which would look like an outage.
@@ -50,12 +53,6 @@ impl RedisPublisher {
     /// `XADD`. Or Redis does not reply within the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
         self.diagnose().await.map(drop)
-    }
-
-    /// As [`connected`](Self::connected), and also returns risks and what could not be verified.
-    #[doc(hidden)]
-    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        self.run(|connection| async move { check::run(&connection, &self.0.options).await }).await
     }
 
     /// Runs an operation within the publish timeout, and discards a connection that exceeds it.
@@ -153,12 +150,25 @@ impl Publisher for RedisPublisher {
         self.0.options.stream.target(record)
     }
 
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.run(|connection| async move { check::run(&connection, &self.0.options).await }).await
+    }
+
+    async fn close(&self) {
+        self.0.connection.close();
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        let RedisOptions { stream, host, .. } = &self.0.options;
+        stream.trace_address(record).server(&host.name, host.port.unwrap_or(DEFAULT_PORT))
+    }
+
     async fn probe(&self) -> Result<(), PublishError> {
         self.connected().await
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable("timed out waiting for Redis")
+        PublishError::unavailable("timed out waiting for Redis").with_timeout()
     }
 }
 

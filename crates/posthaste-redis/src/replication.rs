@@ -50,7 +50,7 @@ impl Replication {
         }
         if *acknowledged < required {
             let reason = format!("WAIT timed out: {acknowledged} of {required} Redis replicas acknowledged");
-            return Err(PublishError::unavailable(reason));
+            return Err(PublishError::unavailable(reason).with_timeout());
         }
         Ok(())
     }

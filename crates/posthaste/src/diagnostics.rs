@@ -69,17 +69,25 @@ pub struct Finding {
     pub message: String,
     /// What to do, with commands and SQL in backticks. `None` only if the check passed.
     pub fix: Option<String>,
+    /// The destination whose availability it reports, if any.
+    pub destination: Option<String>,
 }
 
 impl Finding {
     /// A check that passed.
     pub fn ok(check: &'static str, message: impl Into<String>) -> Self {
-        Self { check, severity: Severity::Ok, message: message.into(), fix: None }
+        Self { check, severity: Severity::Ok, message: message.into(), fix: None, destination: None }
     }
 
     /// A finding with [`Severity::Info`].
     pub fn info(check: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { check, severity: Severity::Info, message: message.into(), fix: Some(fix.into()) }
+        Self {
+            check,
+            severity: Severity::Info,
+            message: message.into(),
+            fix: Some(fix.into()),
+            destination: None,
+        }
     }
 
     /// A finding with [`Severity::Warning`].
@@ -90,5 +98,11 @@ impl Finding {
     /// A finding with [`Severity::Error`].
     pub fn error(check: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { severity: Severity::Error, ..Self::info(check, message, fix) }
+    }
+
+    /// Sets the [`destination`](Self::destination).
+    #[must_use]
+    pub fn about(self, destination: &str) -> Self {
+        Self { destination: Some(destination.to_owned()), ..self }
     }
 }

@@ -130,7 +130,7 @@ pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
 pub use publisher::{
     BatchKeys, BatchOutcome, Batching, FailureClass, FailureHint, FailureScope, PublishBatchFn, PublishError,
-    PublishFn, Publisher, publish_batch_fn, publish_fn,
+    PublishFn, Publisher, TraceAddress, publish_batch_fn, publish_fn,
 };
 pub use record::{Key, Lane, Position, Record};
 pub use relay::{

@@ -3,7 +3,7 @@
 use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
 use posthaste::{FailureClass, FailureScope, Publisher};
 use posthaste_aws::AwsPublisher;
-use posthaste_testkit::broker::{HttpStub, LONG_TIMEOUT, assert_fails};
+use posthaste_testkit::broker::{HttpStub, LONG_TIMEOUT, assert_fails, with_header};
 use posthaste_testkit::record;
 use serde_json::json;
 
@@ -132,5 +132,25 @@ async fn a_check_passes_for_a_role_that_may_only_send_but_not_with_expired_crede
         assert!(matches!(&findings[..], [only] if only.message.contains("cannot verify")), "{findings:?}");
         let (_stub, publisher) = refusing(url, 403, "ExpiredToken", "").await;
         assert!(publisher.probe().await.unwrap_err().reason().contains("expired"));
+    }
+}
+
+#[tokio::test]
+async fn a_standard_queue_or_topic_gets_a_message_group_only_on_request() {
+    let long = "t".repeat(129);
+    let records =
+        [with_header("tenant", "acme"), record("r"), with_header("tenant", ""), with_header("tenant", &long)];
+    for (url, first, hashed) in [
+        (QUEUE, r#""MessageGroupId":"acme""#, r#""MessageGroupId":"sha256:"#),
+        (TOPIC, "member.1.MessageGroupId=acme", "member.4.MessageGroupId=sha256"),
+    ] {
+        for (query, groups) in [("", 0), ("?message_group={header.tenant}", 2)] {
+            let (stub, publisher) = answering(&(url.replace(".fifo", "") + query), 500, String::new()).await;
+            let _outage = publisher.publish_batch(&records.clone().map(Into::into)).await;
+            let request = stub.requests().remove(0);
+            assert_eq!(request.matches("MessageGroupId").count(), groups, "{request}");
+            assert_eq!([request.contains(first), request.contains(hashed)], [groups > 0; 2], "{request}");
+            assert!(!request.contains("Deduplication"), "{request}");
+        }
     }
 }

@@ -37,6 +37,9 @@ fn errors_name_the_cause_and_no_secret() {
         ("sqs://q?batch_size=0", "batch_size must be from 1 to 10"),
         ("sqs://q?batch_linger=soon", "batch_linger must be"),
         ("sqs://q?max_message_bytes=1048577", "from 1 to 1048576"),
+        ("sqs://q.fifo?message_group={outbox}", "message_group is for a standard queue"),
+        ("sqs://q?message_group=true", "takes a template"),
+        ("sqs://q?message_group={tenant}", "unknown field"),
         ("sqs://q?regoin=x", "unknown parameter \"regoin\"; see docs/sqs.md"),
         ("https://host/1/q", "begins with sqs:// or sns://"),
     ] {
@@ -55,4 +58,22 @@ fn batches_follow_the_settings() {
         Some(of(3).linger(Duration::from_millis(20)))
     );
     assert_eq!(batching("sqs://q?batch_size=1"), None);
+}
+
+#[test]
+fn typed_setters_give_the_options_of_the_url() {
+    let typed = || {
+        let options = AwsOptions::from_url("sqs://q")?
+            .region("eu-west-1")?
+            .endpoint("localhost:1")?
+            .access_key("a", "s");
+        options
+            .message_group("{outbox}")?
+            .max_message_bytes(9)?
+            .batch_linger(Duration::from_secs(1))
+            .batch_size(3)
+    };
+    let url = "sqs://q?region=eu-west-1&endpoint=localhost:1&access_key_id=a&secret_access_key=s&message_group={outbox}\
+               &max_message_bytes=9&batch_linger=1s&batch_size=3";
+    assert_eq!(format!("{:?}", typed().unwrap()), format!("{:?}", AwsOptions::from_url(url).unwrap()));
 }

@@ -5,6 +5,7 @@ mod print;
 
 use std::sync::Arc;
 
+use posthaste::Publisher;
 use posthaste_bench::{Benchmark, Database, Error, PUBLISH_TIMEOUT, Scenario, Suite};
 use tokio::io::{copy, sink, stdin};
 
@@ -14,7 +15,6 @@ use self::print::Stderr;
 use super::CommandFuture;
 use crate::config::{Configuration, Destination};
 use crate::database::{DatabaseUrl, Target};
-use crate::destinations::BenchmarkClients;
 use crate::failure::Failure;
 use crate::output::{Output, print_line};
 use crate::shutdown::StopRequests;
@@ -60,7 +60,7 @@ pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration)
         let database = database(target)?;
         let mut clients = Vec::new();
         if let Some(to) = to {
-            let (name, BenchmarkClients { client, baseline }) = connect(&to, config).await?;
+            let (name, [client, baseline]) = connect(&to, config).await?;
             benchmark.destination =
                 Some(posthaste_bench::Destination::new(name, client.clone(), baseline.clone()));
             clients = vec![client, baseline];
@@ -112,13 +112,16 @@ fn database(target: &Target) -> Result<Database, Failure> {
 }
 
 /// Connects to a destination. Returns its name in reports and its publishers.
-async fn connect(to: &str, config: &Configuration) -> Result<(&'static str, BenchmarkClients), Failure> {
+async fn connect(
+    to: &str,
+    config: &Configuration,
+) -> Result<(&'static str, [Arc<dyn Publisher>; 2]), Failure> {
     let without_settings = Destination::unnamed();
     let destination = config.routing.unnamed.as_ref().unwrap_or(&without_settings);
     let name = destination.kind(to)?.schemes[0];
     let queue = format!("posthaste-bench-{}", uuid::Uuid::new_v4().simple());
     let clients = destination.recipe(to, PUBLISH_TIMEOUT)?.configure()?.start_benchmark(&queue).await?;
-    let ready = clients.client.probe().await;
+    let ready = clients[0].probe().await;
     ready.map_err(|error| Failure::failed(format!("the destination cannot be reached: {error}")))?;
     Ok((name, clients))
 }

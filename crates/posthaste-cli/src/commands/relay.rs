@@ -18,6 +18,7 @@ use self::source::Configured;
 use super::CommandFuture;
 use crate::config::Configuration;
 use crate::confirm::{ask, is_interactive};
+use crate::destinations::STDOUT_TERMINATION;
 use crate::durations::human;
 use crate::failure::Failure;
 use crate::outboxes::Outboxes;
@@ -74,7 +75,7 @@ async fn publish(
         let mut is_signalled = false;
         loop {
             tokio::select! {
-                _ = served.terminated(), if *stop.borrow() == Stop::No => stop.send_modify(|stop| *stop = Stop::Finish),
+                _ = STDOUT_TERMINATION.wait(), if *stop.borrow() == Stop::No => stop.send_modify(|stop| *stop = Stop::Finish),
                 () = requests.next() => {
                     let (request, status) = if std::mem::replace(&mut is_signalled, true) {
                         (Stop::Abandon, "abandoning in-flight messages")
@@ -101,7 +102,7 @@ async fn publish(
         None => {}
     }
     remaining.iter().for_each(|line| logs.status(line));
-    served.check_not_terminated()?;
+    destination::check_stdout()?;
     failure.map_or(Ok(()), Err)
 }
 

@@ -73,7 +73,6 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
     use crate::config::{destination, destination_keys};
-    use crate::destinations::find_kind;
 
     fn checked(text: &str) -> Result<Vec<FileValue>, String> {
         let file = File::from_text(text);
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_has_every_key() {
+    fn the_sample_has_every_key_but_those_of_a_kind_of_destination() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
         let sample = std::fs::read_to_string(path).unwrap();
         let is_setting = |first: char| first.is_ascii_lowercase() || first == '[';
@@ -125,23 +124,15 @@ mod tests {
         });
         let file = File::from_text(&all);
         let entries = file.entries().unwrap();
-        // The sample also describes the kinds of destination that this build leaves out.
-        let is_built = |entry: &Entry| {
-            ["kafka", "pubsub", "sns", "sqs"].iter().all(|kind| {
-                find_kind(&format!("{kind}://"), "").is_ok()
-                    || !entry.name().starts_with(&format!("destinations.{kind}."))
-            })
-        };
-        let entries: Vec<_> = entries.into_iter().filter(is_built).collect();
         check(&file, &entries, &Cli::command()).unwrap();
         let key = |entry: &Entry| match destination::locate(entry) {
             Some((_, key)) => key.split('.').next().unwrap().to_owned(),
             None if entry.path[0] == "outboxes" => format!("database.{}", entry.path[2]),
             None => entry.name(),
         };
-        let present: BTreeSet<_> = entries.iter().map(key).collect();
-        let tables = destination_keys::tables().map(|(name, _)| name.to_owned());
-        let destination = destination::keys("named").into_iter().chain(tables);
+        let is_general = |key: &String| destination_keys::find(key).is_none();
+        let present: BTreeSet<_> = entries.iter().map(key).filter(is_general).collect();
+        let destination = destination::keys("named").into_iter().filter(is_general);
         let routes =
             routing::ROUTE_KEYS.iter().chain(&["header.region"]).map(|key| format!("routes.0.{key}"));
         let keys: BTreeSet<_> = KEYS.iter().map(Key::path).chain(destination).chain(routes).collect();

@@ -166,7 +166,7 @@ impl Destination {
             if !keys.contains(&key.replace('-', "_")) {
                 return Err(unknown_key(name, key, Failure::bad_input));
             }
-            if destination_keys::is_secret(key, value) {
+            if destination_keys::is_secret(key, value) && keys.contains(&format!("{key}_file")) {
                 let variable = variable(name, key);
                 warn(&format!(
                     "other users of this machine can see --set {key}; set {key}_file or {variable} instead"

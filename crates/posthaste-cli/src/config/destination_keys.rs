@@ -31,7 +31,7 @@ pub(super) fn accepts(kind: &Kind, key: &str) -> bool {
 /// The settings that are tables, each with the separator that `_` represents in the name of a variable.
 pub(super) fn tables() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().filter_map(|(name, value_type)| match value_type {
-        Type::Map => Some((name, ".")),
+        Type::Map | Type::SecretMap => Some((name, ".")),
         Type::Headers => Some((name, "-")),
         _ => None,
     })
@@ -48,7 +48,6 @@ pub(super) fn options() -> impl Iterator<Item = Arg> {
     let list = move |name: &str| option(name).value_delimiter(',').action(ArgAction::Append);
     let integer = |text: &str| text.parse::<u64>().map_err(|_| "must be a non-negative integer");
     all().flat_map(move |(name, value_type)| match value_type {
-        Type::Text => vec![option(name)],
         Type::List => vec![list(name)],
         Type::Bool => vec![option(name).value_parser(clap::value_parser!(bool)).action(ArgAction::Set)],
         Type::Integer => vec![option(name).value_parser(integer)],
@@ -56,7 +55,8 @@ pub(super) fn options() -> impl Iterator<Item = Arg> {
         Type::Delay => vec![option(name).value_parser(durations::parse_wait)],
         Type::Secret => vec![option(name), option(&format!("{name}_file"))],
         Type::Secrets => vec![list(name), option(&format!("{name}_file"))],
-        Type::Map | Type::Headers => Vec::new(),
+        Type::Map | Type::SecretMap | Type::Headers => Vec::new(),
+        _ => vec![option(name)],
     })
 }
 
@@ -64,11 +64,10 @@ pub(super) fn options() -> impl Iterator<Item = Arg> {
 pub(super) fn is_secret(key: &str, value: &str) -> bool {
     match (find(key), table_entry(key)) {
         _ if key == "proxy" => value.contains('@'),
-        // Assertions and other credentials have many names.
-        (_, Some(("oauth_params", _))) => true,
-        (Some((_, value_type)), Some((_, entry))) => value_type.is_secret() || is_secret_name(entry),
-        (Some((name, value_type)), None) => value_type.is_secret() && name == key,
-        (None, _) => false,
+        (Some((_, Type::Map)), Some((_, entry))) => is_secret_name(entry),
+        (Some((_, Type::Command | Type::SecretMap | Type::Headers)), _) => true,
+        (Some((name, Type::Secret | Type::Secrets)), _) => name == key,
+        _ => false,
     }
 }
 

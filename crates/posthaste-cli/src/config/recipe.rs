@@ -40,10 +40,8 @@ impl Recipe {
         settings.iter().for_each(|(key, value)| parameters.push(key, value));
         destinations::reloading(move || {
             let url = url_file.as_deref().map_or_else(|| Ok(to.clone()), |path| read_url(path, kind))?;
-            let spec = Spec { url: url.trim(), settings: parameters.clone(), publish_timeout };
-            let config =
-                (kind.configure)(spec).map_err(|error| location.iter().fold(error.into(), Failure::at))?;
-            Ok((config, url.into()))
+            let spec = Spec::new(url.trim(), parameters.clone(), publish_timeout);
+            (kind.configure)(spec).map_err(|error| location.iter().fold(error.into(), Failure::at))
         })
     }
 

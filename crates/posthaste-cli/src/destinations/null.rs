@@ -2,27 +2,19 @@
 
 use std::sync::Arc;
 
-use posthaste::{PublishError, Publisher, Record, async_trait};
+use posthaste::{Error, PublishError, Publisher, Record, TraceAddress, async_trait};
 use posthaste_connect::Overrides;
+use posthaste_connect::kind::{Config, Kind};
 
-use super::kind::{Client, Config, Kind};
-use crate::failure::Failure;
-
-pub(super) const KIND: Kind = Kind {
-    name: "null",
-    schemes: &["null"],
-    example: "null",
-    settings: &[],
-    configure: |mut spec| {
-        Overrides::take_from(&mut spec.settings)?;
-        Ok(Box::new(Null))
-    },
-};
+pub(super) const KIND: Kind = Kind::new("null", &["null"], "null", |mut spec| {
+    Overrides::take_from(&mut spec.settings)?;
+    Ok(Box::new(Null))
+});
 
 pub(crate) struct Null;
 
 impl Config for Null {
-    fn start(&self) -> Result<Arc<dyn Client>, Failure> {
+    fn start(&self) -> Result<Arc<dyn Publisher>, Error> {
         Ok(Arc::new(Self))
     }
 }
@@ -32,6 +24,8 @@ impl Publisher for Null {
     async fn publish(&self, _record: Arc<Record>) -> Result<(), PublishError> {
         Ok(())
     }
-}
 
-impl Client for Null {}
+    fn trace_address(&self, _record: &Record) -> TraceAddress {
+        TraceAddress::named(KIND.name)
+    }
+}

@@ -1,17 +1,15 @@
 //! Reloads a destination of any kind when the files that it was configured from change.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use posthaste::{Finding, PublishError, async_trait};
+use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
 use posthaste_connect::files::Snapshot;
-use posthaste_connect::{ReloadingPublisher, Secret, invalid};
+use posthaste_connect::kind::Config;
+use posthaste_connect::{ReloadingPublisher, invalid};
 
-use super::kind::{BenchmarkClients, Client, Config};
 use crate::failure::Failure;
 
-/// A validated destination, and its URL.
-type Configured = Result<(Box<dyn Config>, Secret), Failure>;
+type Configured = Result<Box<dyn Config>, Failure>;
 
 struct Reloading {
     configure: Arc<dyn Fn() -> Configured + Send + Sync>,
@@ -25,7 +23,7 @@ pub(crate) fn reloading(
     configure: impl Fn() -> Configured + Send + Sync + 'static,
 ) -> Result<Box<dyn Config>, Failure> {
     let (first, files) = Snapshot::default().record(&configure);
-    let (first, _) = first?;
+    let first = first?;
     Ok(if files == Snapshot::default() {
         first
     } else {
@@ -35,16 +33,12 @@ pub(crate) fn reloading(
 
 #[async_trait]
 impl Config for Reloading {
-    fn start(&self) -> Result<Arc<dyn Client>, Failure> {
+    fn start(&self) -> Result<Arc<dyn Publisher>, Error> {
         if !self.files.can_change() {
             return self.files.record(|| self.first.start()).0;
         }
         let configure = self.configure.clone();
-        let factory = move || {
-            configure()
-                .and_then(|(config, url)| Ok((config.start()?, Some(url))))
-                .map_err(|failure| invalid(failure.text()))
-        };
+        let factory = move || configure().map_err(|failure| invalid(failure.text()))?.start();
         Ok(Arc::new(ReloadingPublisher::from_snapshot(&self.files, factory)?))
     }
 
@@ -52,42 +46,11 @@ impl Config for Reloading {
         self.first.warnings()
     }
 
-    async fn probe(&self) -> Result<Vec<Finding>, Failure> {
-        self.first.probe().await
-    }
-
-    async fn start_benchmark(&self, name: &str) -> Result<BenchmarkClients, Failure> {
-        self.first.start_benchmark(name).await
-    }
-}
-
-#[async_trait]
-impl Client for ReloadingPublisher<Arc<dyn Client>> {
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        self.publishers().remove(0).diagnose().await
+        self.first.diagnose().await
     }
 
-    fn fault(&self) -> Option<String> {
-        let faults: Option<Vec<_>> = self.publishers().iter().map(|client| client.fault()).collect();
-        faults?.into_iter().next()
-    }
-
-    async fn terminated(&self) -> String {
-        loop {
-            // Waiting for one client without a limit would keep it open after it is replaced.
-            let client = self.publishers().remove(0);
-            if let Ok(reason) = tokio::time::timeout(Duration::from_secs(1), client.terminated()).await {
-                return reason;
-            }
-        }
-    }
-
-    #[cfg(feature = "otel")]
-    fn reloaded_url(&self) -> Option<Secret> {
-        (posthaste::Publisher::revision(self) > 0).then(|| self.url())?
-    }
-
-    async fn close(&self) {
-        futures_util::future::join_all(self.stop().iter().map(|client| client.close())).await;
+    async fn start_benchmark(&self, name: &str) -> Result<[Arc<dyn Publisher>; 2], Error> {
+        self.first.start_benchmark(name).await
     }
 }

@@ -2,27 +2,25 @@
 
 mod publisher;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use posthaste::async_trait;
-use posthaste_connect::Overrides;
+use posthaste::{Error, ErrorKind, Publisher, async_trait};
+use posthaste_connect::kind::{Config, Kind};
+use posthaste_connect::{Overrides, invalid};
 use rustix::fs::{FileType, OFlags, fcntl_getfl, fstat, major, minor};
+use tokio::sync::SetOnce;
 
 use self::publisher::StdoutPublisher;
-use super::kind::{BenchmarkClients, Client, Config, Kind};
-use crate::failure::{Failure, note};
+use crate::failure::note;
 
-pub(super) const KIND: Kind = Kind {
-    name: "stdout",
-    schemes: &["stdout"],
-    example: "stdout",
-    settings: &[],
-    configure: |mut spec| {
-        let overrides = Overrides::take_from(&mut spec.settings)?;
-        Ok(Box::new(Stdout { timeout: spec.publish_timeout, overrides }))
-    },
-};
+pub(super) const KIND: Kind = Kind::new("stdout", &["stdout"], "stdout", |mut spec| {
+    let overrides = Overrides::take_from(&mut spec.settings)?;
+    Ok(Box::new(Stdout { timeout: spec.publish_timeout, overrides }))
+});
+
+/// Why the process's stdout has failed. Unlike a server it cannot recover, so that stops the relay.
+pub(crate) static TERMINATION: LazyLock<Arc<SetOnce<String>>> = LazyLock::new(Arc::default);
 
 struct Stdout {
     timeout: Duration,
@@ -31,15 +29,21 @@ struct Stdout {
 
 #[async_trait]
 impl Config for Stdout {
-    fn start(&self) -> Result<Arc<dyn Client>, Failure> {
-        check_stdout().map_err(Failure::failed)?;
-        let publisher = StdoutPublisher::start(std::io::stdout(), self.timeout, self.overrides.clone())
-            .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
+    fn start(&self) -> Result<Arc<dyn Publisher>, Error> {
+        let failed = |text| Error::new(ErrorKind::Unavailable, text);
+        check_stdout().map_err(failed)?;
+        let publisher = StdoutPublisher::start(
+            std::io::stdout(),
+            self.timeout,
+            self.overrides.clone(),
+            TERMINATION.clone(),
+        )
+        .map_err(|error| failed(format!("cannot start a thread: {error}")))?;
         Ok(Arc::new(publisher))
     }
 
-    async fn start_benchmark(&self, _name: &str) -> Result<BenchmarkClients, Failure> {
-        Err(Failure::bad_input("a benchmark cannot publish to stdout, where it prints its results"))
+    async fn start_benchmark(&self, _name: &str) -> Result<[Arc<dyn Publisher>; 2], Error> {
+        Err(invalid("a benchmark cannot publish to stdout, where it prints its results"))
     }
 }
 

@@ -5,17 +5,8 @@ use std::sync::Arc;
 use posthaste::Publisher;
 
 use super::variables::is_requested;
-use crate::config::Sources;
-use crate::destinations::{Client, Kind};
+use crate::destinations::Kind;
 use crate::warnings;
-
-pub(crate) struct Address;
-
-impl Address {
-    pub(crate) fn new(_name: &str, _kind: &Kind, _to: &str, _sources: &Sources) -> Self {
-        Self
-    }
-}
 
 #[derive(Default)]
 pub(crate) struct Traces(());
@@ -27,7 +18,12 @@ impl Traces {
         Self(())
     }
 
-    pub(crate) fn wrap(&self, publisher: Arc<dyn Client>, _address: &Address) -> Arc<dyn Publisher> {
+    pub(crate) fn wrap(
+        &self,
+        publisher: Arc<dyn Publisher>,
+        _name: &str,
+        _kind: &Kind,
+    ) -> Arc<dyn Publisher> {
         publisher
     }
 

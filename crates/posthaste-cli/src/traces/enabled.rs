@@ -9,13 +9,12 @@ use opentelemetry_sdk::trace::SdkTracerProvider;
 use posthaste::Publisher;
 use tokio::task::JoinHandle;
 
-use super::address::Address;
 use super::publisher::Traced;
 use super::queue;
 use super::settings::Settings;
 use super::transport::Transport;
 use super::variables::is_requested;
-use crate::destinations::Client;
+use crate::destinations::Kind;
 use crate::warnings;
 
 /// The longest that the remaining spans delay the exit.
@@ -43,10 +42,10 @@ impl Traces {
     }
 
     /// Makes a publisher record spans. Returns it unchanged if the export is off.
-    pub(crate) fn wrap(&self, publisher: Arc<dyn Client>, address: &Address) -> Arc<dyn Publisher> {
+    pub(crate) fn wrap(&self, publisher: Arc<dyn Publisher>, name: &str, kind: &Kind) -> Arc<dyn Publisher> {
         let Some(Export { provider, .. }) = &self.0 else { return publisher };
         let scope = InstrumentationScope::builder("posthaste").with_version(env!("CARGO_PKG_VERSION"));
-        Arc::new(Traced::new(publisher, address.clone(), provider.tracer_with_scope(scope.build())))
+        Arc::new(Traced::new(publisher, name, kind.system, provider.tracer_with_scope(scope.build())))
     }
 
     /// Exports the remaining spans within [`FLUSH_TIMEOUT`].

@@ -1,6 +1,6 @@
 //! A publisher that records a span for each attempt of each message.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use opentelemetry::trace::{Span, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt, TraceFlags};
@@ -8,32 +8,32 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::SdkTracer;
 use posthaste::internal::traceparent::TraceParent;
 use posthaste::{
-    BatchOutcome, Batching, Clock, FailureClass, PublishError, Publisher, Record, SystemClock, async_trait,
+    BatchOutcome, Batching, Clock, FailureClass, Finding, PublishError, Publisher, Record, SystemClock,
+    TraceAddress, async_trait,
 };
-use posthaste_connect::{Secret, redact};
+use posthaste_connect::redact;
 use tokio::time::Instant;
 
-use super::address::Address;
-use crate::destinations::Client;
-
 pub(super) struct Traced {
-    inner: Arc<dyn Client>,
-    /// The address, and the reloaded URL that it describes.
-    address: Mutex<(Arc<Address>, Option<Secret>)>,
+    inner: Arc<dyn Publisher>,
+    /// The attributes that are the same for all messages.
+    attributes: [KeyValue; 2],
     tracer: SdkTracer,
 }
 
 impl Traced {
-    pub(super) fn new(inner: Arc<dyn Client>, address: Address, tracer: SdkTracer) -> Self {
-        Self { inner, address: Mutex::new((Arc::new(address), None)), tracer }
-    }
-
-    fn address(&self) -> Arc<Address> {
-        let (address, known) = &mut *self.address.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(url) = self.inner.reloaded_url().filter(|url| known.as_ref() != Some(url)) {
-            (*address, *known) = (Arc::new(address.moved_to(url.expose())), Some(url));
-        }
-        address.clone()
+    /// `name` is the destination's in the configuration, and `system` that of its kind.
+    pub(super) fn new(
+        inner: Arc<dyn Publisher>,
+        name: &str,
+        system: &'static str,
+        tracer: SdkTracer,
+    ) -> Self {
+        let attributes = [
+            KeyValue::new("messaging.system", system),
+            KeyValue::new("posthaste.destination.name", name.to_owned()),
+        ];
+        Self { inner, attributes, tracer }
     }
 }
 
@@ -83,6 +83,22 @@ impl Publisher for Traced {
         self.inner.probe().await
     }
 
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.inner.diagnose().await
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        self.inner.known_fault()
+    }
+
+    async fn close(&self) {
+        self.inner.close().await;
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        self.inner.trace_address(record)
+    }
+
     fn revision(&self) -> u64 {
         self.inner.revision()
     }
@@ -108,22 +124,17 @@ impl<'a> Attempt<'a> {
         let took = self.started.elapsed();
         for (record, error) in self.records.iter().zip(errors) {
             let failure = error.map(|error| (error_type(error), summary(error.reason())));
-            self.record(record, self.publisher.target(record), took, failure);
+            self.record(record, took, failure);
         }
     }
 
-    fn record(
-        &self,
-        record: &Record,
-        target: Option<String>,
-        took: Duration,
-        failure: Option<(&'static str, String)>,
-    ) {
+    fn record(&self, record: &Record, took: Duration, failure: Option<(&'static str, String)>) {
         let parent = parent_of(record);
         let context =
             parent.clone().map_or_else(Context::new, |it| Context::new().with_remote_span_context(it));
+        // The conventions reserve `Producer` for a span whose context the message carries.
         let mut span = SpanBuilder::from_name("publish")
-            .with_kind(SpanKind::Producer)
+            .with_kind(SpanKind::Client)
             .with_start_time(self.started_at)
             .start_with_context(&self.publisher.tracer, &context);
         if !span.is_recording() {
@@ -134,7 +145,15 @@ impl<'a> Attempt<'a> {
         let waited = self.started_at.duration_since(enqueued_at).unwrap_or_default();
         let integer = |number: u128| i64::try_from(number).unwrap_or(i64::MAX);
         let mut attributes = Vec::with_capacity(18);
-        let destination = self.publisher.address().describe(target, &mut attributes);
+        // A second panic of the publisher would abort the process.
+        let address = if std::thread::panicking() {
+            TraceAddress::default()
+        } else {
+            self.publisher.trace_address(record)
+        };
+        span.update_name(format!("publish {}", address.name).trim_end().to_owned());
+        attributes.extend_from_slice(&self.publisher.attributes);
+        describe(address, &mut attributes);
         attributes.extend([
             KeyValue::new("messaging.operation.name", "publish"),
             KeyValue::new("messaging.operation.type", "send"),
@@ -150,7 +169,6 @@ impl<'a> Attempt<'a> {
             attributes.push(KeyValue::new("posthaste.batch.size", integer(self.records.len() as u128)));
         }
         attributes.extend(failure.as_ref().map(|(error_type, _)| KeyValue::new("error.type", *error_type)));
-        span.update_name(format!("publish {destination}").trim_end().to_owned());
         span.set_attributes(attributes);
         span.add_event_with_timestamp("enqueued", enqueued_at, Vec::new());
         if let Some(parent) = parent {
@@ -168,18 +186,29 @@ impl Drop for Attempt<'_> {
         if self.has_ended {
             return;
         }
-        let (took, is_panic) = (self.started.elapsed(), std::thread::panicking());
-        let (error_type, description) = if is_panic {
+        let took = self.started.elapsed();
+        let (error_type, description) = if std::thread::panicking() {
             ("panic", "the publisher panicked")
         } else {
             ("cancelled", "the relay stopped waiting for the destination")
         };
         for record in self.records {
-            // A second panic of the publisher would abort the process.
-            let target = if is_panic { None } else { self.publisher.target(record) };
-            self.record(record, target, took, Some((error_type, description.to_owned())));
+            self.record(record, took, Some((error_type, description.to_owned())));
         }
     }
+}
+
+fn describe(address: TraceAddress, attributes: &mut Vec<KeyValue>) {
+    if !address.name.is_empty() {
+        let key =
+            if address.is_template { "messaging.destination.template" } else { "messaging.destination.name" };
+        attributes.push(KeyValue::new(key, address.name));
+    }
+    if let Some((host, port)) = address.server {
+        attributes
+            .extend([KeyValue::new("server.address", host), KeyValue::new("server.port", i64::from(port))]);
+    }
+    attributes.extend(address.attributes.into_iter().map(|(key, value)| KeyValue::new(key, value)));
 }
 
 fn parent_of(record: &Record) -> Option<SpanContext> {
@@ -191,8 +220,7 @@ fn parent_of(record: &Record) -> Option<SpanContext> {
 
 fn error_type(error: &PublishError) -> &'static str {
     match error.class() {
-        // Timeouts have no class of their own.
-        _ if error.reason().starts_with("timed out") => "timeout",
+        _ if error.is_timeout() => "timeout",
         FailureClass::Unavailable => "unavailable",
         FailureClass::Throttled { .. } => "throttled",
         FailureClass::Failed => "failed",
@@ -224,6 +252,7 @@ fn summary(reason: &str) -> String {
 #[cfg(test)]
 mod tests {
     use std::panic::AssertUnwindSafe;
+    use std::sync::Mutex;
 
     use futures_util::FutureExt;
     use opentelemetry::trace::TracerProvider;
@@ -261,8 +290,6 @@ mod tests {
         }
     }
 
-    impl Client for ByEventType {}
-
     #[test]
     fn every_record_that_may_have_been_sent_has_a_span() {
         for (batch, expected) in
@@ -271,7 +298,7 @@ mod tests {
             let results = Results::default();
             let provider = SdkTracerProvider::builder().with_sampler(Sampler::AlwaysOn);
             let tracer = provider.with_simple_exporter(results.clone()).build().tracer("test");
-            let wrapped = Traced::new(Arc::new(ByEventType), Address::null(), tracer);
+            let wrapped = Traced::new(Arc::new(ByEventType), "default", "null", tracer);
             let records: Vec<_> = batch.split(' ').map(with_event_type).map(Arc::new).collect();
             drop(AssertUnwindSafe(wrapped.publish_batch(&records)).catch_unwind().now_or_never());
             assert_eq!(results.0.lock().unwrap().join(" "), expected);

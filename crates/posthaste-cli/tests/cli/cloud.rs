@@ -1,5 +1,8 @@
 //! The binary with SQS, SNS and Pub/Sub.
 
+#[cfg(all(feature = "pubsub", feature = "sqs"))]
+mod credentials;
+
 use crate::support::Fixture;
 
 #[test]

@@ -66,6 +66,39 @@ async fn messages_are_published_to_the_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_property_dead_letters_a_message_only_for_the_destination_that_opts_in() {
+    let connection = Connection::connect(&broker(), ConnectionProperties::default()).await.unwrap();
+    let ((channel, exchange, queue), fixture) = (exchange(&connection).await, Fixture::new());
+    let destination = |name| {
+        format!(
+            "[destinations.{name}]\nto = '{}'\nexchange = '{exchange}'\nrouting_key = '{name}'\n",
+            broker()
+        )
+    };
+    let config = destination("plain")
+        + &destination("opted")
+        + "header_properties = ['priority']\n[[routes]]\nto = ['plain', 'opted']";
+    let config = fixture.file("posthaste.toml", config);
+    fixture.ok(&["migrate", "--config", &config]);
+    for priority in ["high", "7"] {
+        fixture.enqueue(&format!(r#"{{"event_type":"e","headers":{{"priority":"{priority}"}}}}"#));
+    }
+    fixture.run(&["relay", "--drain", "--lease=5m", "--publish-timeout=2m", "--config", &config]);
+    let (mut arrived, options) = (Vec::new(), BasicGetOptions { no_ack: true });
+    while let Some(message) = channel.basic_get(queue.as_str().into(), options).await.unwrap() {
+        arrived.push(format!(
+            "{} {:?}",
+            message.delivery.routing_key,
+            message.delivery.properties.priority()
+        ));
+    }
+    arrived.sort();
+    assert_eq!(arrived, ["opted Some(7)", "plain None", "plain None"]);
+    let dead = fixture.list(&["--state=dead", "--config", &config]);
+    assert!(matches!(&dead[..], [only] if only.to_string().contains("header priority must be")), "{dead:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_returned_message_is_not_taken_for_one_of_another_outbox_with_its_id() {
     let connection = Connection::connect(&broker(), ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();

@@ -53,7 +53,7 @@ impl<'a> Relay<'a> {
         assert_eq!(dead, 0, "{log}");
     }
 
-    fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         let log = fs::read_to_string(self.fixture.path("log")).unwrap();
         assert!(!log.contains("s3cr"), "{log}");
         log

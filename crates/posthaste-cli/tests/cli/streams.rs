@@ -37,6 +37,47 @@ async fn kafka_receives_all_but_an_oversized_message() {
     assert_eq!(broker.all_records("events.e").unwrap().len(), 50);
 }
 
+#[cfg(feature = "kafka")]
+#[tokio::test(flavor = "multi_thread")]
+async fn kafka_takes_a_token_from_a_command_or_from_the_file_of_each_outbox() {
+    let broker = krafka::testing::FakeBroker::start().await.unwrap();
+    broker.require_sasl_plain("bearer", "accepted");
+    let proxy = posthaste_testkit::broker::BearerProxy::start(broker.bootstrap_servers(), |_| true).await;
+    broker.with_state(|state| state.brokers[0].port = proxy.address.port().into());
+    let fixture = tenants(&numbered_lines(5, 2));
+    for outbox in ["a_outbox", "b_outbox"] {
+        fixture.file(outbox, format!("s3cret-{outbox}\n"));
+    }
+    let destination = |name: &str, source: &str| {
+        format!(
+            "[destinations.{name}]\nto = 'kafka://{}'\ntopic = '{name}'\n{source}\nsasl_extensions = ['logicalCluster={name}']\n",
+            proxy.address
+        )
+    };
+    let config = destination("x", "token_command = 'echo s3cret-all'")
+        + &destination("y", "token_file = '{outbox}'")
+        + "[[routes]]\nto = ['x', 'y']\n[database]\noutboxes = ['*_outbox']\n";
+    let config = ["--config", &fixture.file("posthaste.toml", config)];
+    for command in [
+        &["config", "check"][..],
+        &["migrate"],
+        &["doctor", DRAIN[3]],
+        &[&DRAIN[..5], &["--log-level=trace"]].concat(),
+    ] {
+        let result = fixture.run(&[command, &config].concat());
+        assert!(result.code == 0 && !format!("{result:?}").contains("s3cret"), "{result:?}");
+    }
+    assert_eq!(["x", "y"].map(|topic| broker.all_records(topic).unwrap().len()), [10, 10]);
+    let logins: std::collections::BTreeSet<_> = proxy.logins().into_iter().collect();
+    let expected = [("a_outbox", "y"), ("all", "x"), ("b_outbox", "y")];
+    assert_eq!(
+        logins,
+        expected
+            .map(|(token, name)| format!("n,,|auth=Bearer s3cret-{token}|logicalCluster={name}||"))
+            .into()
+    );
+}
+
 #[cfg(not(feature = "kafka"))]
 #[test]
 fn a_binary_without_kafka_names_the_feature() {

@@ -10,7 +10,19 @@ use posthaste::{BoxError, Error, ErrorKind};
 
 use crate::secret::Secret;
 
-type Callback = dyn Fn() -> Pin<Box<dyn Future<Output = Result<String, BoxError>> + Send>> + Send + Sync;
+type Callback = dyn Fn(Login) -> Pin<Box<dyn Future<Output = Result<String, BoxError>> + Send>> + Send + Sync;
+
+/// The server and user that a password is needed for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Login {
+    /// The host as the URL names it, or the path of a Unix socket.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+    /// The user name.
+    pub user: String,
+}
 
 /// An async callback that supplies the password for each new database connection, such as a short-lived IAM token.
 ///
@@ -33,8 +45,18 @@ impl PasswordProvider {
         F: Future<Output = Result<String, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let callback: Arc<Callback> = Arc::new(move || {
-            let password = callback();
+        Self::per_login(move |_| callback())
+    }
+
+    /// As [`new`](Self::new), for a token that is valid for only one server, such as that of Amazon RDS. A listen URL or a
+    /// list of hosts names several.
+    pub fn per_login<F, E>(callback: impl Fn(Login) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Into<BoxError>,
+    {
+        let callback: Arc<Callback> = Arc::new(move |login| {
+            let password = callback(login);
             Box::pin(async move { password.await.map_err(Into::into) })
         });
         Self { callback: AssertUnwindSafe(callback), timeout: Duration::from_secs(10), identity: None }
@@ -59,8 +81,8 @@ impl PasswordProvider {
         self.timeout
     }
 
-    pub(super) async fn password(&self) -> Result<Secret, Error> {
-        let reason = match tokio::time::timeout(self.timeout, (self.callback.0)()).await {
+    pub(super) async fn password(&self, login: Login) -> Result<Secret, Error> {
+        let reason = match tokio::time::timeout(self.timeout, (self.callback.0)(login)).await {
             Ok(Ok(password)) if password.is_empty() => "it is empty".to_owned(),
             Ok(Ok(password)) if password.contains('\0') => "it contains a NUL character".to_owned(),
             Ok(Ok(password)) => return Ok(password.into()),
@@ -111,7 +133,8 @@ mod tests {
             (returning(Ok("a\0b")), "NUL"),
             (PasswordProvider::new(pending::<Result<String, BoxError>>), "timed out after 10s"),
         ] {
-            let error = provider.password().await.unwrap_err();
+            let login = Login { host: "db".into(), port: 1, user: "ann".into() };
+            let error = provider.password(login).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Unavailable);
             assert!(error.to_string().contains(cause), "{error}");
         }

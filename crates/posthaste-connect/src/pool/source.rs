@@ -13,7 +13,7 @@ use std::time::Duration;
 use posthaste::{Error, ErrorKind};
 use tokio::time::Instant;
 
-use super::password::PasswordProvider;
+use super::password::{Login, PasswordProvider};
 use crate::secret::Secret;
 
 /// The interval between checks of the URL file while no connection is opened.
@@ -117,30 +117,34 @@ impl<T: Target> Source<T> {
         state.revision
     }
 
-    /// Opens a connection with `open`, which receives the provider's password. Also returns the connection's revision.
+    /// The provider's password for one server, if there is a provider.
     ///
     /// # Errors
-    /// If there is no password, or the error of the newest snapshot if none works.
-    pub async fn connect<C, E, F>(&self, open: impl Fn(Arc<T>, Option<Secret>) -> F) -> Result<(C, u64), E>
+    /// The provider fails.
+    pub async fn password(&self, host: &str, port: u16, user: &str) -> Result<Option<Secret>, Error> {
+        let Some(provider) = &self.password else { return Ok(None) };
+        provider.password(Login { host: host.to_owned(), port, user: user.to_owned() }).await.map(Some)
+    }
+
+    /// Opens a connection with `open`. Also returns the connection's revision.
+    ///
+    /// # Errors
+    /// The error of the newest snapshot if none works.
+    pub async fn connect<C, E, F>(&self, open: impl Fn(Arc<T>) -> F) -> Result<(C, u64), E>
     where
         F: Future<Output = Result<C, E>>,
-        E: From<Error>,
     {
-        let password = match &self.password {
-            Some(provider) => Some(provider.password().await?),
-            None => None,
-        };
         let (latest, working, revision) = {
             let mut state = self.state();
             self.reload(&mut state);
             (state.latest.clone(), state.working.clone(), state.revision)
         };
-        let error = match Box::pin(open(latest.clone(), password.clone())).await {
+        let error = match Box::pin(open(latest.clone())).await {
             Ok(connection) => return Ok((connection, self.accept(&latest).unwrap_or(revision))),
             Err(error) if Arc::ptr_eq(&latest, &working) => return Err(error),
             Err(error) => error,
         };
-        let Ok(connection) = Box::pin(open(working, password)).await else { return Err(error) };
+        let Ok(connection) = Box::pin(open(working)).await else { return Err(error) };
         if !std::mem::replace(&mut self.state().has_reported_fallback, true) {
             tracing::warn!(
                 "{} or a file that it names has changed, but connecting with the new value failed; using the previous one",
@@ -270,7 +274,7 @@ mod tests {
 
     /// Connects to a server that accepts some passwords. Returns the one that was used, and the revision.
     async fn connect(source: &Source<Login>, accepted: &str) -> Option<(String, u64)> {
-        let open = |login: Arc<Login>, _| async move {
+        let open = |login: Arc<Login>| async move {
             let password = login.0[1].clone();
             accepted
                 .contains(&password)

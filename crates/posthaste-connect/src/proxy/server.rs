@@ -27,8 +27,8 @@ pub struct ProxyServer {
 }
 
 impl ProxyServer {
-    /// Errors never quote the URL.
-    pub(super) fn parse(url: &str) -> Result<Self, String> {
+    /// `default_port` applies without a scheme. Errors never quote the URL.
+    pub(super) fn parse(url: &str, default_port: Option<u16>) -> Result<Self, String> {
         let url = url.trim();
         if url.len() > MAX_URL_BYTES || url.contains(char::is_control) {
             return Err(
@@ -37,7 +37,7 @@ impl ProxyServer {
         }
         let (scheme, rest) = split_scheme(url).unwrap_or(("", url));
         let (uses_tls, default_port) = match &*scheme.to_ascii_lowercase() {
-            "" => (false, None),
+            "" => (false, default_port),
             "http" => (false, Some(80)),
             "https" => (true, Some(443)),
             other => return Err(format!("the scheme {other:.16} is not supported; use http:// or https://")),

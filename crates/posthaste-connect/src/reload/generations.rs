@@ -10,8 +10,6 @@ use posthaste::PublishError;
 use tokio::time::Instant;
 
 use super::refusals::expect_rotation;
-use crate::secret::Secret;
-use crate::url::{Parts, split_scheme};
 
 /// The oldest publisher, which is the last one known to work, and the two newest.
 const MAX_GENERATIONS: usize = 3;
@@ -21,12 +19,7 @@ const TRIAL_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Generation<P> {
     pub(super) number: u64,
     pub(super) publisher: Arc<P>,
-    /// Where it publishes, if that is known.
-    pub(super) url: Option<Secret>,
 }
-
-/// A new publisher and its URL, if that is known.
-pub(super) type Created<P> = (P, Option<Secret>);
 
 pub(super) struct Generations<P>(Mutex<State<P>>);
 
@@ -44,13 +37,8 @@ struct State<P> {
 }
 
 impl<P> Generation<P> {
-    fn new(number: u64, (publisher, url): Created<P>) -> Arc<Self> {
-        Arc::new(Self { number, publisher: Arc::new(publisher), url })
-    }
-
-    /// The host and port of its URL.
-    pub(super) fn server(&self) -> Option<&str> {
-        Some(Parts::split(split_scheme(self.url.as_ref()?.expose())?.1).address)
+    fn new(number: u64, publisher: P) -> Arc<Self> {
+        Arc::new(Self { number, publisher: Arc::new(publisher) })
     }
 }
 
@@ -65,7 +53,7 @@ impl<P> State<P> {
 }
 
 impl<P> Generations<P> {
-    pub(super) fn new(created: Created<P>) -> Self {
+    pub(super) fn new(created: P) -> Self {
         Self(Mutex::new(State {
             in_use: vec![Generation::new(0, created)],
             retired: Vec::new(),
@@ -121,7 +109,7 @@ impl<P> Generations<P> {
         self.lock().may_rotate = true;
     }
 
-    pub(super) fn add(&self, created: Created<P>, changed_files: String) {
+    pub(super) fn add(&self, created: P, changed_files: String) {
         let state = &mut *self.lock();
         let number = state.newest().number + 1;
         state.in_use.push(Generation::new(number, created));

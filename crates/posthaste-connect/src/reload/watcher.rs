@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::generations::{Created, Generations};
+use super::generations::Generations;
 use crate::files::Snapshot;
 use crate::invalid;
 
@@ -24,7 +24,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(10);
 /// A file system that hangs delays a failed publish by this long.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Factory<P> = Arc<dyn Fn() -> Result<Created<P>, Error> + Send + Sync>;
+type Factory<P> = Arc<dyn Fn() -> Result<P, Error> + Send + Sync>;
 
 /// Dropping it ends the task.
 pub(super) struct Watcher {
@@ -77,10 +77,12 @@ impl<P: Publisher> Task<P> {
                 self.reload(files).await;
             }
             waiting.clear();
-            let unused = self.generations.take_unused();
-            if !unused.is_empty() {
-                // A client may wait for its threads when it is dropped.
-                spawn_blocking(move || drop(unused));
+            for unused in self.generations.take_unused() {
+                tokio::spawn(async move {
+                    unused.publisher.close().await;
+                    // A client may wait for its threads when it is dropped.
+                    spawn_blocking(move || drop(unused));
+                });
             }
             sleep(MIN_PAUSE).await;
         }

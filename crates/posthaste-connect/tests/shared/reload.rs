@@ -65,10 +65,8 @@ impl Publisher for Client {
     async fn probe(&self) -> Result<(), PublishError> {
         Err(PublishError::unavailable(self.token.clone()))
     }
-}
 
-impl Drop for Client {
-    fn drop(&mut self) {
+    async fn close(&self) {
         self.server.lock().unwrap().closed.push(self.token.clone());
     }
 }
@@ -133,6 +131,8 @@ async fn the_previous_publisher_is_dropped_after_its_last_publish() {
     tokio::join!(fixture.publisher.publish(record("slow").into()), rotate).0.unwrap();
     sleep(RELOAD).await;
     assert_eq!(fixture.server.lock().unwrap().closed, ["one"]);
+    fixture.publisher.close().await;
+    assert_eq!(fixture.server.lock().unwrap().closed, ["one", "two"]);
 }
 
 #[tokio::test(start_paused = true)]

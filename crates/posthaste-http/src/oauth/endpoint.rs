@@ -1,11 +1,13 @@
 //! One token request. A reason never contains the URL's path, a credential, or text from the response.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{Clock, Error, SystemClock};
-use posthaste_connect::{Secret, invalid, without_bom};
+use posthaste_connect::credentials::{Grant, Refusal};
+use posthaste_connect::{Proxy, Secret, TlsOptions, invalid, without_bom};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Response, Url};
 use serde_json::Value;
@@ -33,27 +35,34 @@ const ERROR_CODES: [&str; 10] = [
     "unsupported_grant_type",
 ];
 
-pub(crate) struct TokenEndpoint {
+/// Issues tokens for one client.
+pub struct TokenEndpoint {
     url: Url,
     headers: HeaderMap,
     form: Secret,
     transport: Transport,
 }
 
-/// An issued token.
-pub(super) struct Grant {
-    pub(super) authorization: HeaderValue,
-    /// `None` if the server did not state it.
-    pub(super) lifetime: Option<Duration>,
-}
-
-/// Why there is no token.
-pub(super) struct Refusal {
-    pub(super) reason: String,
-    pub(super) retry_after: Option<Duration>,
-}
-
 impl TokenEndpoint {
+    /// Creates the endpoint of a destination other than a webhook.
+    ///
+    /// # Errors
+    /// An option is invalid, or a TLS file is unreadable.
+    pub fn standalone(
+        options: &OAuthOptions,
+        tls: &TlsOptions,
+        proxy: Option<&Proxy>,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        let proxy = Proxy::or_default(proxy);
+        let endpoint =
+            Self::new(options, &Network { proxy, tls, connect_timeout: timeout, request_timeout: timeout })?;
+        if !endpoint.uses_tls() && *tls != TlsOptions::default() {
+            return Err(invalid("oauth_ca_file needs an https:// URL in oauth_token_url"));
+        }
+        Ok(endpoint)
+    }
+
     pub(crate) fn new(options: &OAuthOptions, network: &Network<'_>) -> Result<Self, Error> {
         let url = parse_url(options.token_url.expose())
             .map_err(|cause| invalid(format!("invalid oauth_token_url: {cause}")))?;
@@ -88,8 +97,11 @@ impl TokenEndpoint {
         self.transport.uses_tls()
     }
 
-    /// Completes within the publish timeout.
-    pub(super) async fn request(&self) -> Result<Grant, Refusal> {
+    /// Requests a token. It completes within the timeout.
+    ///
+    /// # Errors
+    /// The endpoint is unreachable, or issues no bearer token.
+    pub async fn request(self: Arc<Self>) -> Result<Grant<Secret>, Refusal> {
         let request = self.transport.post(self.url.clone()).headers(self.headers.clone());
         let response = self.transport.send(request.body(self.form.expose().to_owned())).await;
         let mut response = response.map_err(|error| self.unreachable(error))?;
@@ -124,10 +136,10 @@ impl TokenEndpoint {
         } else {
             self.reason(&self.transport.annotate(&innermost_cause(&error.without_url())))
         };
-        Refusal { reason, retry_after: None }
+        reason.into()
     }
 
-    pub(super) fn reason(&self, cause: &str) -> String {
+    fn reason(&self, cause: &str) -> String {
         format!("cannot get an OAuth token from {}: {cause}", self.url.authority())
     }
 }
@@ -147,7 +159,7 @@ fn form_encode(value: &str) -> String {
     text.replace("%20", "+")
 }
 
-fn authorization(scheme: &str, credentials: &str) -> Option<HeaderValue> {
+pub(super) fn authorization(scheme: &str, credentials: &str) -> Option<HeaderValue> {
     let is_printable = credentials.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     let mut value = HeaderValue::try_from(format!("{scheme} {credentials}")).ok().filter(|_| is_printable)?;
     value.set_sensitive(true);
@@ -165,7 +177,7 @@ async fn read_body(response: &mut Response) -> reqwest::Result<Vec<u8>> {
     Ok(body)
 }
 
-fn parse_grant(json: &Value) -> Result<Grant, &'static str> {
+fn parse_grant(json: &Value) -> Result<Grant<Secret>, &'static str> {
     if !json.is_object() {
         return Err("the response is not a JSON object");
     }
@@ -176,15 +188,14 @@ fn parse_grant(json: &Value) -> Result<Grant, &'static str> {
     if !["", "bearer", "bearertoken"].contains(&token_type.as_str()) {
         return Err("the token_type is not Bearer");
     }
-    let authorization =
-        authorization("Bearer", token).ok_or("the access_token is not a valid header value")?;
+    authorization("Bearer", token).ok_or("the access_token is not a valid header value")?;
     let expires_in = &json["expires_in"];
     let seconds = expires_in.as_f64().or_else(|| expires_in.as_str()?.trim().parse().ok());
     // Servers send zero or -1 for a token that does not expire.
     let lifetime = seconds.filter(|seconds| *seconds > 0.0).map(|seconds| {
         Duration::try_from_secs_f64(seconds).unwrap_or(MAX_LIFETIME).clamp(MIN_LIFETIME, MAX_LIFETIME)
     });
-    Ok(Grant { authorization, lifetime })
+    Ok(Grant::new(token.into(), lifetime))
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! The settings of an OAuth client.
 
 use posthaste::Error;
+use posthaste_connect::kind::{Setting, Type};
 use posthaste_connect::{Parameters, Secret, choose, invalid};
 
-/// The OAuth 2 client credentials with which an [`HttpPublisher`](crate::HttpPublisher) gets its bearer tokens. `Debug`
+/// The OAuth 2 client credentials with which a publisher gets its bearer tokens. `Debug`
 /// shows no URL, credential or parameter value.
 ///
 /// ```
@@ -25,6 +26,20 @@ pub struct OAuthOptions {
 }
 
 impl OAuthOptions {
+    /// The keys of [`take_from`](Self::take_from).
+    #[doc(hidden)]
+    pub const SETTINGS: &[Setting] = &[
+        ("oauth_token_url", Type::Text),
+        ("oauth_client_id", Type::Text),
+        ("oauth_client_id_file", Type::Text),
+        ("oauth_client_secret", Type::Secret),
+        ("oauth_client_auth", Type::Text),
+        ("oauth_scope", Type::List),
+        ("oauth_audience", Type::Text),
+        // Assertions and other credentials have many names.
+        ("oauth_params", Type::SecretMap),
+    ];
+
     /// Requests tokens from an `http://` or `https://` URL.
     pub fn new(
         token_url: impl Into<String>,
@@ -61,7 +76,8 @@ impl OAuthOptions {
     }
 
     /// Takes the `oauth_*` settings. Returns `None` if there are none.
-    pub(crate) fn take_from(settings: &mut Parameters) -> Result<Option<Self>, Error> {
+    #[doc(hidden)]
+    pub fn take_from(settings: &mut Parameters) -> Result<Option<Self>, Error> {
         let url = settings.take("oauth_token_url");
         let (id, secret) =
             (settings.take_secret("oauth_client_id")?, settings.take_secret("oauth_client_secret")?);

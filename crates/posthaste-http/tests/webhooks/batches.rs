@@ -158,3 +158,16 @@ fn settings_become_the_declared_batches() {
         Some(five.max_bytes(900).linger(Duration::from_millis(20)))
     );
 }
+
+#[tokio::test]
+async fn no_attribute_has_a_character_that_cloudevents_forbids() {
+    let (receiver, text) = (Receiver::new(), "a\n\u{7f}\u{85}\u{1ffff}");
+    let record = Record { aggregate: posthaste::Key::new(text, text), ..with_headers(&[("note", text)]) };
+    publish(options(&receiver), record).await.unwrap();
+    let events: serde_json::Value = serde_json::from_slice(&receiver.requests()[0].body).unwrap();
+    let encoded = "a%0A%7F%C2%85%F0%9F%BF%BF";
+    assert_eq!([&events[0]["subject"], &events[0]["outboxaggregatetype"]], [encoded; 2]);
+    let headers = events[0]["outboxheaders"].as_str().unwrap();
+    assert!(headers.bytes().all(|byte| byte.is_ascii_graphic()), "{headers}");
+    assert_eq!(serde_json::from_str::<serde_json::Value>(headers).unwrap()["note"], text);
+}

@@ -1,6 +1,7 @@
 //! Tests against in-process brokers that speak the Kafka protocol, or in part against `POSTHASTE_TEST_KAFKA`.
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
+mod bearer;
 mod cluster;
 mod failures;
 mod partitions;

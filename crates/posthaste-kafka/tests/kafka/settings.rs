@@ -1,8 +1,8 @@
 //! URL parameters and the Debezium preset.
 
 use posthaste::{Key, Publisher, Record};
-use posthaste_kafka::KafkaOptions;
-use posthaste_testkit::broker::Broker;
+use posthaste_kafka::{CloudEvents, KafkaOptions, KeyFormat, SaslMechanism, TlsOptions};
+use posthaste_testkit::broker::{Broker, with_size};
 use posthaste_testkit::record;
 
 use crate::server::{Server, publisher};
@@ -56,6 +56,35 @@ async fn the_default_content_type_fills_in_a_missing_one() {
     }
     let types: Vec<_> = server.arrived().await.into_iter().map(|it| it.content_type.unwrap()).collect();
     assert_eq!(types, ["application/ld+json", "text/plain"]);
+}
+
+#[test]
+fn typed_setters_give_the_options_of_the_url() {
+    let typed = || {
+        KafkaOptions::debezium("kafka://host")?
+            .topic("t")?
+            .key("{id}")?
+            .key_format(KeyFormat::Json)
+            .cloud_events(CloudEvents::new("/s")?)
+            .tls(TlsOptions::default())?
+            .login(SaslMechanism::ScramSha512, "u", "p")?
+            .max_message_bytes(5000)?
+            .property("compression.type", "zstd")
+    };
+    let url = "kafkas://u:p@host?preset=debezium&topic=t&key={id}&key_format=json&cloudevents_source=/s\
+               &sasl_mechanism=scram-sha-512&max_message_bytes=5000&compression.type=zstd";
+    assert_eq!(format!("{:?}", typed().unwrap()), format!("{:?}", KafkaOptions::from_url(url).unwrap()));
+    assert!(typed().unwrap().property("acks", "1").is_err());
+}
+
+#[tokio::test]
+async fn records_can_be_compressed_with_zstd() {
+    let server = Server::start().await;
+    publisher(&server.url("topic=events&compression.type=zstd"))
+        .publish(with_size(50_000).into())
+        .await
+        .unwrap();
+    assert_eq!(server.arrived().await[0].payload.as_ref().unwrap().len(), 50_000);
 }
 
 #[test]

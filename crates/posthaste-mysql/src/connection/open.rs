@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mysql_async::{Conn, DriverError, Error as Driver, IoError, Opts, OptsBuilder};
 use posthaste_connect::pool::Source;
-use posthaste_connect::{Secret, install_default_provider, invalid, is_tls_error};
+use posthaste_connect::{install_default_provider, invalid, is_tls_error};
 
 use super::ssl::SslMode;
 #[cfg(unix)]
@@ -25,9 +25,11 @@ pub(super) async fn open(
     database: Option<&str>,
     default_timeout: Duration,
 ) -> Result<(Conn, u64), Failure> {
-    let attempt = |target: Arc<Target>, password: Option<Secret>| async move {
+    let attempt = |target: Arc<Target>| async move {
         let mut opts = OptsBuilder::from_opts(target.opts.clone()).db_name(database);
-        if let Some(password) = password {
+        let (host, port) =
+            (target.opts.socket().unwrap_or(target.opts.ip_or_hostname()), target.opts.tcp_port());
+        if let Some(password) = source.password(host, port, target.opts.user().unwrap_or_default()).await? {
             opts = opts.pass(Some(password.expose()));
         }
         let (opts, limit) = (Opts::from(opts), target.connect_timeout.unwrap_or(default_timeout));

@@ -93,3 +93,23 @@ fn invalid_settings_are_named() {
         assert!(error.contains(text) && !error.contains("hunter2"), "{rest}: {error}");
     }
 }
+
+#[test]
+fn typed_setters_give_the_options_of_the_url() {
+    let events = posthaste_nats::CloudEvents::new("/s").unwrap();
+    let typed =
+        NatsOptions::new("nats://a,b", "s.{id}").unwrap().domain("hub").unwrap().inbox_prefix("_R").unwrap();
+    let typed = typed.cloud_events(events).connect_timeout(std::time::Duration::from_secs(2));
+    let url = "nats://a,b?subject=s.{id}&domain=hub&inbox_prefix=_R&cloudevents_source=/s&connect_timeout=2s";
+    for (typed, login) in [
+        (typed.clone().login("u", "p"), "user=u&password=p"),
+        (typed.clone().token("t"), "token=t"),
+        (typed.clone().nkey("SUA").unwrap(), "nkey=SUA"),
+    ] {
+        assert_eq!(
+            format!("{typed:?}"),
+            format!("{:?}", NatsOptions::from_url(&format!("{url}&{login}")).unwrap())
+        );
+    }
+    assert!(typed.credentials_file("Cargo.toml").unwrap_err().to_string().contains("JWT"));
+}

@@ -58,7 +58,8 @@ impl Connector for PostgresConnector {
     }
 
     fn connect_allowance(&self) -> Duration {
-        self.source.current().extra_time + self.source.password_time()
+        let target = self.source.current();
+        target.extra_time + target.servers.iter().map(|_| self.source.password_time()).sum::<Duration>()
     }
 
     fn is_reusable(&self, connection: &Connection) -> bool {

@@ -40,11 +40,11 @@ pub(super) async fn open_client(source: &Source<Target>) -> Result<(Client, Join
 
 /// Connects with the current credentials, and returns their revision. The caller drives the connection.
 pub(crate) async fn open(source: &Source<Target>) -> Result<(Connected, u64), Failure> {
-    source.connect(|target, password| async move { open_target(&target, password.as_ref()).await }).await
+    source.connect(|target| async move { open_target(&target, source).await }).await
 }
 
 /// Connects to the first suitable server.
-async fn open_target(target: &Target, password: Option<&Secret>) -> Result<Connected, Failure> {
+async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connected, Failure> {
     let mut servers: Vec<_> = target.servers.iter().collect();
     if target.shuffle {
         fastrand::shuffle(&mut servers);
@@ -55,9 +55,14 @@ async fn open_target(target: &Target, password: Option<&Secret>) -> Result<Conne
             failures.push(failure);
             Vec::new()
         });
+        if addresses.is_empty() {
+            continue;
+        }
+        let user = target.config.get_user().unwrap_or_default();
+        let password = source.password(&server.host, server.port, user).await?;
         for address in addresses {
             let attempt = Box::pin(async {
-                let mut connected = log_in(target, password, server, address).await?;
+                let mut connected = log_in(target, password.as_ref(), server, address).await?;
                 Ok((is_suitable(&mut connected, target.session_attrs.query).await?, connected))
             });
             match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {

@@ -3,6 +3,7 @@
 
 mod backpressure;
 mod conformance;
+mod header_properties;
 mod network;
 mod node;
 mod relay;

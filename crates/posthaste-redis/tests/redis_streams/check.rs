@@ -1,6 +1,8 @@
 //! What `connected` finds out without publishing.
 
-use posthaste::Publisher;
+use std::sync::Arc;
+
+use posthaste::{PublishError, Publisher};
 use posthaste_testkit::broker::{Broker, ServerProcess, eventually};
 use posthaste_testkit::{record, reserve_port};
 
@@ -67,6 +69,45 @@ async fn a_server_that_refuses_writes_is_refused() {
     for query in ["stream=events", "stream={event_type}", "stream={event_type}&user=relay&password=p"] {
         assert_refused(&server.url(query), "read-only replica").await;
     }
+}
+
+#[tokio::test]
+async fn a_wait_below_the_number_of_replicas_is_a_warning() {
+    let server = Server::start().await;
+    server.run("ACL SETUSER relay on >p ~events +xadd +type +multi +exec");
+    let findings = async |query: &str| {
+        let findings = publisher(&server.url(&format!("stream=events&{query}"))).diagnose().await?;
+        Ok::<Vec<_>, PublishError>(
+            findings.iter().map(|it| format!("{:?}: {}", it.severity, it.message)).collect(),
+        )
+    };
+    assert_eq!(findings("wait=0").await.unwrap(), [""; 0]);
+    let replicas = [(); 2].map(|()| Server::new(&format!("--replicaof 127.0.0.1 {}", server.port)));
+    for replica in &replicas {
+        replica.process.start().await;
+    }
+    assert_eq!(eventually(|| findings("wait=2")).await, [""; 0]);
+    for (query, expected) in [
+        ("wait=0", "Warning: wait is 0, but the server has 2 replicas"),
+        ("wait=1", "Warning: wait is 1, but the server has 2 replicas"),
+        ("user=relay&password=p", "Info: cannot verify that wait (0) covers every replica"),
+    ] {
+        let findings = findings(query).await.unwrap();
+        assert!(matches!(&findings[..], [only] if only.starts_with(expected)), "{findings:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_closed_publisher_has_no_connection() {
+    let server = Server::start().await;
+    let publisher: Arc<dyn Publisher> = Arc::new(publisher(&server.url("stream=events")));
+    publisher.publish(record("r").into()).await.unwrap();
+    publisher.close().await;
+    eventually(|| async {
+        Some(server.query::<String>("CLIENT LIST")).filter(|it| it.lines().count() == 1).ok_or("open")
+    })
+    .await;
+    assert!(publisher.probe().await.unwrap_err().reason().contains("closed"));
 }
 
 #[tokio::test]

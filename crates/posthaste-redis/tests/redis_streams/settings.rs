@@ -63,3 +63,15 @@ fn invalid_settings_are_named() {
         assert!(error.contains(text) && !error.contains("hunter2"), "{rest}: {error}");
     }
 }
+
+#[test]
+fn typed_setters_give_the_options_of_the_url() {
+    let second = std::time::Duration::from_secs(1);
+    let typed =
+        RedisOptions::new("redis://host", "s.{id}").unwrap().database(3).login("u", "p").create_stream(false);
+    let typed = typed.maxlen(9.try_into().unwrap()).maxlen_approximate(true).wait(2).wait_timeout(second);
+    let typed = typed.batch_linger(second * 2).batch_size(5).unwrap().max_message_bytes(70).unwrap();
+    let url = "redis://u:p@host/3?stream=s.{id}&create_stream=false&maxlen=9&maxlen_approximate=true&wait=2&wait_timeout=1s\
+               &batch_linger=2s&batch_size=5&max_message_bytes=70";
+    assert_eq!(format!("{typed:?}"), format!("{:?}", RedisOptions::from_url(url).unwrap()));
+}

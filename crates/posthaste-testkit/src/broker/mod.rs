@@ -1,5 +1,6 @@
 //! Support for testing a publisher against a broker that the test starts.
 
+mod bearer_proxy;
 mod certificates;
 mod emulator;
 mod fixture;
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 use posthaste::{FailureClass, PublishError, Publisher, Record};
 
+#[doc(hidden)]
+pub use self::bearer_proxy::BearerProxy;
 pub use self::certificates::create_certificates;
 #[doc(hidden)]
 pub use self::emulator::{Emulated, Received};

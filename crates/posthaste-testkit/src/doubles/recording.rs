@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{BatchOutcome, Batching, PublishError, Publisher, Record};
+use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress};
 
 use super::log::PublishLog;
 
@@ -74,6 +74,22 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
 
     async fn probe(&self) -> Result<(), PublishError> {
         self.inner.probe().await
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.inner.diagnose().await
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        self.inner.known_fault()
+    }
+
+    async fn close(&self) {
+        self.inner.close().await;
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        self.inner.trace_address(record)
     }
 
     fn revision(&self) -> u64 {

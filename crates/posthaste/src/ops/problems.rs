@@ -91,7 +91,7 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
                 Cause::FailingTarget if destination.state == DeliveryState::Unavailable => continue,
                 _ => (Kind::Degraded, "degraded"),
             };
-            add(kind, &format!("{name} {condition}"), diagnosis(finding));
+            add(kind, &format!("{name} {condition}"), diagnosis(finding).about(name));
         }
     }
     for message in &health.unsettled {

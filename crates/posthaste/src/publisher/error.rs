@@ -88,6 +88,7 @@ pub struct PublishError {
     exemption: Option<Exemption>,
     scope: Option<FailureScope>,
     retry_after: Option<Duration>,
+    is_timeout: bool,
     /// Boxed, because every publish returns a `Result` of this size.
     details: Option<Box<Details>>,
 }
@@ -108,8 +109,8 @@ enum Exemption {
 impl PublishError {
     /// Creates an error. The reason must not contain a payload or a secret.
     pub fn new(class: FailureClass, reason: impl Into<Cow<'static, str>>) -> Self {
-        let (source, exemption, scope, retry_after, details) = Default::default();
-        Self { class, reason: reason.into(), source, exemption, scope, retry_after, details }
+        let (source, exemption, scope, retry_after, is_timeout, details) = Default::default();
+        Self { class, reason: reason.into(), source, exemption, scope, retry_after, is_timeout, details }
     }
 
     /// The destination is down.
@@ -196,6 +197,18 @@ impl PublishError {
     pub fn with_key_target(mut self, name: impl Into<String>) -> Self {
         self.details.get_or_insert_default().key_target = Some(name.into());
         self
+    }
+
+    /// Marks the failure as a timeout. Traces report that; the relay's handling of the failure is unchanged.
+    #[must_use]
+    pub fn with_timeout(mut self) -> Self {
+        self.is_timeout = true;
+        self
+    }
+
+    /// Whether the publisher [marked](Self::with_timeout) the failure as a timeout.
+    pub fn is_timeout(&self) -> bool {
+        self.is_timeout
     }
 
     /// The hint, if the publisher gave one.

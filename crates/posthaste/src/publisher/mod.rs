@@ -1,5 +1,6 @@
 //! The publisher trait.
 
+mod address;
 mod batch;
 mod error;
 mod handler;
@@ -10,11 +11,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
+pub use self::address::TraceAddress;
 pub(crate) use self::batch::no_results;
 pub use self::batch::{BatchKeys, BatchOutcome, Batching};
 pub use self::error::{FailureClass, FailureHint, FailureScope, PublishError};
 pub(crate) use self::handler::{HANDLER_PANICKED, HANDLER_TIMED_OUT};
 pub use self::handler::{PublishBatchFn, PublishFn, publish_batch_fn, publish_fn};
+use crate::diagnostics::Finding;
 use crate::record::Record;
 
 /// A destination or handler that records are published to.
@@ -57,7 +60,7 @@ pub trait Publisher: Send + Sync + 'static {
     /// The default counts a failed attempt, which suits a handler that hangs on one record. A publisher for a server
     /// should return [`PublishError::unavailable`], so that a hung server dead-letters nothing.
     fn timeout_error(&self) -> PublishError {
-        PublishError::failed(HANDLER_TIMED_OUT)
+        PublishError::failed(HANDLER_TIMED_OUT).with_timeout()
     }
 
     /// The name of the part of the destination that receives a record and can fail alone, such as a URL path, a topic
@@ -90,6 +93,27 @@ pub trait Publisher: Send + Sync + 'static {
         Ok(())
     }
 
+    /// As [`probe`](Self::probe), and also returns risks and what could not be verified. `posthaste doctor` prints them.
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.probe().await.map(|()| Vec::new())
+    }
+
+    /// A known reason why every publish would fail now, such as a lost connection. It must do no I/O. `/readyz` of
+    /// `posthaste relay` reports it.
+    fn known_fault(&self) -> Option<String> {
+        None
+    }
+
+    /// Closes the connections. Later publishes may fail as unavailable. It may be called more than once.
+    ///
+    /// The relay never calls it, because relays can share a publisher. Call it after they have stopped.
+    async fn close(&self) {}
+
+    /// Where a record goes, for the spans of `posthaste relay`. It must be cheap and must not block.
+    fn trace_address(&self, _record: &Record) -> TraceAddress {
+        TraceAddress::default()
+    }
+
     /// A number that changes whenever the publisher takes new settings, such as reloaded credentials. Within a second, the
     /// relay then ends the pauses of the destination and its targets. It is called often, so it must be cheap.
     fn revision(&self) -> u64 {
@@ -103,6 +127,7 @@ pub trait Publisher: Send + Sync + 'static {
     }
 }
 
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the inner publisher's method")]
 impl<P: Publisher + ?Sized> Publisher for Arc<P> {
     // Written without `#[async_trait]`, which would box the future a second time.
     fn publish<'this, 'future>(
@@ -150,6 +175,30 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
         Self: 'future,
     {
         P::probe(self)
+    }
+
+    fn diagnose<'this, 'future>(&'this self) -> BoxFuture<'future, Result<Vec<Finding>, PublishError>>
+    where
+        'this: 'future,
+        Self: 'future,
+    {
+        P::diagnose(self)
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        P::known_fault(self)
+    }
+
+    fn close<'this, 'future>(&'this self) -> BoxFuture<'future, ()>
+    where
+        'this: 'future,
+        Self: 'future,
+    {
+        P::close(self)
+    }
+
+    fn trace_address(&self, record: &Record) -> TraceAddress {
+        P::trace_address(self, record)
     }
 
     fn revision(&self) -> u64 {

@@ -11,12 +11,10 @@ pub(super) fn reconcile<'a>(
     mut destinations: Vec<Finding>,
     database: impl IntoIterator<Item = &'a Finding>,
 ) -> Vec<Finding> {
-    // Both messages start with the destination's name.
-    let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
-    let failing: Vec<_> =
-        database.into_iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
-    for finding in &mut destinations {
-        if finding.severity == Severity::Ok && failing.contains(&name(finding)) {
+    let failures = database.into_iter().filter(|it| ["outage", "targets"].contains(&it.check));
+    let failing: Vec<_> = failures.filter_map(|it| it.destination.as_ref()).collect();
+    for finding in destinations.iter_mut().filter(|it| it.severity == Severity::Ok) {
+        if finding.destination.as_ref().is_some_and(|name| failing.contains(&name)) {
             finding.severity = Severity::Info;
             finding.message =
                 finding.message.replace("is available", "accepts connections, but relays report failures");

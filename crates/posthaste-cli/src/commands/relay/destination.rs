@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{join_all, select_all};
-use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, Publisher, Relay, RelayBuilder};
+use futures_util::future::join_all;
+use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, PublishError, Publisher, Relay, RelayBuilder};
 use posthaste_runtime::internal::{FaultCheck, Opened};
 
 use super::args::RelayArgs;
 use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
 use crate::database::Database;
-use crate::destinations::{Client, Config, Kind, Null, is_stdout};
+use crate::destinations::{Config, Kind, Null, STDOUT_TERMINATION, is_stdout};
 use crate::failure::Failure;
 use crate::outboxes::Outboxes;
-use crate::traces::{Address, Traces};
+use crate::traces::Traces;
 
 /// A relay's validated destinations and routes.
 pub(crate) struct Plan {
@@ -31,7 +31,6 @@ struct Planned {
     name: String,
     kind: &'static Kind,
     args: DestinationArgs,
-    address: Address,
     /// Longer than the publisher's own timeout, whose error is more specific.
     relay_timeout: Duration,
     publishers: Publishers,
@@ -236,24 +235,24 @@ impl Planned {
             Publishers::Shared(recipe.configure()?)
         };
         let relay_timeout = timeout.saturating_mul(2).min(posthaste::MAX_DELAY).max(timeout);
-        let address = Address::new(&name, kind, to, &destination.sources);
-        Ok(Self { name, kind, args, address, relay_timeout, publishers })
+        Ok(Self { name, kind, args, relay_timeout, publishers })
     }
 
     async fn diagnose(&self, config: &dyn Config) -> Vec<Finding> {
         let check = "destination";
-        let result = tokio::time::timeout(self.relay_timeout, config.probe()).await;
-        match result.unwrap_or_else(|_| Err(Failure::failed("timed out"))) {
+        let result = tokio::time::timeout(self.relay_timeout, config.diagnose()).await;
+        match result.unwrap_or_else(|_| Err(PublishError::unavailable("timed out"))) {
             Ok(findings) => {
                 let available =
-                    Finding::ok(check, format!("{} ({}) is available", self.name, self.kind.name));
+                    Finding::ok(check, format!("{} ({}) is available", self.name, self.kind.name))
+                        .about(&self.name);
                 std::iter::once(available)
                     .chain(findings.into_iter().map(|found| self.label(found)))
                     .collect()
             }
-            Err(failure) => {
+            Err(error) => {
                 let fix = "correct that on the server or in the destination's settings; if it is a connection error, check that the destination is running, and its address, credentials and TLS settings";
-                vec![self.label(Finding::error(check, failure.text(), failure.hint_or(fix)))]
+                vec![self.label(Finding::error(check, error.reason(), fix))]
             }
         }
     }
@@ -297,14 +296,14 @@ impl Planned {
 /// A running publisher.
 struct Running<'a> {
     planned: &'a Planned,
-    client: Arc<dyn Client>,
+    client: Arc<dyn Publisher>,
     /// What the relays call. They share what they learn about its targets only if they have the same one.
     traced: Arc<dyn Publisher>,
 }
 
 impl<'a> Running<'a> {
-    fn new(plan: &Plan, planned: &'a Planned, client: Arc<dyn Client>) -> Self {
-        Self { planned, traced: plan.traces.wrap(client.clone(), &planned.address), client }
+    fn new(plan: &Plan, planned: &'a Planned, client: Arc<dyn Publisher>) -> Self {
+        Self { planned, traced: plan.traces.wrap(client.clone(), &planned.name, planned.kind), client }
     }
 
     /// Waits until the destination is reachable, or is known not to be.
@@ -318,7 +317,7 @@ impl<'a> Running<'a> {
 
     fn fault_check(&self) -> (String, FaultCheck) {
         let client = self.client.clone();
-        (self.planned.name.clone(), Box::new(move || client.fault()))
+        (self.planned.name.clone(), Box::new(move || client.known_fault()))
     }
 }
 
@@ -356,7 +355,7 @@ impl Served<'_> {
         let relay = self.plan.attach(builder, &publishers, settings, Some(outbox));
         let checks = own.iter().map(Running::fault_check).collect();
         let clients: Vec<_> = own.into_iter().map(|running| running.client).collect();
-        let close = async move { _ = join_all(clients.iter().map(|client| client.close())).await };
+        let close = async move { _ = join_all(clients.iter().map(Publisher::close)).await };
         Ok(Opened { relay, admin, checks, close: close.boxed() })
     }
 
@@ -373,22 +372,17 @@ impl Served<'_> {
         self.shared.iter().map(Running::fault_check).collect()
     }
 
-    /// Completes with the reason once a destination has failed permanently.
-    pub(super) async fn terminated(&self) -> String {
-        let each = self.shared.iter().map(|running| running.client.terminated());
-        select_all(each.chain([std::future::pending().boxed()])).await.0
-    }
-
-    pub(super) fn check_not_terminated(&self) -> Result<(), Failure> {
-        self.terminated().now_or_never().map_or(Ok(()), |reason| {
-            Err(Failure::failed(reason)
-                .hint("unwritten messages are still in the table, and no attempt was counted"))
-        })
-    }
-
     pub(super) async fn close(&self) {
         join_all(self.shared.iter().map(|running| running.client.close())).await;
     }
+}
+
+/// Fails if stdout is a destination and has failed.
+pub(super) fn check_stdout() -> Result<(), Failure> {
+    STDOUT_TERMINATION.get().map_or(Ok(()), |reason| {
+        Err(Failure::failed(reason)
+            .hint("unwritten messages are still in the table, and no attempt was counted"))
+    })
 }
 
 /// Lets crash tests shorten the maintenance interval.

@@ -8,13 +8,12 @@ use std::thread;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{MessageId, PublishError, Publisher, Record};
+use posthaste::{MessageId, PublishError, Publisher, Record, TraceAddress};
 use posthaste_connect::Overrides;
 use serde::Serialize;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{SetOnce, oneshot};
 
-use crate::destinations::kind::Client;
 use crate::output::{PayloadFields, non_empty, timestamp};
 
 /// Publishes records as JSON lines. A record counts as published when its line was written and flushed.
@@ -27,8 +26,6 @@ pub(crate) struct StdoutPublisher {
     overrides: Overrides,
     /// Lines whose publish was cancelled while they were being written.
     in_doubt: Mutex<HashMap<Identity, Ticket>>,
-    /// The reason why the writer stopped.
-    termination: Arc<SetOnce<String>>,
 }
 
 /// A line that is queued for the writer.
@@ -57,16 +54,18 @@ fn try_transition(status: &AtomicU8, state: u8) -> bool {
 
 impl StdoutPublisher {
     /// Starts a thread that writes to `output`. An output that blocks for longer than `timeout` counts as unavailable.
+    /// If the output fails, `termination` gets the reason.
     pub(crate) fn start(
         output: impl Write + Send + 'static,
         timeout: Duration,
         overrides: Overrides,
+        termination: Arc<SetOnce<String>>,
     ) -> io::Result<Self> {
         let (lines, receiver) = mpsc::unbounded_channel();
-        let termination = Arc::new(SetOnce::new());
-        let reason = termination.clone();
-        thread::Builder::new().name("stdout".into()).spawn(move || write_lines(output, receiver, &reason))?;
-        Ok(Self { lines, timeout, overrides, in_doubt: Mutex::default(), termination })
+        thread::Builder::new()
+            .name("stdout".into())
+            .spawn(move || write_lines(output, receiver, &termination))?;
+        Ok(Self { lines, timeout, overrides, in_doubt: Mutex::default() })
     }
 
     /// Queues a record's line, or returns the ticket of an earlier attempt that is in doubt.
@@ -101,12 +100,9 @@ impl Publisher for StdoutPublisher {
     fn timeout_error(&self) -> PublishError {
         PublishError::unavailable("stdout is not being read")
     }
-}
 
-#[async_trait]
-impl Client for StdoutPublisher {
-    async fn terminated(&self) -> String {
-        self.termination.wait().await.clone()
+    fn trace_address(&self, _record: &Record) -> TraceAddress {
+        TraceAddress::named("stdout")
     }
 }
 
@@ -291,6 +287,7 @@ mod tests {
         open: std_mpsc::Sender<io::Result<()>>,
         written: std_mpsc::Receiver<String>,
         started: UnboundedReceiver<()>,
+        termination: Arc<SetOnce<String>>,
     }
 
     fn fixture() -> Fixture {
@@ -298,8 +295,10 @@ mod tests {
         let (written_sender, written) = std_mpsc::channel();
         let (started_sender, started) = mpsc::unbounded_channel();
         let gate = Gate { may_write, written: written_sender, started: started_sender };
-        let publisher = StdoutPublisher::start(gate, Duration::from_mins(1), Overrides::default());
-        Fixture { publisher: publisher.unwrap(), open, written, started }
+        let termination = Arc::new(SetOnce::new());
+        let publisher =
+            StdoutPublisher::start(gate, Duration::from_mins(1), Overrides::default(), termination.clone());
+        Fixture { publisher: publisher.unwrap(), open, written, started, termination }
     }
 
     #[test]
@@ -368,7 +367,7 @@ mod tests {
             let error = fixture.publisher.publish(record(None)).await.unwrap_err();
             assert_eq!(error.class(), FailureClass::Unavailable);
         }
-        assert_eq!(fixture.publisher.terminated().await, "stdout was closed by its reader");
+        assert_eq!(fixture.termination.wait().await, "stdout was closed by its reader");
     }
 
     #[test]

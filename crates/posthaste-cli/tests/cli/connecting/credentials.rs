@@ -1,8 +1,12 @@
 //! Database URL files and password commands.
 
+use std::collections::BTreeSet;
 use std::process::Stdio;
 
+use posthaste_testkit::{FaultProxy, reserve_port};
+
 use super::BENCH;
+use crate::http::HttpRelay;
 use crate::mysql_server::{Kind, PASSWORD};
 use crate::support::{Fixture, Running, bare_command, run, run_at};
 
@@ -24,7 +28,7 @@ fn mysql_commands_get_their_password_from_the_command() {
         assert!(!format!("{}{}", result.stdout, result.stderr).contains(PASSWORD), "{result:?}");
         result
     };
-    let script = format!("echo {PASSWORD}; echo {PASSWORD} >&2");
+    let script = format!("[ $POSTHASTE_LOGIN_PORT -gt 0 ] && echo {PASSWORD}; echo; echo {PASSWORD} >&2");
     with(&script, &["migrate"], "").succeeded();
     with(&script, &["enqueue", "--ndjson", "-"], r#"{"event_type":"sent","payload":{}}"#).succeeded();
     assert!(with(&script, &["relay", "--drain", "--to", "stdout"], "").succeeded().contains("sent"));
@@ -32,6 +36,22 @@ fn mysql_commands_get_their_password_from_the_command() {
     with(&format!("{script}; exit 7"), &["status"], "")
         .failed_with(1, &["password command", "exit status: 7"]);
     run_at(&format!("{url}?password_command=true"), &["status"]).failed_with(2, &["unknown parameter"]);
+}
+
+#[test]
+fn the_password_command_is_told_each_server_and_user() {
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    let url = crate::server::server_url();
+    let direct = url.rsplit('@').next().unwrap().split('/').next().unwrap().to_owned();
+    let (proxy, closed) = (FaultProxy::start(direct.clone()), format!("127.0.0.1:{}", reserve_port()));
+    let listen = url.replace(&direct, &format!("{closed},{}", proxy.address()));
+    let script = r#"echo "$POSTHASTE_LOGIN_USER@$POSTHASTE_LOGIN_HOST:$POSTHASTE_LOGIN_PORT" >> logins; printf '\npw\n\n'"#;
+    let relay = HttpRelay::start(&fixture, &["--listen-url", &listen, "--database-password-command", script]);
+    relay.until_metric("posthaste_listening", 1.0);
+    let user = url.split("://").nth(1).unwrap().split([':', '@']).next().unwrap();
+    let logins = std::fs::read_to_string(fixture.path("logins")).unwrap();
+    let expected = [direct, closed, proxy.address().to_string()].map(|server| format!("{user}@{server}"));
+    assert_eq!(logins.lines().map(str::to_owned).collect::<BTreeSet<_>>(), expected.into());
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn a_publish_is_a_child_of_the_producers_span() {
     let address = receiver.address.to_string();
     assert_eq!(
         (&span.name, span.kind(), error(span)),
-        (&format!("publish {address}"), SpanKind::Producer, None)
+        (&format!("publish {address}"), SpanKind::Client, None)
     );
     let parent = (&TRACE.to_be_bytes()[..], &PARENT.to_be_bytes()[..]);
     assert_eq!((&*span.trace_id, &*span.parent_span_id), parent);

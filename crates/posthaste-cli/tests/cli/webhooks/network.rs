@@ -96,6 +96,19 @@ async fn the_proxy_variables_apply_only_on_request() {
 }
 
 #[test]
+fn an_unusable_proxy_variable_matters_only_if_the_url_needs_it() {
+    let check = |url: &str, variables: &[(&str, &str)]| {
+        let mut command = Fixture::bare().command(&["config", "check", "--set=proxy=env", "--to", url]);
+        command.current_dir("/").envs(variables.iter().copied());
+        run(command, b"")
+    };
+    let socks = ("HTTP_PROXY", "socks5://127.0.0.1:1");
+    check("https://127.0.0.1", &[socks, ("HTTPS_PROXY", "localhost")]).succeeded();
+    check("http://127.0.0.1", &[socks, ("NO_PROXY", "127.0.0.1")]).succeeded();
+    check("http://127.0.0.1", &[socks]).failed_with(2, &["HTTP_PROXY: the scheme socks5"]);
+}
+
+#[test]
 fn several_destinations_without_a_proxy_cause_one_warning() {
     let fixture = Fixture::new();
     let config = "[destinations.a]\nto = 'http://127.0.0.1:1'\n[destinations.b]\nto = 'http://127.0.0.1:1'\n\

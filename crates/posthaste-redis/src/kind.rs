@@ -1,21 +1,15 @@
-//! Redis Streams.
+//! The declaration of Redis Streams for `posthaste relay`.
 
 use std::sync::Arc;
 
-use posthaste::{Error, Finding, PublishError, async_trait};
-use posthaste_redis::{RedisOptions, RedisPublisher};
+use posthaste::{Error, Finding, Publisher};
+use posthaste_connect::kind::{BATCHES, Config, Kind, Setting, Spec, TLS, Type};
 
-use super::kind::{Client, Config, Kind, Spec};
-use super::setting::{BATCHES, Setting, TLS, Type};
-use crate::failure::Failure;
+use crate::{RedisOptions, RedisPublisher};
 
-pub(super) const KIND: Kind = Kind {
-    name: "Redis",
-    schemes: &["redis", "rediss"],
-    example: "redis://host?stream=events",
-    settings: &[SETTINGS, BATCHES, TLS],
-    configure,
-};
+/// The keys, URL schemes and trace attributes of this destination.
+pub const KIND: Kind = Kind::new("Redis", &["redis", "rediss"], "redis://host?stream=events", configure)
+    .settings(&[SETTINGS, BATCHES, TLS]);
 
 const SETTINGS: &[Setting] = &[
     ("stream", Type::Text),
@@ -36,18 +30,11 @@ fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
 }
 
 impl Config for RedisOptions {
-    fn start(&self) -> Result<Arc<dyn Client>, Failure> {
+    fn start(&self) -> Result<Arc<dyn Publisher>, Error> {
         Ok(Arc::new(RedisPublisher::new(self.clone())))
     }
 
     fn warnings(&self) -> Vec<Finding> {
         self.wait_timeout_warning().into_iter().collect()
-    }
-}
-
-#[async_trait]
-impl Client for RedisPublisher {
-    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        RedisPublisher::diagnose(self).await
     }
 }
