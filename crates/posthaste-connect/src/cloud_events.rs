@@ -46,6 +46,12 @@ impl CloudEvents {
 
     /// The attributes of a record other than `datacontenttype`, without prefix, as valid [strings](Self::string).
     pub fn attributes<'a>(&'a self, record: &'a Record) -> Vec<Header<'a>> {
+        self.raw_attributes(record).into_iter().map(|(name, value)| (name, Self::string(value))).collect()
+    }
+
+    /// As [`attributes`](Self::attributes), but they may have forbidden characters.
+    #[doc(hidden)]
+    pub fn raw_attributes<'a>(&'a self, record: &'a Record) -> Vec<Header<'a>> {
         let mut attributes = vec![
             ("specversion", Cow::Borrowed("1.0")),
             ("id", record.message_id().into()),
@@ -63,7 +69,7 @@ impl CloudEvents {
         for name in ["traceparent", "tracestate"] {
             attributes.extend(record.headers.get(name).map(|value| (name, value.as_str().into())));
         }
-        attributes.into_iter().map(|(name, value)| (name, Self::string(value))).collect()
+        attributes
     }
 
     /// Text as the value of an attribute. If it has a [forbidden](Self::forbids) character, those and `%` are

@@ -33,21 +33,21 @@ pub(crate) fn encode(record: &Record, cloud_events: &CloudEvents) -> Result<Stri
 fn attributes(record: &Record, cloud_events: &CloudEvents) -> Map<String, Value> {
     let mut attributes = Map::new();
     let mut set = |name: &str, value: Value| attributes.insert(name.to_owned(), value);
-    for (name, value) in cloud_events.attributes(record) {
+    for (name, value) in cloud_events.raw_attributes(record) {
         set(name, value.into());
     }
     if record.idempotency_key.as_deref() == Some("") {
         set("id", record.id.to_string().into());
     }
     if let Some(content_type) = content_type(record) {
-        set("datacontenttype", CloudEvents::string(content_type).into());
+        set("datacontenttype", content_type.into());
     }
     set("outboxattempt", i32::try_from(record.attempt()).unwrap_or(i32::MAX).into());
     if let Some(aggregate_type) = metadata::aggregate_type(record) {
-        set("outboxaggregatetype", CloudEvents::string(aggregate_type).into());
+        set("outboxaggregatetype", aggregate_type.into());
     }
     if let Some(name) = record.outbox_if_several() {
-        set("outboxname", CloudEvents::string(name).into());
+        set("outboxname", name.into());
     }
     if record.payload.is_none() {
         set("outboxtombstone", true.into());
@@ -55,6 +55,18 @@ fn attributes(record: &Record, cloud_events: &CloudEvents) -> Map<String, Value>
     // Most header names are not valid attribute names, and an attribute cannot be an object.
     if !record.headers.is_empty() {
         set("outboxheaders", escape_forbidden(&Value::from_iter(record.headers.clone()).to_string()).into());
+    }
+    // No header carries the exact values, so the receiver is told which ones to decode.
+    let mut encoded = Vec::new();
+    for (name, value) in &mut attributes {
+        if let Some(text) = value.as_str().filter(|text| text.contains(CloudEvents::forbids)) {
+            *value = CloudEvents::string(text).into();
+            encoded.push(name.as_str());
+        }
+    }
+    if !encoded.is_empty() {
+        let names = encoded.join(",");
+        attributes.insert("outboxencoded".to_owned(), names.into());
     }
     attributes
 }

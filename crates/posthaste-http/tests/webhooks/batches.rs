@@ -167,6 +167,7 @@ async fn no_attribute_has_a_character_that_cloudevents_forbids() {
     let events: serde_json::Value = serde_json::from_slice(&receiver.requests()[0].body).unwrap();
     let encoded = "a%0A%7F%C2%85%F0%9F%BF%BF";
     assert_eq!([&events[0]["subject"], &events[0]["outboxaggregatetype"]], [encoded; 2]);
+    assert_eq!(events[0]["outboxencoded"], "outboxaggregatetype,partitionkey,subject");
     let headers = events[0]["outboxheaders"].as_str().unwrap();
     assert!(headers.bytes().all(|byte| byte.is_ascii_graphic()), "{headers}");
     assert_eq!(serde_json::from_str::<serde_json::Value>(headers).unwrap()["note"], text);

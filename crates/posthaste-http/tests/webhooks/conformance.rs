@@ -106,7 +106,15 @@ fn arrival(request: Request) -> Arrival {
 }
 
 fn arrival_in_batch(Event { attributes, headers, payload }: Event) -> Arrival {
-    let text = |name| attributes[name].as_str().map(String::from);
+    let encoded: Vec<_> = attributes["outboxencoded"].as_str().unwrap_or_default().split(',').collect();
+    let text = |name| {
+        let value = attributes[name].as_str()?;
+        Some(if encoded.contains(&name) {
+            percent_decode_str(value).decode_utf8().unwrap().into()
+        } else {
+            value.to_owned()
+        })
+    };
     assert_eq!(attributes["outboxtombstone"] == true, payload.is_none());
     Arrival {
         message_id: text("id"),
