@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
 
-use crate::{Overrides, Parameters};
+use crate::Parameters;
 
 /// A configuration key, and the type of its value.
 pub type Setting = (&'static str, Type);
@@ -23,6 +23,8 @@ pub const CLOUD_EVENTS: &[Setting] = &[("cloudevents", Type::Bool), ("cloudevent
 
 /// The keys of a destination that publishes batches.
 pub const BATCHES: &[Setting] = &[("batch_size", Type::Integer), ("batch_linger", Type::Delay)];
+
+const OVERRIDES: &[Setting] = &[("default_content_type", Type::Text), ("message_id", Type::Text)];
 
 /// A kind of destination.
 #[derive(Debug, Clone, Copy)]
@@ -68,9 +70,9 @@ impl Kind {
         Self { settings, ..self }
     }
 
-    /// Its configuration keys, followed by those of [`Overrides`], which every kind must accept.
+    /// Its configuration keys, followed by those of [`Overrides`](crate::Overrides), which every kind must accept.
     pub fn keys(&self) -> impl Iterator<Item = &'static Setting> + use<> {
-        self.settings.iter().copied().flatten().chain(Overrides::SETTINGS)
+        self.settings.iter().copied().flatten().chain(OVERRIDES)
     }
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use posthaste::{Error, MAX_IDEMPOTENCY_KEY_BYTES, PublishError, Record};
 
-use crate::kind::{Setting, Type};
 use crate::{DefaultContentType, Parameters, Template, invalid};
 
 /// The settings `default_content_type` and `message_id`. The default value changes no record.
@@ -16,9 +15,6 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    pub(crate) const SETTINGS: &[Setting] =
-        &[("default_content_type", Type::Text), ("message_id", Type::Text)];
-
     /// Takes both settings.
     ///
     /// # Errors

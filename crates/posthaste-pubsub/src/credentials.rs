@@ -17,8 +17,6 @@ use reqwest::header::HeaderMap;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::options::PubSubOptions;
-
 pub(crate) const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 /// In the home directory.
 pub(crate) const DEFAULT_FILE: &str = ".config/gcloud/application_default_credentials.json";
@@ -40,9 +38,9 @@ pub(crate) struct Authorization {
 }
 
 impl Login {
-    pub(crate) fn new(options: &PubSubOptions, has_proxy: bool) -> Self {
+    pub(crate) fn new(contents: Option<Secret>, publish_timeout: Duration, has_proxy: bool) -> Self {
         let hint = if has_proxy { "; token requests follow HTTPS_PROXY, not the proxy setting" } else { "" };
-        let (contents, limit) = (options.credentials.clone(), credentials_timeout(options.publish_timeout));
+        let limit = credentials_timeout(publish_timeout);
         let cache = Cache::new(move || {
             let contents = contents.clone();
             Box::pin(async move {

@@ -45,7 +45,9 @@ impl PubSubPublisher {
         let proxy = Proxy::or_default(options.proxy.as_ref());
         let proxy =
             proxy.server_for(&options.url()).map(Option::<&_>::cloned).map_err(|error| error.to_string());
-        let login = options.needs_token().then(|| Login::new(&options, matches!(proxy, Ok(Some(_)))));
+        let login = options.needs_token().then(|| {
+            Login::new(options.credentials.clone(), options.publish_timeout, matches!(proxy, Ok(Some(_))))
+        });
         Self(Arc::new(Shared { options, proxy, login, session: LazyConnection::default() }))
     }
 
