@@ -1,6 +1,6 @@
 //! Messages without their payloads, as table rows and as JSON.
 
-use posthaste::ops::{Entry, format_aggregate};
+use posthaste::ops::{CANCELLED, Entry, format_aggregate};
 use posthaste::{Key, MessageInfo, State};
 use serde::Serialize;
 
@@ -89,7 +89,8 @@ pub(super) fn remark(entry: &Entry) -> String {
         entry.blocked_by.map(|id| format!("blocked by {id}")),
         until.map(|until| format!("until {}", timestamp(until))),
         entry.parks_key.then(|| "parks its key".to_owned()),
-        entry.info.last_error.clone(),
+        // A redrive keeps the last error, but ends a cancellation.
+        entry.info.last_error.clone().filter(|error| error != CANCELLED || entry.is_cancelled()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }

@@ -294,6 +294,9 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
     if let Some(branches) = branches {
         lines.extend(branches.apply(&database, additions).await?);
     }
+    if lines.is_empty() && !schema.inbox_only {
+        lines.extend(plan::warn_of_missing_tables(&database).await);
+    }
     report(&lines)?;
     if !schema.inbox_only {
         database.print_warnings().await;

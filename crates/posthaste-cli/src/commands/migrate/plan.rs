@@ -2,7 +2,7 @@
 
 use posthaste::dialect::checks::Routine;
 use posthaste::internal::schema::{OUTBOX, foreign_routine};
-use posthaste::{Addition, Admin, Migration};
+use posthaste::{Addition, Admin, DiagnoseOptions, Migration, Severity};
 use posthaste_sqlite::SqliteOptions;
 
 use crate::database::{Database, DatabaseUrl, Extras, SchemaArgs, Target, sqlite_store};
@@ -124,6 +124,15 @@ pub(super) async fn routine_state(database: &Database) -> Result<Routine, Failur
 /// Whether a routine works, and a migration replaces or extends it.
 pub(super) fn needs_update(state: Routine) -> bool {
     matches!(state, Routine::Outdated | Routine::Moved)
+}
+
+/// Warns of a side table that was dropped after its migration. If there is one, returns the result to print.
+pub(super) async fn warn_of_missing_tables(database: &Database) -> Option<String> {
+    let findings = database.diagnostics.diagnose(&DiagnoseOptions::default()).await;
+    let found =
+        findings.into_iter().find(|it| it.check == "side_tables" && it.severity == Severity::Error)?;
+    warn(&format!("{}; {}", found.message, found.fix?));
+    Some("no migration is pending, but the outbox is incomplete".to_owned())
 }
 
 /// Compares the options for a new outbox with one that exists.

@@ -44,6 +44,9 @@ fn migrate_restores_missing_rows(db: &Db) {
 }
 
 fn a_relay_exits_if_a_side_table_is_missing(db: &Db) {
+    db.sql("DROP TABLE outbox_inbox");
+    let migrate = db.run(&["migrate"]);
+    assert!(migrate.stderr.contains("outbox_inbox") && !migrate.stdout.contains("up to date"), "{migrate:?}");
     for table in ["outbox_relay", "outbox_lane"] {
         db.sql(&format!("DROP TABLE {table}"));
         let relay = db.run(&["relay", "--drain", "--to", "null"]);

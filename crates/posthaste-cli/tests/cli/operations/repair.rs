@@ -38,6 +38,9 @@ fn dry_runs_count_and_filters_limit_every_repair(db: &Db) {
     assert_eq!(listed(db, ""), "bad.a bad.b delayed ready");
     assert_eq!(objects(db, "cancel --all --limit 1")[0]["limit_reached"], true);
     assert_eq!(listed(db, "--state cancelled"), "bad.a");
+    assert!(ok(db, "list").contains("cancelled by an operator"));
+    ok(db, "redrive --state cancelled");
+    assert!(!ok(db, "list").contains("cancelled"));
 }
 
 /// The next `count` distinct messages, once all of them are settled.
