@@ -50,6 +50,11 @@ impl<C> LazyConnection<C> {
         result.clone().map_err(PublishError::unavailable)
     }
 
+    /// Makes the next use open a new connection, and returns the current one if there is one.
+    pub fn reset(&self) -> Option<Arc<C>> {
+        std::mem::take(self.lock().as_mut()?).get()?.clone().ok()
+    }
+
     /// Refuses further use, and returns the connection if there is one.
     pub fn close(&self) -> Option<Arc<C>> {
         self.lock().take()?.get()?.clone().ok()

@@ -16,8 +16,7 @@ use posthaste_connect::{Parameters, Proxy, Secret, TlsOptions, invalid};
 use posthaste_http::{OAuthOptions, TokenEndpoint};
 
 /// A command may have to start an interpreter and assume a role.
-const CALLBACK_TIMEOUT: Duration = Duration::from_secs(30);
-const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(10);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
 /// For a token whose expiry is unknown. One for Amazon MSK lasts 15 minutes.
 const OPAQUE_INTERVAL: Duration = Duration::from_mins(5);
@@ -68,7 +67,7 @@ impl OAuthBearer {
         tls: &TlsOptions,
         proxy: Option<&Proxy>,
     ) -> Result<Self, Error> {
-        let endpoint = Arc::new(TokenEndpoint::standalone(client, tls, proxy, ENDPOINT_TIMEOUT)?);
+        let endpoint = Arc::new(TokenEndpoint::standalone(client, tls, proxy, SOURCE_TIMEOUT)?);
         Ok(Self::new(move || {
             let request = endpoint.clone().request();
             async {
@@ -138,7 +137,7 @@ impl OAuthBearer {
         E: Into<BoxError>,
     {
         Self::new(move || {
-            let call = tokio::time::timeout(CALLBACK_TIMEOUT, callback());
+            let call = tokio::time::timeout(SOURCE_TIMEOUT, callback());
             async move {
                 let result = call.await.map_err(|_| unavailable(format!("{name} timed out")))?;
                 let token: Secret = result.map_err(|error| unavailable(error.into()))?.into();

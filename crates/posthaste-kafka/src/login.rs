@@ -37,19 +37,18 @@ impl Login {
         PublishError::unavailable("timed out waiting for the source of Kafka's token").with_timeout()
     }
 
-    /// Gives a producer every new token until it is dropped. An idle producer needs them too, because a broker can ask it to
-    /// log in again at any time.
-    pub(crate) async fn supply(self: Arc<Self>, producer: Weak<Producer>) {
+    /// Gives a producer every new token. An idle producer needs them too, because a broker can ask it to log in again at any
+    /// time. Returns `Ok` once it is dropped, and an error once there is no valid token.
+    pub(crate) async fn supply(self: Arc<Self>, producer: Weak<Producer>) -> Result<(), PublishError> {
         let mut current = None;
         loop {
-            // Without a token, each publish reports the reason.
-            let token = self.tokens.get().await.ok();
+            let token = self.tokens.get().await?;
             {
-                let Some(producer) = producer.upgrade() else { return };
+                let Some(producer) = producer.upgrade() else { return Ok(()) };
                 if producer.context().take_refusal() {
                     self.tokens.doubt();
                 }
-                if let Some(token) = token.filter(|token| current.as_ref() != Some(token))
+                if current.as_ref() != Some(&token)
                     && set_token(&producer, &token, &self.extensions).is_some()
                 {
                     producer.context().hide(&token);

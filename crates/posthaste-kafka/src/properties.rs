@@ -250,6 +250,11 @@ impl Properties {
         if self.values.contains_key("reconnect.backoff.ms") {
             // It may exceed the maximum in `DEFAULTS`.
             config.remove("reconnect.backoff.max.ms");
+        } else if self.values.contains_key("sasl.mechanism")
+            && !self.values.contains_key("reconnect.backoff.max.ms")
+        {
+            // librdkafka repeats a refused login at half this interval, without backoff.
+            config.set("reconnect.backoff.ms", "1000");
         }
         // A missing topic must be reported before the timeout, or it would look like an outage.
         config.set("topic.metadata.propagation.max.ms", (millis / 4).to_string());
@@ -261,5 +266,25 @@ impl Properties {
             config.set(name, value.expose());
         }
         config
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_paced_unless_the_user_sets_a_backoff() {
+        for (settings, expected) in [
+            (&[("client.id", "c")][..], None),
+            (&[("password", "p")], Some("1000")),
+            (&[("password", "p"), ("reconnect.backoff.ms", "50")], Some("50")),
+            (&[("password", "p"), ("reconnect.backoff.max.ms", "200")], None),
+        ] {
+            let mut properties =
+                Properties::take_from(&mut settings.iter().copied().collect(), false).unwrap();
+            properties.complete(false).unwrap();
+            assert_eq!(properties.client_config(Duration::MAX).get("reconnect.backoff.ms"), expected);
+        }
     }
 }

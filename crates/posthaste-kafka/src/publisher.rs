@@ -60,6 +60,12 @@ enum Batching {
     Off,
 }
 
+impl Shared {
+    fn slot(&self, batching: Batching) -> &LazyConnection<Arc<Producer>> {
+        if batching == Batching::On { &self.batched } else { &self.unbatched }
+    }
+}
+
 impl KafkaPublisher {
     /// Creates a publisher, which connects on first use.
     pub fn new(options: KafkaOptions) -> Self {
@@ -105,7 +111,7 @@ impl KafkaPublisher {
     }
 
     async fn producer(&self, batching: Batching) -> Result<Arc<Producer>, PublishError> {
-        let Shared { options, context, login, batched, unbatched, .. } = &*self.0;
+        let Shared { options, context, login, .. } = &*self.0;
         let create = || async move {
             let mut config = options.properties.client_config(options.publish_timeout);
             let brokers: Vec<_> = options.brokers.iter().map(|host| host.address(DEFAULT_PORT)).collect();
@@ -115,12 +121,24 @@ impl KafkaPublisher {
             }
             let producer = Arc::new(producer::create(&config, context.clone())?);
             if let Some(login) = login {
-                tokio::spawn(login.clone().supply(Arc::downgrade(&producer)));
+                let (supply, shared) =
+                    (login.clone().supply(Arc::downgrade(&producer)), Arc::downgrade(&self.0));
+                tokio::spawn(async move {
+                    // It would keep logging in with the expired token. Each publish reports why there is no other.
+                    if supply.await.is_err() {
+                        tokio::task::spawn_blocking(move || {
+                            shared.upgrade()?.slot(batching).reset().map(drop)
+                        });
+                    }
+                });
             }
             Ok(producer)
         };
-        let slot = if batching == Batching::On { batched } else { unbatched };
-        slot.get(|producer| producer::is_usable(producer), create).await.map(Arc::unwrap_or_clone)
+        self.0
+            .slot(batching)
+            .get(|producer| producer::is_usable(producer), create)
+            .await
+            .map(Arc::unwrap_or_clone)
     }
 
     async fn deliver(&self, record: &Record, route: &Route) -> Result<(), PublishError> {

@@ -100,7 +100,7 @@ async fn headers(credentials: &Credentials, hint: &str) -> Result<HeaderMap, Str
     let cause = match credentials.headers(Default::default()).await {
         Ok(CacheableResource::New { data, .. }) => return Ok(data),
         Err(error) if error.is_transient() => {
-            "there are no application default credentials and no metadata server, or the token service is unavailable"
+            "the token service or metadata server is unavailable, or there are no application default credentials"
         }
         // The error is not quoted, because it contains the token service's response.
         _ => "the application default credentials are missing, invalid, expired or revoked",

@@ -50,8 +50,10 @@ impl HeaderProperty {
         properties: BasicProperties,
         record: &Record,
     ) -> Result<BasicProperties, PublishError> {
-        let mut values =
+        let values =
             record.headers.iter().filter(|(name, _)| is_same_name(name, self.name())).map(|(_, value)| value);
+        // SQL producers write it for a column that is NULL.
+        let mut values = values.filter(|value| *value != "null");
         let Some(value) = values.next() else { return Ok(properties) };
         let reject = |rule: &str| PublishError::rejected(format!("header {} {rule}", self.name()));
         if values.any(|other| other != value) {

@@ -37,7 +37,8 @@ pub(crate) fn publish_span<'a>(
 ) -> Span {
     let span = tracing::info_span!(
         "publish",
-        otel.kind = "producer",
+        // The message does not carry this span's context.
+        otel.kind = "client",
         messaging.system = "posthaste",
         messaging.message.id = %record.id,
         messaging.batch.message_count = (followers.len() > 0).then(|| followers.len() + 1),

@@ -81,6 +81,9 @@ async fn an_idle_producer_gets_new_tokens_and_a_source_that_is_down_is_an_outage
     is_up.store(false, SeqCst);
     eventually(|| async { publisher.probe().await.err().ok_or("the token is still valid") }).await;
     assert_fails(&publisher, record("r"), Unavailable, "cannot get an OAuth token from").await;
+    let connections =
+        || async { Some(proxy.open_connections()).filter(|open| *open == 0).ok_or("still connected") };
+    eventually(connections).await;
     is_up.store(true, SeqCst);
     assert_recovers(&publisher, record("r")).await;
 }

@@ -38,7 +38,7 @@ async fn only_the_listed_properties_are_set_and_their_headers_stay() {
         let publisher =
             RabbitPublisher::start(sandbox.options().header_properties(listed.iter().copied())).unwrap();
         publish(&publisher, record.clone()).await.unwrap();
-        publish(&publisher, with_headers(&[])).await.unwrap();
+        publish(&publisher, with_headers(&[("priority", "null"), ("reply_to", "null")])).await.unwrap();
         let taken = sandbox.take(&queue).await;
         let describe = |index: usize| {
             let it = &taken[index].delivery.properties;

@@ -49,6 +49,13 @@ impl BearerProxy {
         self.logins.lock().clone()
     }
 
+    /// The number of open connections.
+    pub fn open_connections(&self) -> usize {
+        let mut connections = self.connections.lock();
+        while connections.try_join_next().is_some() {}
+        connections.len()
+    }
+
     /// Ends the open connections, so that clients must log in again.
     pub fn disconnect(&self) {
         self.connections.lock().abort_all();

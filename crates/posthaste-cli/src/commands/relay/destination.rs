@@ -241,7 +241,7 @@ impl Planned {
     async fn diagnose(&self, config: &dyn Config) -> Vec<Finding> {
         let check = "destination";
         let result = tokio::time::timeout(self.relay_timeout, config.diagnose()).await;
-        match result.unwrap_or_else(|_| Err(PublishError::unavailable("timed out"))) {
+        match result.unwrap_or_else(|_| Err(PublishError::unavailable("timed out").with_timeout())) {
             Ok(findings) => {
                 let available =
                     Finding::ok(check, format!("{} ({}) is available", self.name, self.kind.name))
@@ -252,7 +252,12 @@ impl Planned {
             }
             Err(error) => {
                 let fix = "correct that on the server or in the destination's settings; if it is a connection error, check that the destination is running, and its address, credentials and TLS settings";
-                vec![self.label(Finding::error(check, error.reason(), fix))]
+                let wait = if error.is_timeout() {
+                    "; if it or its credentials are only slow, raise --publish-timeout"
+                } else {
+                    ""
+                };
+                vec![self.label(Finding::error(check, error.reason(), [fix, wait].concat()))]
             }
         }
     }
