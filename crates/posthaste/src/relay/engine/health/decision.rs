@@ -51,6 +51,7 @@ pub(super) enum Charge {
 
 /// What is known about the target of a message that has failed.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct TargetFacts {
     /// The messages that have failed since it accepted one, other than those that were blamed.
     pub(super) unexplained: usize,
@@ -59,6 +60,8 @@ pub(super) struct TargetFacts {
     /// How long it has accepted nothing, and how long it has failed with a grace period of the publisher.
     pub(super) outage: Duration,
     pub(super) refused: Duration,
+    /// A connection to the destination has failed, and it has not answered since.
+    pub(super) is_unreachable: bool,
     /// Only the message's key uses it.
     pub(super) is_of_key: bool,
     /// It can get fewer requests than when this one started.
@@ -188,9 +191,13 @@ pub(super) fn decide(
         let is_owed = message.previous == Charge::Deferred
             && symptom.scope.is_some()
             && !policy.retry.is_exhausted(message.attempts.saturating_add(1));
+        // A restart of the server also loses requests that later ones overtake, so one such failure is not enough. Behind a
+        // proxy the next one is the same, and then the other messages fail too.
+        let others_fail =
+            target.is_unreachable || message.blame == Blame::Overtaken && target.unexplained > 0;
+        let is_shared = others_fail && message.blame < Blame::Proven && !symptom.is_denied;
         return match (could_count, is_outage) {
-            // A restart of the server also loses requests that later ones overtake, so one such failure is not enough.
-            (true, true) if is_first => {
+            (true, true) if is_first || is_shared => {
                 Decision { pause: Pause::Backoff { is_awaited }, charge: Charge::Deferred, ..free }
             }
             (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },

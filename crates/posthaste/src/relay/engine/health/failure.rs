@@ -137,7 +137,7 @@ impl Health {
             attempts: attempt.record.attempts,
             previous: earlier.map_or(Charge::Target, |history| history.charge),
         };
-        let can_shed = self.blocker(attempt.group).is_none();
+        let (can_shed, is_unreachable) = (self.blocker(attempt.group).is_none(), self.is_unreachable());
         let circuit = self.circuit_mut(part, now);
         let can_shed = can_shed && circuit.concurrency.can_reduce(attempt.start);
         let opened = circuit.breaker.as_ref().map_or(now, Breaker::since);
@@ -147,12 +147,17 @@ impl Health {
             poison: self.messages.poison(now),
             outage: now - since.map_or(opened, |since| since.min(opened)),
             refused: if has_grace { self.messages.refused(part, now) } else { Duration::ZERO },
+            is_unreachable,
             is_of_key: part != target,
             can_shed,
             awaits_peer: self.has_able_peer && now < opened + HANDOVER,
         };
         let failure = |blame| Failure { began, ended: self.events, was_blamed: blame > Blame::None };
         (message, facts, [by_whole, blame].map(failure))
+    }
+
+    fn is_unreachable(&self) -> bool {
+        self.whole.breaker.as_ref().is_some_and(|it| it.basis() == Basis::Destination)
     }
 
     /// Applies a decision to the circuits.
@@ -175,8 +180,7 @@ impl Health {
         if decision.scope == Scope::Destination {
             return self.trip(TargetId::NONE, &trip(Basis::Destination, Blocks::All), now, random);
         }
-        let is_unreachable = self.whole.breaker.as_ref().is_some_and(|it| it.basis() == Basis::Destination);
-        if is_unreachable && class != FailureClass::Unavailable {
+        if self.is_unreachable() && class != FailureClass::Unavailable {
             let closed = self.whole.close(attempt.start.number, self.bounds);
             self.report_closed(TargetId::NONE, closed);
         }

@@ -103,6 +103,16 @@ fn the_documented_table_holds() {
 }
 
 #[test]
+fn a_request_that_was_overtaken_before_an_outage_is_not_charged_for_that_outage() {
+    let again = Case::overtaken().limited().after(Charge::Deferred).with(|_, it| it.unexplained = 1);
+    check([
+        (timeout(), again, (Key, 0, BACKOFF)),
+        (timeout(), again.with(|_, it| (it.unexplained, it.is_unreachable) = (0, true)), (Key, 0, BACKOFF)),
+        (timeout(), again.with(|it, _| it.blame = Blame::Proven), (Key, 2, Pause::Policy)),
+    ]);
+}
+
+#[test]
 fn overload_divides_the_concurrency() {
     let divisors = [timeout(), throttled(Unknown), throttled(Target), unclear()];
     assert_eq!(divisors.map(|error| Case::default().decide(&error).divisor), [4, 2, 2, 1]);
