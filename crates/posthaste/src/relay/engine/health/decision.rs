@@ -196,8 +196,10 @@ pub(super) fn decide(
         let others_fail =
             target.is_unreachable || message.blame == Blame::Overtaken && target.unexplained > 0;
         let is_shared = others_fail && message.blame < Blame::Proven && !symptom.is_denied;
+        // The last answers of a server that has stopped can also arrive after its first failure.
+        let is_new = is_first || message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
         return match (could_count, is_outage) {
-            (true, true) if is_first || is_shared => {
+            (true, true) if is_new || is_shared => {
                 Decision { pause: Pause::Backoff { is_awaited }, charge: Charge::Deferred, ..free }
             }
             (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },

@@ -107,6 +107,8 @@ fn a_request_that_was_overtaken_before_an_outage_is_not_charged_for_that_outage(
     let again = Case::overtaken().limited().after(Charge::Deferred).with(|_, it| it.unexplained = 1);
     check([
         (timeout(), again, (Key, 0, BACKOFF)),
+        (timeout(), again.with(|it, _| it.blame = Blame::Sole), (Key, 0, BACKOFF)),
+        (timeout(), again.with(|it, _| (it.blame, it.failures) = (Blame::Sole, 2)), (Key, 2, Pause::Policy)),
         (timeout(), again.with(|_, it| (it.unexplained, it.is_unreachable) = (0, true)), (Key, 0, BACKOFF)),
         (timeout(), again.with(|it, _| it.blame = Blame::Proven), (Key, 2, Pause::Policy)),
     ]);
