@@ -195,6 +195,15 @@ impl Publisher for AwsPublisher {
         self.0.session.close();
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        let options = &self.0.options;
+        let resource = options.resource.address.as_ref().unwrap_or(&options.resource.name);
+        let endpoint = options.resource.endpoint.as_deref().unwrap_or_default();
+        let region = options.known_region().unwrap_or_default();
+        // SQS and SNS are one system, because a FIFO topic passes its deduplication ids on to its queues.
+        Some(format!("aws:{} {endpoint} {region} {resource}", options.service.scheme))
+    }
+
     fn trace_address(&self, _record: &Record) -> TraceAddress {
         TraceAddress::named(&self.0.options.resource.name)
     }

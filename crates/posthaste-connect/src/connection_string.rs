@@ -48,6 +48,15 @@ pub struct Host {
 }
 
 impl Host {
+    /// The addresses of a cluster, in a form that depends neither on their order nor on their case.
+    #[doc(hidden)]
+    pub fn canonical_list(hosts: &[Self], default_port: u16) -> String {
+        let mut addresses: Vec<_> =
+            hosts.iter().map(|host| host.address(default_port).to_ascii_lowercase()).collect();
+        addresses.sort_unstable();
+        addresses.join(",")
+    }
+
     /// `host:port`, with brackets around an IPv6 address.
     pub fn address(&self, default_port: u16) -> String {
         let (name, port) = (&self.name, self.port.unwrap_or(default_port));

@@ -213,6 +213,10 @@ impl<P: Publisher> Publisher for ReloadingPublisher<P> {
         }
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        self.generations.preferred().publisher.posthaste_address()
+    }
+
     fn trace_address(&self, record: &Record) -> TraceAddress {
         self.generations.preferred().publisher.trace_address(record)
     }

@@ -126,6 +126,12 @@ impl Template {
         if self.as_literal().is_some() { None } else { self.render(record).ok() }
     }
 
+    /// The template as it is written.
+    #[doc(hidden)]
+    pub fn source(&self) -> String {
+        self.parts.iter().map(Part::source).collect()
+    }
+
     /// The name of the result in a trace. That is the template itself if it has a header, an aggregate id or a message id,
     /// because their values are unbounded or private.
     pub fn trace_address(&self, record: &Record) -> TraceAddress {
@@ -135,7 +141,7 @@ impl Template {
         if self.parts.iter().all(is_shown) {
             return TraceAddress::named(self.render(record).unwrap_or_default());
         }
-        let mut address = TraceAddress::named(self.parts.iter().map(Part::source).collect::<String>());
+        let mut address = TraceAddress::named(self.source());
         address.is_template = true;
         address
     }

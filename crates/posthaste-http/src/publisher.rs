@@ -213,6 +213,10 @@ impl Publisher for HttpPublisher {
         self.connected().await
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        Some(self.0.target.address())
+    }
+
     fn trace_address(&self, _record: &Record) -> TraceAddress {
         // The path is often a credential.
         let url = &self.0.target.url;

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use posthaste::{Error, PublishError, Record};
-use posthaste_connect::{Secret, TargetNames, Template, invalid, redact_url};
+use posthaste_connect::{Secret, TargetNames, Template, invalid, is_secret_name, redact_url};
 use reqwest::Url;
 
 use crate::signature::SECRET_PREFIX;
@@ -61,6 +61,19 @@ impl Target {
             names: TargetNames::new(redact(&path_and_query), encode),
             path_and_query,
         })
+    }
+
+    /// The URL without its credentials and secret parameters, for [`posthaste::Publisher::posthaste_address`].
+    pub(crate) fn address(&self) -> String {
+        let template = self.path_and_query.source();
+        let (path, query) = template.split_once('?').unwrap_or((&template, ""));
+        let is_secret = |pair: &str| pair.split_once('=').is_some_and(|(name, _)| is_secret_name(name));
+        let mut parameters: Vec<_> = query.split('&').filter(|pair| !is_secret(pair)).collect();
+        parameters.sort_unstable();
+
+        let origin = self.url.origin().ascii_serialization();
+        let path = if path.is_empty() { "/" } else { path };
+        format!("http:{origin}{path}?{}", parameters.join("&"))
     }
 
     /// Whether every record goes to the same URL.

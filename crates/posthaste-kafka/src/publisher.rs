@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use posthaste::FailureScope::Unknown;
 use posthaste::{PublishError, Publisher, Record, TraceAddress, async_trait};
-use posthaste_connect::{LazyConnection, UnroutablePolicy};
+use posthaste_connect::{Host, LazyConnection, UnroutablePolicy};
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::producer::{BaseRecord, Producer as _};
 use tokio::sync::oneshot;
@@ -287,6 +287,11 @@ impl Publisher for KafkaPublisher {
 
     async fn close(&self) {
         Self::close(self).await;
+    }
+
+    fn posthaste_address(&self) -> Option<String> {
+        let KafkaOptions { brokers, mapping, .. } = &self.0.options;
+        Some(format!("kafka:{} {}", Host::canonical_list(brokers, DEFAULT_PORT), mapping.topic.source()))
     }
 
     fn trace_address(&self, record: &Record) -> TraceAddress {

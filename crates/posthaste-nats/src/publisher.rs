@@ -10,7 +10,7 @@ use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
-use posthaste_connect::{LazyConnection, TargetNames, UnroutablePolicy};
+use posthaste_connect::{Host, LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::connection::{Connection, NoReply};
@@ -173,6 +173,11 @@ impl Publisher for NatsPublisher {
 
     async fn close(&self) {
         self.0.connection.close();
+    }
+
+    fn posthaste_address(&self) -> Option<String> {
+        let NatsOptions { subject, hosts, .. } = &self.0.options;
+        Some(format!("nats:{} {}", Host::canonical_list(hosts, DEFAULT_PORT), subject.source()))
     }
 
     fn trace_address(&self, record: &Record) -> TraceAddress {

@@ -170,6 +170,10 @@ impl Publisher for PubSubPublisher {
         self.0.session.close();
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        Some(format!("pubsub:{}", self.0.options.topic))
+    }
+
     fn trace_address(&self, _record: &Record) -> TraceAddress {
         TraceAddress::named(self.0.options.topic.rsplit('/').next().unwrap_or_default())
     }

@@ -196,6 +196,12 @@ impl Publisher for RabbitPublisher {
         Self::close(self).await;
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        let Settings { routing_key, exchange, uri, .. } = &*self.0.settings;
+        let server = format!("{}:{}", uri.authority.host.to_ascii_lowercase(), uri.authority.port);
+        Some(format!("rabbitmq:{server} {} {exchange} {}", uri.vhost, routing_key.source()))
+    }
+
     fn trace_address(&self, record: &Record) -> TraceAddress {
         let Settings { routing_key, exchange, uri, .. } = &*self.0.settings;
         let mut address = routing_key.trace_address(record).server(&uri.authority.host, uri.authority.port);

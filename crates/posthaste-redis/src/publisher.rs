@@ -158,6 +158,12 @@ impl Publisher for RedisPublisher {
         self.0.connection.close();
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        let RedisOptions { stream, host, database, .. } = &self.0.options;
+        let server = host.address(DEFAULT_PORT).to_ascii_lowercase();
+        Some(format!("redis:{server} {database} {}", stream.source()))
+    }
+
     fn trace_address(&self, record: &Record) -> TraceAddress {
         let RedisOptions { stream, host, .. } = &self.0.options;
         stream.trace_address(record).server(&host.name, host.port.unwrap_or(DEFAULT_PORT))

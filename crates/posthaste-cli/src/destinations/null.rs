@@ -25,6 +25,10 @@ impl Publisher for Null {
         Ok(())
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        Some("null:".to_owned())
+    }
+
     fn trace_address(&self, _record: &Record) -> TraceAddress {
         TraceAddress::named(KIND.name)
     }

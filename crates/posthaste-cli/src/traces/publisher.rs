@@ -95,6 +95,10 @@ impl Publisher for Traced {
         self.inner.close().await;
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        self.inner.posthaste_address()
+    }
+
     fn trace_address(&self, record: &Record) -> TraceAddress {
         self.inner.trace_address(record)
     }

@@ -88,6 +88,10 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
         self.inner.close().await;
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        self.inner.posthaste_address()
+    }
+
     fn trace_address(&self, record: &Record) -> TraceAddress {
         self.inner.trace_address(record)
     }

@@ -114,6 +114,16 @@ pub trait Publisher: Send + Sync + 'static {
         TraceAddress::default()
     }
 
+    /// The destination as `SYSTEM:LOCATION`, such as `nats:broker:4222 orders`. It must contain no password, and must stay the
+    /// same across restarts. Default: `None`.
+    ///
+    /// With [fan-out](crate::fan_out), the outbox stores a hash of it. A relay without routes recognizes its own branch by
+    /// that. Publishers whose messages can reach the same broker must name the same system; see
+    /// [`Record::destination_if_shared`].
+    fn posthaste_address(&self) -> Option<String> {
+        None
+    }
+
     /// A number that changes whenever the publisher takes new settings, such as reloaded credentials. Within a second, the
     /// relay then ends the pauses of the destination and its targets. It is called often, so it must be cheap.
     fn revision(&self) -> u64 {
@@ -199,6 +209,10 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
 
     fn trace_address(&self, record: &Record) -> TraceAddress {
         P::trace_address(self, record)
+    }
+
+    fn posthaste_address(&self) -> Option<String> {
+        P::posthaste_address(self)
     }
 
     fn revision(&self) -> u64 {

@@ -101,6 +101,10 @@ impl Publisher for StdoutPublisher {
         PublishError::unavailable("stdout is not being read")
     }
 
+    fn posthaste_address(&self) -> Option<String> {
+        Some("stdout:".to_owned())
+    }
+
     fn trace_address(&self, _record: &Record) -> TraceAddress {
         TraceAddress::named("stdout")
     }
