@@ -58,6 +58,8 @@ tests:
       - {series: 'posthaste_destination_state{job="billing", destination="default", state="throttled"}', values: 0x70}
       - {series: 'posthaste_destination_paused{job="orders", destination="default"}', values: 1x70}
       - {series: 'posthaste_destination_paused{job="billing", destination="default"}', values: 0x70}
+      - {series: 'posthaste_stranded_messages{job="orders", destination="audit"}', values: 20x70}
+      - {series: 'posthaste_stranded_messages{job="billing", destination="audit"}', values: 0x70}
       - {series: 'posthaste_unrouted{job="orders"}', values: 1x70}
       - {series: 'posthaste_unrouted{job="billing"}', values: 0x70}
       - {series: 'posthaste_duplicate_risk_total{job="orders", destination="default"}', values: 0+1x70}
@@ -92,6 +94,9 @@ tests:
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteUnrouted", alertstate="firing"})
         eval_time: 65m
         exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteStranded", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders", destination="audit"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDuplicates", alertstate="firing"})
         eval_time: 65m
         exp_samples: [{labels: '{job="orders"}', value: 1}]

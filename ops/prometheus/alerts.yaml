@@ -114,6 +114,14 @@ groups:
           summary: Some messages match no route
           description: They stay pending and block their keys until a relay has a route for them.
           runbook_url: docs/runbook.md#messages-have-no-route
+      - alert: PosthasteStranded
+        expr: max by (job, outbox, destination) (posthaste_stranded_messages) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "No relay serves the branch of {{ $labels.destination }}"
+          description: Its messages stay pending until a relay defines that destination, or they are cancelled.
+          runbook_url: docs/runbook.md#messages-are-stranded-in-a-branch
       - alert: PosthasteDuplicates
         expr: sum by (job, outbox) (increase(posthaste_duplicate_risk_total[15m])) > 0
         labels: {severity: info}

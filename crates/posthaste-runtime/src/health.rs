@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::{DestinationState, RelayHandle, Snapshot};
+use posthaste::{DEFAULT_DESTINATION, DestinationState, RelayHandle, Snapshot};
 use posthaste_connect::redact;
 use serde::Serialize;
 
@@ -142,8 +142,13 @@ impl Health {
                     let snapshot = snapshots.push_mut(relay.snapshot());
                     let mut reasons = relay::reasons(snapshot, relay.idle_poll());
                     reasons.extend(state.is_stopping.then(|| "stopping".to_owned()));
-                    let names = snapshot.report.destinations.iter().map(|destination| &destination.name);
-                    reasons.extend(names.filter_map(|name| faults.get(name).cloned()));
+                    // A relay without routes may publish under the name of its branch.
+                    let is_used = |name: &str| {
+                        name == DEFAULT_DESTINATION || snapshot.report.destination(name).is_some()
+                    };
+                    reasons.extend(
+                        faults.iter().filter(|(name, _)| is_used(name)).map(|(_, text)| text.clone()),
+                    );
                     reasons.extend(checks.iter().filter_map(fault).map(|(_, text)| text));
                     Readiness::new(reasons, Some(Details::new(snapshot)))
                 }

@@ -133,6 +133,8 @@ pub use publisher::{
     PublishFn, Publisher, TraceAddress, publish_batch_fn, publish_fn,
 };
 pub use record::{Key, Lane, Position, Record};
+#[doc(hidden)]
+pub use relay::Wait as RelayWait;
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,
     RelayGroup, RelayHandle, ReleaseReason, Released, Retain, Snapshot, Summary,

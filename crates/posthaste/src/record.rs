@@ -20,11 +20,14 @@ const ADOPTED: &str = "x-outbox-adopted";
 /// See [`Transfer::POSITION_HEADER`](crate::fan_out::Transfer::POSITION_HEADER).
 pub(crate) const SOURCE_POSITION: &str = "x-outbox-source-position";
 
-/// The outbox that a relay reads. Every record points to it.
-#[derive(Debug)]
+/// The outbox or branch that a relay reads. Every record points to it.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Origin {
-    pub(crate) name: String,
+    /// The name of the outbox.
+    pub(crate) name: Option<String>,
     pub(crate) is_one_of_several: bool,
+    /// See [`Record::destination_if_shared`].
+    pub(crate) shared_destination: Option<String>,
 }
 
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
@@ -77,13 +80,19 @@ impl Record {
 
     /// The [name of the outbox](crate::RelayBuilder::outbox) that the relay read it from, if that has one.
     pub fn outbox(&self) -> Option<&str> {
-        Some(&self.aggregate.outbox.as_ref()?.name)
+        self.aggregate.outbox.as_ref()?.name.as_deref()
     }
 
     /// The name of the outbox, if it is [one of several](crate::RelayBuilder::one_of_several). Others can then
     /// use the same [message id](Self::message_id), so consumers must deduplicate by both.
     pub fn outbox_if_several(&self) -> Option<&str> {
-        Some(&self.aggregate.outbox.as_ref().filter(|origin| origin.is_one_of_several)?.name)
+        self.aggregate.outbox.as_ref().filter(|origin| origin.is_one_of_several)?.name.as_deref()
+    }
+
+    /// The name of the destination, if the same broker may get [a copy](crate::fan_out) of this message for another
+    /// destination. A publisher must then add the name to any id by which its broker drops duplicates.
+    pub fn destination_if_shared(&self) -> Option<&str> {
+        self.aggregate.outbox.as_ref()?.shared_destination.as_deref()
     }
 
     pub(crate) fn set_outbox(&mut self, origin: &Arc<Origin>) {

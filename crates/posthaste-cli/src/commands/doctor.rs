@@ -63,7 +63,7 @@ pub(crate) fn run<'a>(
         }
         let plan = Plan::new(&args.settings, config);
         let work = async |outbox @ Outbox { name, target }: &Outbox| {
-            let mut findings = database(outbox, args, config).await;
+            let mut findings = database(outbox, args, plan.as_ref().ok(), config).await;
             if let Ok(plan) = &plan {
                 let unrouted = plan.check_route(name).err();
                 findings.extend(
@@ -87,7 +87,7 @@ pub(crate) fn run<'a>(
     })
 }
 
-async fn database(outbox: &Outbox, args: &Args, config: &Configuration) -> Vec<Finding> {
+async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Configuration) -> Vec<Finding> {
     let target = &outbox.target;
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
@@ -96,7 +96,7 @@ async fn database(outbox: &Outbox, args: &Args, config: &Configuration) -> Vec<F
             let mut findings = database.diagnostics.diagnose(&options).await;
             if !findings.iter().any(|it| it.check == "connection" && it.severity == Severity::Error) {
                 findings.extend(crate::adopt::diagnose(target).await);
-                findings.extend(branches::diagnose(outbox, &database, config).await);
+                findings.extend(branches::diagnose(outbox, &database, plan, &args.settings, config).await);
             }
             findings
         }

@@ -33,6 +33,7 @@ pub(crate) const KEYS: &[Key] = &[
     relay("name"),
     relay("to"),
     relay("to_file"),
+    relay("to_name"),
     relay("serve"),
     relay("send_position"),
     relay("max_in_flight"),

@@ -1,9 +1,11 @@
 //! Routes to several destinations.
 
+mod addresses;
 mod delivery;
 mod operating;
 mod routes;
 mod setup;
+mod transitions;
 
 use serde_json::{Value, json};
 
@@ -34,6 +36,7 @@ on_every_database! {
     operating::dead_letters_and_replays_belong_to_one_destination,
     operating::cancel_and_discard_by_key_reach_every_copy,
     setup::a_missing_branch_is_reported_with_its_fix,
+    transitions::the_first_destination_gets_everything_through_a_rollout_and_its_rollback,
 }
 
 /// An outbox whose messages go to the webhooks `a` and `b`.

@@ -31,10 +31,19 @@ fn words(text: &str, prefix: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// The metrics of a relay that has published a message and counted the table.
+/// The metrics of a relay that has published a message and counted the table, and watches branches that it does not serve.
 fn scrape() -> String {
     let fixture = Fixture::new();
+    fixture.ok(&["migrate", "--add-branch=a,b"]);
+    fixture.ok(&[
+        "relay",
+        "--drain",
+        "--route=*=a,b",
+        "--set=destinations.a.to=null",
+        "--set=destinations.b.to=null",
+    ]);
     let relay = HttpRelay::start(&fixture, &[]);
+    relay.until_metric("posthaste_stranded_messages{destination=\"a\"}", 0.0);
     fixture.enqueue_one(&["--event-type", "e"]);
     relay.until_metric("posthaste_settled_total", 1.0);
     relay.until_metric("posthaste_messages{state=\"ready\"}", 0.0);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::ops::Incident;
-use posthaste::{Clock, DestinationState, Outage, Snapshot, SystemClock};
+use posthaste::{Clock, DestinationState, Outage, RelayWait, Snapshot, SystemClock};
 use posthaste_connect::redact;
 use serde::Serialize;
 
@@ -52,6 +52,11 @@ struct Destination {
 
 /// The reasons why a relay is not ready.
 pub(super) fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
+    match &snapshot.wait {
+        Some(RelayWait::ForOperator(reason)) => return vec![reason.clone()],
+        Some(RelayWait::ForOtherRelays) => return Vec::new(),
+        _ => {}
+    }
     let mut reasons = Vec::new();
     if snapshot.last_turn.is_none_or(|ago| ago > 2 * MAX_ITERATION_INTERVAL) {
         reasons.push("the relay's event loop is not running".to_owned());

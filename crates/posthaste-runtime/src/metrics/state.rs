@@ -79,6 +79,12 @@ fn encode_relay(encoder: &mut Encoder<'_>, snapshot: Option<&Snapshot>) -> fmt::
         Some(it.report.unsettled.len() as f64)
     })?;
     gauge("unrouted", "Messages seen by this relay that match no route", |it| Some(it.unrouted as f64))?;
+    let stranded = snapshot.iter().flat_map(|it| &it.stranded);
+    encoder.gauges(
+        "stranded_messages",
+        "Pending messages in the branch of a destination that no relay serves",
+        &mut stranded.map(|(name, count)| (vec![("destination", name.as_str())], *count as f64)),
+    )?;
     let lost = snapshot.map(|it| it.lanes_lost);
     encoder.counter("lanes_lost", "Lanes lost to other relays after the lease expired", lost)?;
     let expired = snapshot.map(|it| it.leases_lapsed);

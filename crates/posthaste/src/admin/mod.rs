@@ -189,7 +189,9 @@ pub fn unsupported(operation: &str) -> Error {
 ///
 /// **Audience:** store authors.
 pub fn unknown_destination(name: &str, known: &[String]) -> Error {
-    Error::invalid_input(match known {
+    // A name with a colon is a record of fan-out, and no destination.
+    let known: Vec<_> = known.iter().map(String::as_str).filter(|name| !name.contains(':')).collect();
+    Error::invalid_input(match known.as_slice() {
         [] => format!("unknown destination {name:?}; no relay has registered a destination yet"),
         known => format!("unknown destination {name:?}; known destinations: {}", known.join(", ")),
     })

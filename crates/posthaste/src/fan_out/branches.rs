@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, Once, PoisonError};
 
+use super::directory::{Directory, Identity};
 use super::names::{marked, marker};
 use crate::admin::{Admin, Migration, Stats, unsupported};
 use crate::branching::{Branch, Branching, Transfer};
@@ -15,7 +16,7 @@ use crate::support::FanOutSupport;
 /// An outbox together with its branches.
 ///
 /// It is also an [`Admin`] whose statistics, reports and purges cover all of them. The store's own cover only the messages
-/// that have not been moved to a branch, and list each branch as a paused destination named `branch:NAME`.
+/// that have not been moved to a branch, and list the records of fan-out as destinations whose names begin with `branch:`.
 #[non_exhaustive]
 pub struct Branches {
     pub(super) source: Arc<dyn Admin>,
@@ -135,19 +136,23 @@ impl Branches {
         self.source.set_paused(&marker(destination), false).await
     }
 
+    /// Finds the destination of a relay without routes, as that relay does from its publisher's address and name.
+    #[doc(hidden)]
+    pub async fn identify_publisher(
+        &self,
+        address: Option<&str>,
+        name: Option<&str>,
+    ) -> Result<Identity, Error> {
+        Directory::new(&self.source.stats(Some(0)).await?).identify(address, name)
+    }
+
     /// Describes each branch with pending messages that the running relays leave alone.
     pub(super) async fn stranded(&self) -> Result<Vec<String>, Error> {
-        let has_relay = |stats: &Stats| stats.relays.iter().any(|relay| relay.lease_left.is_some());
         let mut warnings = Vec::new();
         for (name, stats) in self.stats_by_branch(Some(1)).await? {
-            if stats.ready.count + stats.waiting.count > 0
-                && !has_relay(&stats)
-                && has_relay(&self.source.stats(Some(0)).await?)
-            {
-                warnings.push(format!(
-                    "messages wait in the branch of {name}, which no relay serves; start a relay that defines it (with \
-                     `branch = true` if no route names it), or run `posthaste cancel --destination {name}`"
-                ));
+            if stranded_count(&stats) > 0 && has_relay(&self.source.stats(Some(0)).await?) {
+                let fix = stranded_fix(&name);
+                warnings.push(format!("messages wait in the branch of {name}, which no relay serves; {fix}"));
             }
         }
         Ok(warnings)
@@ -183,6 +188,23 @@ impl Branches {
             result => result,
         }
     }
+}
+
+fn has_relay(stats: &Stats) -> bool {
+    stats.relays.iter().any(|relay| relay.lease_left.is_some())
+}
+
+/// The pending messages of a branch, unless a relay serves it.
+pub(crate) fn stranded_count(branch: &Stats) -> u64 {
+    if has_relay(branch) { 0 } else { branch.ready.count + branch.waiting.count }
+}
+
+/// What to do about the messages in a branch that no relay serves.
+pub fn stranded_fix(destination: &str) -> String {
+    format!(
+        "define {destination} beside the relay's other destinations (with `branch = true` if no route names it), or run \
+         `posthaste cancel --destination {destination}`"
+    )
 }
 
 impl fmt::Debug for Branches {

@@ -33,11 +33,18 @@
 //! ```
 
 mod branches;
+mod directory;
 mod names;
 mod totals;
 
 pub use self::branches::Branches;
-pub(crate) use self::names::{COPIER, marked, marker};
+pub(crate) use self::branches::stranded_count;
+#[doc(hidden)]
+pub use self::branches::stranded_fix;
+pub(crate) use self::directory::Directory;
+#[doc(hidden)]
+pub use self::directory::Identity;
+pub(crate) use self::names::{AddressHash, COPIER, marked, marker};
 #[doc(hidden)]
 pub use self::names::{branch_table, is_branch_table};
 pub use crate::branching::{Branch, Branching, OpenBranches, Transfer};

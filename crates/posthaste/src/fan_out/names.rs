@@ -20,7 +20,36 @@ pub(crate) fn marker(destination: &str) -> String {
 
 /// The destinations that have a branch, according to the paused ones.
 pub(crate) fn marked(paused: &[String]) -> BTreeSet<String> {
-    paused.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX)).map(str::to_owned).collect()
+    let names = paused.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX));
+    names.filter(|name| !name.contains('@')).map(str::to_owned).collect()
+}
+
+/// What an outbox stores of a [destination's address](crate::Publisher::posthaste_address). It is too short to reveal a token
+/// in a URL's path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AddressHash {
+    pub(super) system: u32,
+    whole: u32,
+}
+
+impl AddressHash {
+    pub(crate) fn of(address: &str) -> Self {
+        let system = address.split(':').next().unwrap_or_default();
+        Self { system: fnv1a(system), whole: fnv1a(address) }
+    }
+
+    /// The pseudo-destination that records it. Relays of 0.1.3 hide it like a marker, and ignore it because it is not paused.
+    pub(crate) fn entry(self, destination: &str) -> String {
+        format!("{MARKER_PREFIX}{destination}@{:08x}-{:08x}", self.system, self.whole)
+    }
+
+    /// The destination and the hash in an [entry](Self::entry).
+    pub(super) fn parse_entry(entry: &str) -> Option<(&str, Self)> {
+        let (destination, hashes) = entry.strip_prefix(MARKER_PREFIX)?.split_once('@')?;
+        let (system, whole) = hashes.split_once('-')?;
+        let number = |digits| u32::from_str_radix(digits, 16).ok();
+        Some((destination, Self { system: number(system)?, whole: number(whole)? }))
+    }
 }
 
 /// The unqualified table of a branch, such as `outbox_to_audit__branch`. A hash keeps it distinct if the destination's
@@ -45,6 +74,15 @@ pub fn is_branch_table(table: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_entry_of_an_address_is_stable_and_never_marks_a_branch() {
+        let hash = AddressHash::of("nats:host:4222 events");
+        let entry = hash.entry("a-b");
+        assert_eq!(entry, "branch:a-b@aefb8aad-adcc8f6e");
+        assert_eq!(AddressHash::parse_entry(&entry), Some(("a-b", hash)));
+        assert!(marked(&[entry]).is_empty());
+    }
 
     #[test]
     fn table_names_are_stable_distinct_and_short_enough() {

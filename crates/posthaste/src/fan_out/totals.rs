@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::branches::Branches;
-use super::names::{COPIER, MARKER_PREFIX};
+use super::names::{COPIER, MARKER_PREFIX, marked};
 use crate::addition::Addition;
 use crate::admin::{
     Action, Admin, Count, DeadSelection, Enqueued, Expiry, ListFilter, MessageDetails, MessageInfo,
@@ -108,9 +108,8 @@ impl Admin for Branches {
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
         let mut total = self.source.stats(cap).await?;
         let markers = total.destinations.extract_if(.., |it| it.name.starts_with(MARKER_PREFIX));
-        let names =
-            markers.filter(|it| it.paused_for.is_some()).map(|it| it.name[MARKER_PREFIX.len()..].to_owned());
-        let names: Vec<_> = names.filter(|_| self.branching.is_some()).collect();
+        let paused: Vec<_> = markers.filter(|it| it.paused_for.is_some()).map(|it| it.name).collect();
+        let names: Vec<_> = marked(&paused).into_iter().filter(|_| self.branching.is_some()).collect();
         if names.is_empty() {
             total.destinations.retain(|it| it.name != COPIER);
         }

@@ -10,17 +10,16 @@ use super::destination::Destination;
 use super::driver::{Role, Shared};
 use super::events::Hooks;
 use super::group::{Member, RelayGroup};
+use super::premise::Premise;
 use super::routing::Routing;
-use super::settings::{DeadPolicy, Settings};
-use crate::admin::RelayInfo;
+use super::settings::Settings;
+use super::single::Mode;
 use crate::branching::{Branch, Branching};
-use crate::error::{Error, ErrorKind};
-use crate::fan_out::{Branches, COPIER, marked, marker};
+use crate::fan_out::{COPIER, Directory};
 use crate::record::Origin;
 use crate::retry::RetryPolicy;
 use crate::route::Route;
 use crate::store::Store;
-use crate::support::FanOutSupport;
 
 /// One transaction runs while the next batch waits for the connection.
 const COPIES_IN_FLIGHT: usize = 2;
@@ -28,14 +27,17 @@ const COPIES_IN_FLIGHT: usize = 2;
 const COPY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The validated settings of a relay.
+#[derive(Clone)]
 pub(super) struct Blueprint {
     pub(super) store: Arc<dyn Store>,
     pub(super) destinations: Vec<Destination>,
     /// Empty for a relay with a single publisher.
     pub(super) routes: Vec<Route>,
+    /// The name that a single publisher has in the routes of other relays.
+    pub(super) publisher_name: Option<String>,
     pub(super) settings: Settings,
     pub(super) hooks: Arc<Hooks>,
-    pub(super) outbox: Option<Arc<Origin>>,
+    pub(super) origin: Origin,
     pub(super) group: Option<RelayGroup>,
 }
 
@@ -45,11 +47,11 @@ impl Blueprint {
         self.routes.is_empty()
     }
 
-    fn is_routed(&self, name: &str) -> bool {
+    pub(super) fn is_routed(&self, name: &str) -> bool {
         self.routes.iter().flat_map(|route| &route.to).any(|to| to == name)
     }
 
-    fn served(&self) -> impl Iterator<Item = &Destination> {
+    pub(super) fn served(&self) -> impl Iterator<Item = &Destination> {
         self.destinations.iter().filter(|destination| destination.publisher.is_some())
     }
 
@@ -60,64 +62,64 @@ impl Blueprint {
         listed.chain(declared.map(|destination| &destination.name)).cloned().collect()
     }
 
-    /// The only part of a relay that uses no branch. It ends if the outbox's branches are not those of `marked`.
-    pub(super) fn direct(&self, marked: BTreeSet<String>) -> Arc<Shared> {
+    /// This relay, with its single publisher as a named destination that gets every message.
+    pub(super) fn routed_to(&self, name: &str) -> Self {
+        let mut routed = Self { routes: vec![Route::to(name)], ..self.clone() };
+        name.clone_into(&mut routed.destinations[0].name);
+        routed
+    }
+
+    /// The only part of a relay that uses no branch.
+    pub(super) fn direct(&self, premise: Premise) -> Arc<Shared> {
         let is_used = |it: &&Destination| self.is_routed(&it.name);
         let mut destinations: Vec<_> = self.served().filter(is_used).cloned().collect();
         if destinations.is_empty() {
             destinations.extend(self.served().cloned());
         }
         let routing = Routing::new(&self.routes, &destinations, |route| &route.to[0]);
-        self.part(self.store.clone(), destinations, routing, self.group.clone(), Role::outbox(marked, None))
+        let role = Role::outbox(Arc::new(premise), None);
+        self.part(self.store.clone(), destinations, routing, role, None)
     }
 
-    /// Checks the branches, puts the required ones into use, and returns the parts. The first is that of the outbox.
-    pub(super) async fn parts(&self) -> Result<Vec<Arc<Shared>>, Error> {
-        let mut marked = marked(&self.store.paused().await?);
-        let Some(source) = self.store.fan_out().map(FanOutSupport::store) else {
-            let text = "the outbox has branches, but the relay's store does not forward `Store::fan_out`";
-            return if marked.is_empty() {
-                Ok(vec![self.direct(marked)])
-            } else {
-                Err(Error::invalid_input(text))
-            };
-        };
-        let required = self.required_branches();
-        let has_branch = |name: &String| marked.contains(name) || required.contains(name);
-        let served: Vec<_> = self.served().filter(|it| has_branch(&it.name)).cloned().collect();
-        if served.is_empty() {
-            return Ok(vec![self.direct(marked)]);
+    /// The parts of a relay that serves branches.
+    pub(super) fn fanned_out(
+        &self,
+        source: Arc<dyn Branching>,
+        branches: &BTreeMap<String, Branch>,
+        directory: &Directory,
+        premise: Premise,
+    ) -> Vec<Arc<Shared>> {
+        let grouped = Self { group: Some(self.group.clone().unwrap_or_default()), ..self.clone() };
+        let premise = Arc::new(premise);
+        let mut parts = Vec::new();
+        if premise.mode() != Some(Mode::BranchOnly) {
+            parts.push(grouped.copying(source, branches, premise.clone()));
         }
-        let mut branches = BTreeMap::new();
-        for name in self.destinations.iter().map(|it| &it.name).filter(|name| has_branch(name)) {
-            if self.is_routed(name) || served.iter().any(|it| it.name == *name) {
-                Branches::new(source.clone()).check(name).await?;
-                branches.insert(name.clone(), source.branch(name)?);
-            }
+        for destination in self.served() {
+            let name = &destination.name;
+            let Some(branch) = branches.get(name) else { continue };
+            let mut others = premise.marked().iter().filter(|other| *other != name);
+            let shared = others.any(|other| directory.may_share_broker(name, other)).then(|| name.clone());
+            let role = Role::branch(premise.clone(), self.store.clone());
+            parts.push(grouped.part(
+                branch.store.clone(),
+                vec![destination.clone()],
+                Routing::default(),
+                role,
+                shared,
+            ));
         }
-        // This comes last, because running relays then switch to the branches.
-        for name in &(&required - &marked) {
-            source.register(&[name.clone(), marker(name)]).await?;
-            source.set_paused(&marker(name), true).await.map_err(retry_registration)?;
-            marked.insert(name.clone());
-        }
-        let group = self.group.clone().unwrap_or_default();
-        let mut parts = vec![self.copying(source, marked, &branches, &group)];
-        for destination in served {
-            let (store, role) = (branches[&destination.name].store.clone(), Role::Branch(self.store.clone()));
-            parts.push(self.part(store, vec![destination], Routing::default(), Some(group.clone()), role));
-        }
-        Ok(parts)
+        parts
     }
 
     /// The part that publishes to the destinations without a branch, and moves the other messages into theirs.
     fn copying(
         &self,
         source: Arc<dyn Branching>,
-        marked: BTreeSet<String>,
         branches: &BTreeMap<String, Branch>,
-        group: &RelayGroup,
+        premise: Arc<Premise>,
     ) -> Arc<Shared> {
+        let marked = premise.marked();
         let is_direct = |it: &&Destination| self.is_routed(&it.name) && !marked.contains(&it.name);
         let mut destinations: Vec<_> = self.served().filter(is_direct).cloned().collect();
         let copier = Destination::new(COPIER, Copier::new(source, self.routes.clone(), branches.clone()))
@@ -128,8 +130,8 @@ impl Blueprint {
         let routing = Routing::new(&self.routes, &destinations, |route| {
             if marked.contains(&route.to[0]) { COPIER } else { &route.to[0] }
         });
-        let role = Role::outbox(marked, Some(destinations.len() - 1));
-        self.part(self.store.clone(), destinations, routing, Some(group.clone()), role)
+        let role = Role::outbox(premise, Some(destinations.len() - 1));
+        self.part(self.store.clone(), destinations, routing, role, None)
     }
 
     fn part(
@@ -137,63 +139,16 @@ impl Blueprint {
         store: Arc<dyn Store>,
         destinations: Vec<Destination>,
         routing: Routing,
-        group: Option<RelayGroup>,
         role: Role,
+        shared_destination: Option<String>,
     ) -> Arc<Shared> {
-        let (settings, outbox) = (self.settings.clone(), self.outbox.clone());
+        let settings = self.settings.clone();
+        let has_origin = self.origin.name.is_some() || shared_destination.is_some();
+        let outbox = has_origin.then(|| Arc::new(Origin { shared_destination, ..self.origin.clone() }));
         let (destinations, publishers) =
             destinations.into_iter().filter_map(|one| one.resolve(&settings)).unzip();
-        let config = Config { settings, destinations, routing, outbox, member: Member::new(group) };
+        let config =
+            Config { settings, destinations, routing, outbox, member: Member::new(self.group.clone()) };
         Arc::new(Shared::new(config, store, publishers, self.hooks.clone(), role))
-    }
-
-    /// Describes the branches of destinations that this relay does not know, if they are in its way or hold messages.
-    pub(super) async fn unknown_branches(&self) -> Result<Vec<String>, Error> {
-        let Some(source) = self.store.fan_out().map(FanOutSupport::store) else { return Ok(Vec::new()) };
-        let mut unknown = marked(&source.paused().await?);
-        unknown.retain(|name| self.destinations.iter().all(|it| it.name != *name));
-        if self.is_single() && !unknown.is_empty() {
-            let relays = source.relays().await?;
-            let fills = |relay: &&RelayInfo| {
-                relay.lease_left.is_some() && relay.destinations.iter().any(|name| name == COPIER)
-            };
-            if let Some(RelayInfo { name, .. }) = relays.iter().find(fills) {
-                let text = format!(
-                    "the relay {name} uses branches; give this relay the same routes, or stop that one"
-                );
-                return Ok(vec![text]);
-            }
-        }
-        let mut problems = Vec::new();
-        for name in unknown {
-            let branch = source.branch(&name)?;
-            let (messages, command) = match branch.admin.stats(Some(1)).await {
-                Ok(stats) if stats.ready.count + stats.waiting.count > 0 => ("pending", "cancel"),
-                Ok(stats) if stats.dead.count > 0 && self.settings.on_dead == DeadPolicy::Park => {
-                    ("dead", "discard")
-                }
-                Ok(_) => continue,
-                Err(error) if self.is_single() => return Err(branch.explain(&error)),
-                Err(error) => {
-                    problems.push(branch.explain(&error).to_string());
-                    continue;
-                }
-            };
-            problems.push(format!(
-                "the branch of {name} has {messages} messages, and this relay has no destination of that name; define it \
-                 with `branch = true` to deliver them, or run `posthaste {command} --destination {name}`"
-            ));
-        }
-        Ok(problems)
-    }
-}
-
-/// A name stays unknown if another relay has taken its number at the same moment.
-fn retry_registration(error: Error) -> Error {
-    match error.kind() {
-        ErrorKind::InvalidInput => {
-            Error::new(ErrorKind::Conflict, "another relay is registering a destination")
-        }
-        _ => error,
     }
 }

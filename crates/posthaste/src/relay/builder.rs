@@ -9,6 +9,7 @@ use super::engine::protocol::Goal;
 use super::events::{Hooks, Observer, Sampling};
 use super::group::RelayGroup;
 use super::handle::RelayHandle;
+use super::premise::Premise;
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use super::snapshot::Summary;
 use super::{routing, runner};
@@ -60,6 +61,7 @@ impl Relay {
         RelayBuilder {
             store,
             publisher: None,
+            publisher_name: None,
             destinations: Vec::new(),
             routes: Vec::new(),
             settings: Settings::default(),
@@ -134,6 +136,7 @@ impl std::fmt::Debug for Relay {
 pub struct RelayBuilder {
     store: Arc<dyn Store>,
     publisher: Option<Arc<dyn Publisher>>,
+    publisher_name: Option<String>,
     destinations: Vec<Destination>,
     routes: Vec<Route>,
     settings: Settings,
@@ -147,6 +150,15 @@ impl RelayBuilder {
     /// Publishes all records to a single destination, named `default`.
     pub fn publisher(mut self, publisher: impl Publisher) -> Self {
         self.publisher = Some(Arc::new(publisher));
+        self
+    }
+
+    /// States the name that the single [`publisher`](Self::publisher) has in the routes of relays that use
+    /// [fan-out](crate::fan_out), so that this relay can publish its branch. It has no effect on an outbox without branches.
+    ///
+    /// Without it, the relay recognizes its branch by [`Publisher::posthaste_address`]. A handler has no address.
+    pub fn publisher_name(mut self, name: impl Into<String>) -> Self {
+        self.publisher_name = Some(name.into());
         self
     }
 
@@ -410,6 +422,7 @@ impl RelayBuilder {
         let Self {
             store,
             publisher,
+            publisher_name,
             destinations,
             routes,
             settings,
@@ -418,6 +431,9 @@ impl RelayBuilder {
             group,
             is_one_of_several,
         } = self;
+        if let Some(name) = &publisher_name {
+            Destination::elsewhere(name).check()?;
+        }
         let destinations = match publisher {
             Some(publisher) if destinations.is_empty() && routes.is_empty() => {
                 let mut only = Destination::elsewhere(DEFAULT_DESTINATION);
@@ -431,6 +447,11 @@ impl RelayBuilder {
             None if destinations.is_empty() => {
                 return Err(Error::invalid_input("the relay has no publisher"));
             }
+            None if publisher_name.is_some() => {
+                return Err(Error::invalid_input(
+                    "publisher_name applies only to a relay with a single publisher",
+                ));
+            }
             None => {
                 check_destinations(&destinations, &settings)?;
                 routing::check(&routes, &destinations)?;
@@ -442,15 +463,16 @@ impl RelayBuilder {
             batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
         let is_one_of_several = is_one_of_several || group.is_some();
-        let outbox = outbox.map(|name| Arc::new(Origin { name, is_one_of_several }));
+        let origin = Origin { name: outbox, is_one_of_several, shared_destination: None };
+        let hooks = Arc::new(hooks);
         let blueprint =
-            Blueprint { store, destinations, routes, settings, hooks: Arc::new(hooks), outbox, group };
+            Blueprint { store, destinations, routes, publisher_name, settings, hooks, origin, group };
         if !blueprint.required_branches().is_empty() && blueprint.store.fan_out().is_none() {
             return Err(Error::invalid_input(
                 "the routes need fan-out, which the relay's store does not support",
             ));
         }
-        let handle = RelayHandle::new(blueprint.direct([].into()));
+        let handle = RelayHandle::new(blueprint.direct(Premise::default()));
         Ok(Relay { blueprint: Arc::new(blueprint), handle })
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Config {
     /// The destinations that the relay serves; never empty. Everything else refers to them by index.
     pub(super) destinations: Vec<DestinationConfig>,
     pub(super) routing: Routing,
-    /// The name of the outbox.
+    /// What records say about their outbox and branch, if anything.
     pub(super) outbox: Option<Arc<Origin>>,
     pub(super) member: Member,
 }

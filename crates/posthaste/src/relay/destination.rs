@@ -132,6 +132,10 @@ impl Destination {
         self
     }
 
+    pub(super) fn address(&self) -> Option<String> {
+        self.publisher.as_ref()?.posthaste_address()
+    }
+
     pub(super) fn check(&self) -> Result<(), Error> {
         let name = &self.name;
         let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);

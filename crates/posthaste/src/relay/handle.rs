@@ -1,9 +1,10 @@
 //! The handle that controls a running relay.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::driver::{Shared, Stop};
-use super::snapshot::{Snapshot, Summary};
+use super::snapshot::{Snapshot, Summary, Wait};
 
 /// Stops a relay and reads its state. Clones refer to the same relay.
 #[derive(Clone)]
@@ -12,16 +13,24 @@ pub struct RelayHandle {
 }
 
 struct State {
-    /// The part for the outbox, and then those for its branches.
+    /// The part for the outbox, if there is one, and then those for its branches. Never empty.
     parts: Vec<Arc<Shared>>,
     /// The totals of the parts that were replaced.
     earlier: Summary,
     stop: Stop,
+    wait: Option<Wait>,
+    stranded: BTreeMap<String, u64>,
 }
 
 impl RelayHandle {
     pub(super) fn new(part: Arc<Shared>) -> Self {
-        let state = State { parts: vec![part], earlier: Summary::default(), stop: Stop::No };
+        let state = State {
+            parts: vec![part],
+            earlier: Summary::default(),
+            stop: Stop::No,
+            wait: None,
+            stranded: BTreeMap::new(),
+        };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -39,6 +48,20 @@ impl RelayHandle {
         parts.iter().for_each(|part| part.request_stop(state.stop));
         state.earlier = state.summary();
         state.parts = parts;
+    }
+
+    /// Records why the parts are not running. Returns whether that is a change.
+    pub(super) fn set_wait(&self, wait: Option<Wait>) -> bool {
+        let mut state = self.state();
+        std::mem::replace(&mut state.wait, wait) != state.wait
+    }
+
+    pub(super) fn stranded(&self, destination: &str) -> u64 {
+        self.state().stranded.get(destination).copied().unwrap_or_default()
+    }
+
+    pub(super) fn set_stranded(&self, counts: BTreeMap<String, u64>) {
+        self.state().stranded = counts;
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -97,7 +120,19 @@ impl RelayHandle {
     /// The current state of the relay's lease, lanes and destinations.
     pub fn snapshot(&self) -> Snapshot {
         let parts = self.parts();
-        parts[1..].iter().map(|part| part.snapshot()).fold(parts[0].snapshot(), Snapshot::add)
+        let mut snapshot =
+            parts[1..].iter().map(|part| part.snapshot()).fold(parts[0].snapshot(), Snapshot::add);
+
+        let state = self.state();
+        match &state.wait {
+            Some(Wait::ForOtherRelays) => {
+                snapshot.ready = true;
+                snapshot.store_error = None;
+            }
+            Some(Wait::ForOperator(reason)) => snapshot.store_error = Some(reason.clone()),
+            None => {}
+        }
+        Snapshot { stranded: state.stranded.clone(), wait: state.wait.clone(), ..snapshot }
     }
 }
 

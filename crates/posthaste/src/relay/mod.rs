@@ -1,7 +1,9 @@
 //! The relay: reads committed messages, publishes them in order per key, and settles the outcomes.
 //!
-//! `engine` makes the decisions and `driver` performs the I/O, for the outbox or for one of its branches. `blueprint`
-//! builds these parts, `copier` fills the branches, and `runner` runs them. The other modules are the public interface.
+//! `engine` makes the decisions and `driver` performs the I/O, for the outbox or for one of its branches. `layout`
+//! chooses these parts, `blueprint` builds them, and `runner` runs them while their `premise` holds. `copier` fills the
+//! branches, `stranded` watches those without a relay, and `single` decides for a relay without routes. The other modules are
+//! the public interface.
 
 mod blueprint;
 mod builder;
@@ -14,11 +16,15 @@ mod engine;
 mod events;
 mod group;
 mod handle;
+mod layout;
+mod premise;
 mod rate_limit;
 mod routing;
 mod runner;
 mod settings;
+mod single;
 mod snapshot;
+mod stranded;
 
 pub use self::builder::{Relay, RelayBuilder};
 pub use self::destination::Destination;
@@ -26,4 +32,6 @@ pub use self::events::{Event, Observer, ReleaseReason, Released};
 pub use self::group::RelayGroup;
 pub use self::handle::RelayHandle;
 pub use self::settings::{DeadPolicy, Retain};
+#[doc(hidden)]
+pub use self::snapshot::Wait;
 pub use self::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};

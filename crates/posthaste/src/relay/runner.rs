@@ -1,7 +1,7 @@
-//! Runs the parts of a relay, and builds them again when the branches of its outbox change.
+//! Runs the parts of a relay, and builds them again when their premise no longer holds.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all};
 use tracing::Instrument;
@@ -10,9 +10,14 @@ use super::blueprint::Blueprint;
 use super::driver::{self, Shared, Stop, is_fatal, store_call};
 use super::engine::protocol::Goal;
 use super::handle::RelayHandle;
-use super::snapshot::Summary;
+use super::layout::{self, Layout};
+use super::premise::Premise;
+use super::snapshot::{Summary, Wait};
+use super::stranded::StrandedWatch;
 use crate::error::Error;
-use crate::store::RelayId;
+
+/// The longest time between two attempts to build the parts.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs a relay. A future is compiled in each crate that polls it, so this one is boxed to compile it here, once.
 #[inline(never)]
@@ -29,86 +34,98 @@ pub(super) fn run(
                 return Ok(handle.summary());
             }
             let parts = handle.parts();
-            run_parts(&parts, goal).await?;
-            if handle.is_stopping() || !parts[0].role.is_outdated() {
+            let mut watch = StrandedWatch::new(&*blueprint.store, &parts, &handle);
+            let span = parts[0].span();
+            tokio::select! {
+                biased;
+                result = run_parts(&parts, goal) => result?,
+                never = watch.run().instrument(span.clone()) => match never {},
+            }
+            if handle.is_stopping() {
                 return Ok(handle.summary());
             }
-            tracing::info!("the branches of the outbox are not as expected; starting again with them");
-            handle.replace(vec![blueprint.direct(BTreeSet::new())]);
+            if !parts[0].role.premise.is_outdated() {
+                // A short run can end before the first check does.
+                watch.check().instrument(span).await;
+                return Ok(handle.summary());
+            }
+            span.in_scope(|| tracing::info!("starting again with the outbox's current branches and relays"));
+            handle.replace(vec![blueprint.direct(Premise::default())]);
             needs_parts = true;
         }
     })
 }
 
-/// Waits for the database if necessary. A single publisher also waits for the branches, because it could overtake their
-/// messages. Returns `false` if the relay was stopped meanwhile.
+/// Waits until the relay can run, and gives the handle its parts. Returns `false` if the relay was stopped meanwhile, or has
+/// nothing to do.
 async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goal) -> Result<bool, Error> {
     let idle = handle.parts().swap_remove(0);
-    let mut logged = Vec::new();
     let building = async {
         loop {
             let own = blueprint.clone();
-            let attempt = store_call(async move {
-                let problems = own.unknown_branches().await?;
-                let is_blocked = own.is_single() && !problems.is_empty();
-                Ok((if is_blocked { None } else { Some(own.parts().await?) }, problems))
-            });
-            match attempt.await {
-                Ok((Some(parts), problems)) => {
-                    for problem in problems {
-                        tracing::warn!("{problem}");
-                    }
-                    return Ok(parts);
+            match store_call(async move { layout::choose(&own, goal).await }).await {
+                Ok(Layout::Parts(parts)) => return Ok(parts),
+                Ok(Layout::Wait(Wait::ForOperator(reason))) if goal != Goal::UntilStopped => {
+                    return Err(Error::invalid_input(reason));
                 }
-                Ok((None, problems)) => {
-                    let error = Error::invalid_input(problems.join("; "));
-                    if goal != Goal::UntilStopped {
-                        return Err(error);
-                    }
-                    idle.note_failure("lease", &error);
-                    if problems != logged {
-                        tracing::warn!("this relay publishes nothing for now: {error}");
-                        logged = problems;
+                Ok(Layout::Wait(wait)) => {
+                    if handle.set_wait(Some(wait.clone())) {
+                        log_wait(&wait);
                     }
                 }
                 Err(error) if is_fatal(&error) => return Err(error),
-                Err(error) => idle.store_failed("lease", &error),
+                Err(error) => {
+                    handle.set_wait(None);
+                    idle.store_failed("lease", &error);
+                }
             }
-            tokio::time::sleep(blueprint.settings.lease / 10).await;
+            tokio::time::sleep(MAX_RETRY_DELAY.min(blueprint.settings.lease / 10)).await;
         }
     };
     let mut stop = idle.stop_requests();
-    tokio::select! {
+    let parts = tokio::select! {
         biased;
-        _ = stop.wait_for(|stop| *stop != Stop::No) => Ok(false),
-        parts = building.instrument(idle.span()) => {
-            handle.replace(parts?);
-            Ok(true)
-        }
+        _ = stop.wait_for(|stop| *stop != Stop::No) => Ok(Vec::new()),
+        parts = building.instrument(idle.span()) => parts,
+    };
+    handle.set_wait(None);
+    let parts = parts?;
+    if parts.is_empty() {
+        return Ok(false);
+    }
+    handle.replace(parts);
+    Ok(true)
+}
+
+fn log_wait(wait: &Wait) {
+    match wait {
+        Wait::ForOtherRelays => tracing::info!("waiting while relays with routes take the outbox's messages"),
+        Wait::ForOperator(reason) => tracing::warn!("this relay publishes nothing for now: {reason}"),
     }
 }
 
-/// The branches end after the outbox, because it may still fill them. If one part cannot start, all stop.
+/// The other parts end after the first, because it may still fill their branches. If one part cannot start, all stop.
 async fn run_parts(parts: &[Arc<Shared>], goal: Goal) -> Result<(), Error> {
-    let relay = RelayId::random();
+    let premise = &parts[0].role.premise;
+    let relay = premise.relay_id();
     let stop = |urgency| parts.iter().for_each(|part| part.request_stop(urgency));
     let run = |part: &Arc<Shared>, goal| {
         let running = driver::run(part.clone(), relay, goal);
         async { running.await.inspect_err(|_| stop(Stop::Gracefully)) }
     };
-    let branches = |goal| join_all(parts[1..].iter().map(move |part| run(part, goal)));
-    let outbox = async {
+    let others = |goal| join_all(parts[1..].iter().map(move |part| run(part, goal)));
+    let first = async {
         run(&parts[0], goal).await?;
         match goal {
-            _ if parts[0].role.is_outdated() => stop(Stop::Gracefully),
+            _ if premise.is_outdated() => stop(Stop::Gracefully),
             Goal::Drain => stop(Stop::WhenDrained),
             Goal::UntilStopped | Goal::OneRound => {}
         }
         Ok(())
     };
     let (first, others) = match goal {
-        Goal::OneRound => (outbox.await, branches(goal).await),
-        Goal::UntilStopped | Goal::Drain => join(outbox, branches(Goal::UntilStopped)).await,
+        Goal::OneRound => (first.await, others(goal).await),
+        Goal::UntilStopped | Goal::Drain => join(first, others(Goal::UntilStopped)).await,
     };
     others.into_iter().fold(first, Result::and)
 }

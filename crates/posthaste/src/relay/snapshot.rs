@@ -1,5 +1,6 @@
 //! A relay's state at one moment, for readiness, metrics and status pages.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::health::RelayReport;
@@ -44,6 +45,22 @@ pub struct Snapshot {
     pub destinations: Vec<DestinationSnapshot>,
     /// The causes of outages, the failing targets and the counts, as the relay stores them in the database.
     pub report: RelayReport,
+    /// The stranded messages of each [branch](crate::fan_out) that this relay does not serve, by destination. A pending message
+    /// is stranded while no relay serves its branch. Counts above 10,000 are lower bounds.
+    pub stranded: BTreeMap<String, u64>,
+    /// Why the relay holds no lease, if that is deliberate.
+    #[doc(hidden)]
+    pub wait: Option<Wait>,
+}
+
+/// Why a relay without routes publishes nothing from an outbox with branches.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wait {
+    /// Other relays take the messages. This one is ready to replace them.
+    ForOtherRelays,
+    /// It cannot tell which branch is its own. The text has the fix.
+    ForOperator(String),
 }
 
 /// A destination's current state and counters.
@@ -148,8 +165,7 @@ impl Snapshot {
             unsettled: self.unsettled + other.unsettled,
             retries_known: self.retries_known + other.retries_known,
             unrouted: self.unrouted + other.unrouted,
-            destinations: self.destinations,
-            report: self.report,
+            ..self
         }
     }
 }

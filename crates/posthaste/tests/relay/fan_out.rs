@@ -1,5 +1,7 @@
 //! One message to several destinations.
 
+mod transitions;
+
 use std::sync::Arc;
 
 use posthaste::fan_out::Branches;

@@ -1,7 +1,9 @@
 //! Checks the branches of an outbox.
 
+use posthaste::fan_out::{Identity, stranded_fix};
 use posthaste::{DiagnoseOptions, ErrorKind, Finding, Severity};
 
+use crate::commands::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
 use crate::database::Database;
 use crate::outboxes::Outbox;
@@ -9,14 +11,30 @@ use crate::outboxes::Outbox;
 const CHECK: &str = "branches";
 
 /// Checks those that the routes need and those that are in use. It finds nothing if the outbox itself cannot be read.
-pub(super) async fn diagnose(outbox: &Outbox, database: &Database, config: &Configuration) -> Vec<Finding> {
+pub(super) async fn diagnose(
+    outbox: &Outbox,
+    database: &Database,
+    plan: Option<&Plan>,
+    settings: &RelayArgs,
+    config: &Configuration,
+) -> Vec<Finding> {
     let Ok(in_use) = database.branches.list().await else { return Vec::new() };
     let mut names = config.routing.routes.branches(&outbox.name);
     names.extend(in_use);
     let mut findings = Vec::new();
+    let mut identity = None;
+    if let Some(plan) = plan.filter(|_| config.has_to() && !names.is_empty()) {
+        let address = plan.address(&outbox.name).await;
+        match database.branches.identify_publisher(address.as_deref(), settings.publisher_name()).await {
+            Ok(found) => identity = Some(found),
+            Err(error) => {
+                findings.push(Finding::error(CHECK, "the branch of --to is unknown", error.to_string()))
+            }
+        }
+    }
     for name in &names {
         findings.push(match database.branches.check(name).await {
-            Ok(()) => backlog(name, database, config).await,
+            Ok(()) => backlog(name, database, identity.as_ref(), config).await,
             Err(error) if error.kind() == ErrorKind::NotMigrated => {
                 let fix = format!("run `posthaste migrate --add-branch {name}`");
                 Finding::error(
@@ -31,24 +49,31 @@ pub(super) async fn diagnose(outbox: &Outbox, database: &Database, config: &Conf
     findings
 }
 
-async fn backlog(name: &str, database: &Database, config: &Configuration) -> Finding {
-    let is_defined =
-        !config.has_destination() || config.routing.destinations.iter().any(|it| it.name == name);
+/// `identity` is that of the destination of `--to`, if that is set.
+async fn backlog(
+    name: &str,
+    database: &Database,
+    identity: Option<&Identity>,
+    config: &Configuration,
+) -> Finding {
     let stats = async { database.branches.open(name)?.admin.stats(Some(1)).await }.await.unwrap_or_default();
-    let has_pending = stats.ready.count + stats.waiting.count > 0;
-    let fix = format!(
-        "start a relay that defines it (with `branch = true` if no route names it), or run `posthaste cancel --destination {name}`"
-    );
-    if has_pending && !is_defined {
-        Finding::error(
-            CHECK,
-            format!("messages wait in the branch of {name}, which is not a destination"),
-            fix,
-        )
-    } else if has_pending && stats.lanes_leased == 0 {
-        Finding::warning(CHECK, format!("messages wait in the branch of {name}, which no relay serves"), fix)
+    let ready = Finding::ok(CHECK, format!("the branch of {name} is ready"));
+    if stats.ready.count + stats.waiting.count == 0 {
+        return ready;
+    }
+
+    let waiting = |which: &str| format!("messages wait in the branch of {name}, {which}");
+    let own = identity.filter(|identity| identity.may_be(name));
+    let is_defined = own.is_some() || config.routing.destinations.iter().any(|it| it.name == name);
+    if let Some(fix) = own.and_then(Identity::fix) {
+        Finding::error(CHECK, waiting("and the relay cannot tell whether that is the branch of --to"), fix)
+    } else if config.has_destination() && !is_defined {
+        Finding::error(CHECK, waiting("which is not a destination"), stranded_fix(name))
+    } else if stats.lanes_leased == 0 {
+        let fix = if is_defined { "start a relay that serves it".to_owned() } else { stranded_fix(name) };
+        Finding::warning(CHECK, waiting("which no relay serves"), fix)
     } else {
-        Finding::ok(CHECK, format!("the branch of {name} is ready"))
+        ready
     }
 }
 

@@ -47,6 +47,11 @@ pub(crate) struct RelayArgs {
     #[arg(long, env = "POSTHASTE_TO_FILE", value_name = "FILE")]
     to_file: Option<String>,
 
+    /// The name that --to has in the routes of relays with fan-out, so that this relay can publish its branch [default:
+    /// recognized by its address]
+    #[arg(long, env = "POSTHASTE_TO_NAME", value_name = "NAME")]
+    to_name: Option<String>,
+
     #[command(flatten)]
     pub(super) routing: RoutingArgs,
 
@@ -303,6 +308,11 @@ impl RelayArgs {
             self.listen.listen_url_file = None;
         }
         Ok(())
+    }
+
+    /// The value of `--to-name`. An empty variable counts as not set.
+    pub(crate) fn publisher_name(&self) -> Option<&str> {
+        self.to_name.as_deref().map(str::trim).filter(|name| !name.is_empty())
     }
 
     /// The idle polling interval of each of this many outboxes.

@@ -53,6 +53,10 @@ impl Plan {
                 Failure::bad_input("relay.to and [destinations] are both set").hint("remove one of them")
             );
         }
+        if routing.unnamed.is_none() && settings.publisher_name().is_some() {
+            return Err(Failure::bad_input("relay.to_name and [destinations] are both set")
+                .hint("remove relay.to_name, which applies only to --to"));
+        }
         let all = routing.unnamed.iter().chain(&routing.destinations);
         let destinations =
             all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
@@ -166,6 +170,19 @@ impl Plan {
         findings
     }
 
+    /// The address of the destination of `--to` for an outbox, if its publisher can be created.
+    pub(crate) async fn address(&self, outbox: &str) -> Option<String> {
+        let started = match &self.destinations.first()?.publishers {
+            Publishers::None => return None,
+            Publishers::Shared(config) => config.start(),
+            Publishers::PerOutbox(recipe) => recipe.configure_for(outbox).ok()?.start(),
+        };
+        let publisher = started.ok()?;
+        let address = publisher.posthaste_address();
+        publisher.close().await;
+        address
+    }
+
     /// Validates the settings of the relay and of each served destination, by building a relay that is not run.
     pub(crate) fn validate(&self, settings: &RelayArgs) -> Result<(), Failure> {
         if let Some(Planned { name, .. }) =
@@ -204,7 +221,9 @@ impl Plan {
             let running = publishers.iter().find(|running| running.planned.name == planned.name);
             builder = match running.map(|running| running.traced.clone()) {
                 Some(publisher) if planned.name == DEFAULT_DESTINATION => {
-                    builder.publish_timeout(planned.relay_timeout).publisher(publisher)
+                    let named =
+                        settings.publisher_name().into_iter().fold(builder, RelayBuilder::publisher_name);
+                    named.publish_timeout(planned.relay_timeout).publisher(publisher)
                 }
                 Some(publisher) => builder.destination(planned.destination(publisher, settings)),
                 None => builder.destination(

@@ -193,7 +193,7 @@ impl EventLoop {
                 fetched.page.records.iter_mut().for_each(|record| record.set_outbox(outbox));
             }
             if result.as_ref().is_ok_and(|fetched| !fetched.page.records.is_empty()) {
-                pause_polling::catch_up(&shared).await;
+                pause_polling::catch_up(&shared).await?;
             }
             result
         };
@@ -241,6 +241,9 @@ impl EventLoop {
         }
         // The fetch may have polled for pauses, and finished before this loop saw the change.
         self.apply_pauses();
+        if self.shared.role.premise.is_outdated() {
+            self.input(Input::Stop);
+        }
         self.input(Input::Fetched(result.ok()));
     }
 

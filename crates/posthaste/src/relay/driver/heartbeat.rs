@@ -120,10 +120,8 @@ impl Heartbeat {
             Ok((mut leases, failed_before)) => {
                 shared.lease_renewed();
                 shared.role.on_lease(&leases);
-                // Other relays may have begun to use a branch while this one had no lease.
-                let has_expired = self.grant.borrow().until.is_some_and(|until| until < Instant::now());
-                if has_expired && !shared.role.is_branch() {
-                    let _ = pause_polling::poll(shared).await;
+                if !shared.role.is_branch() {
+                    self.check_for_gap(shared).await;
                 }
                 self.grant.send_modify(|grant| {
                     carry_over_expired(&mut leases, &grant.leases, failed_before);
@@ -137,6 +135,19 @@ impl Heartbeat {
                 shared.store_failed("lease", &error);
                 Err(error)
             }
+        }
+    }
+
+    /// Other relays may have begun to fill a branch while this one had no lease.
+    async fn check_for_gap(&self, shared: &Shared) {
+        let until = self.grant.borrow().until;
+        if until.is_some_and(|until| until >= Instant::now()) {
+            return;
+        }
+        shared.role.premise.end_gap();
+        if until.is_some() {
+            // If this fails, the next fetch repeats it.
+            let _ = pause_polling::poll(shared).await;
         }
     }
 }

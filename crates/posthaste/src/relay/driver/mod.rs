@@ -51,7 +51,7 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
             }
         }
     }
-    if shared.role.is_outdated() {
+    if shared.role.premise.is_outdated() {
         leave(&shared, &heartbeat).await;
         return Ok(());
     }

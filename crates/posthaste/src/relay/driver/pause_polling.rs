@@ -6,26 +6,34 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::role::Role;
 use super::shared::{Shared, Stop};
 use super::tasks::store_call;
 use crate::error::Error;
+use crate::health::DEFAULT_DESTINATION;
 use crate::relay::engine::protocol::Status;
 
 /// The interval between polls, so that a pause takes effect within a second.
 const INTERVAL: Duration = Duration::from_millis(750);
 
 pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
-    let store = match &shared.role {
-        Role::Outbox { .. } => shared.store.clone(),
-        Role::Branch(outbox) => outbox.clone(),
+    let store = shared.role.parent().unwrap_or(&shared.store).clone();
+    let premise = &shared.role.premise;
+    let to_verify = shared.role.is_first().then(|| premise.clone());
+    let call = async move {
+        match to_verify {
+            Some(premise) => premise.verify(store.paused()).await,
+            None => store.paused().await,
+        }
     };
     let read = async {
-        let paused = store_call(async move { store.paused().await }).await?;
-        shared.role.on_paused(&paused);
+        let mut paused = store_call(call).await?;
         // This precedes the result, so that no message overtakes those in a new branch.
-        if shared.role.is_outdated() {
+        if premise.is_outdated() {
             shared.request_stop(Stop::Gracefully);
+        }
+        // A relay without routes obeys a pause of `default` under the name of its branch too.
+        if premise.mode().is_some() && paused.iter().any(|name| name == DEFAULT_DESTINATION) {
+            paused.extend(shared.branch_name().map(str::to_owned));
         }
         Ok(paused)
     };
@@ -33,10 +41,18 @@ pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
 }
 
 /// Records that a fetch has found records, and makes up for any skipped poll.
-pub(super) async fn catch_up(shared: &Shared) {
-    if shared.pauses.end_idle_intervals() > 1 && intervals_per_idle_poll(shared) > 1 {
+///
+/// # Errors
+/// The records must not be published, because earlier messages of their keys may be in a branch.
+pub(super) async fn catch_up(shared: &Shared) -> Result<(), Error> {
+    let has_skipped = shared.pauses.end_idle_intervals() > 1 && intervals_per_idle_poll(shared) > 1;
+    if !shared.role.is_branch() && shared.role.premise.is_in_doubt() {
+        return poll(shared).await;
+    }
+    if has_skipped {
         let _ = poll(shared).await;
     }
+    Ok(())
 }
 
 /// Polls until it is aborted.

@@ -1,18 +1,21 @@
 //! What distinguishes the part of a relay that reads its outbox from those that read its branches.
 
-use std::collections::{BTreeSet, HashSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::fan_out::marked;
 use crate::record::Lane;
+use crate::relay::premise::Premise;
+use crate::relay::single::Mode;
 use crate::store::{Leases, Outcome, Settlement, Store};
 
-pub(crate) enum Role {
+pub(crate) struct Role {
+    /// The same for all parts of a relay.
+    pub(in crate::relay) premise: Arc<Premise>,
+    table: Table,
+}
+
+enum Table {
     Outbox {
-        /// The destinations that had a branch when the part was built.
-        marked: BTreeSet<String>,
-        is_outdated: AtomicBool,
         /// The index of the destination that moves messages into branches.
         copier: Option<usize>,
         /// Its lanes and their tokens.
@@ -23,31 +26,37 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    pub(crate) fn outbox(marked: BTreeSet<String>, copier: Option<usize>) -> Self {
-        Self::Outbox { marked, is_outdated: AtomicBool::new(false), copier, copied_lanes: Mutex::default() }
+    pub(in crate::relay) fn outbox(premise: Arc<Premise>, copier: Option<usize>) -> Self {
+        Self { premise, table: Table::Outbox { copier, copied_lanes: Mutex::default() } }
+    }
+
+    pub(in crate::relay) fn branch(premise: Arc<Premise>, outbox: Arc<dyn Store>) -> Self {
+        Self { premise, table: Table::Branch(outbox) }
     }
 
     pub(super) fn is_branch(&self) -> bool {
-        matches!(self, Self::Branch(_))
+        self.parent().is_some()
     }
 
-    pub(super) fn is_copier(&self, dest: usize) -> bool {
-        matches!(self, Self::Outbox { copier, .. } if *copier == Some(dest))
-    }
-
-    /// Whether the outbox has gained or lost a branch since the part was built.
-    pub(crate) fn is_outdated(&self) -> bool {
-        matches!(self, Self::Outbox { is_outdated, .. } if is_outdated.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn on_paused(&self, paused: &[String]) {
-        if let Self::Outbox { marked: known, is_outdated, .. } = self {
-            is_outdated.fetch_or(marked(paused) != *known, Ordering::Relaxed);
+    /// The outbox of a branch.
+    pub(super) fn parent(&self) -> Option<&Arc<dyn Store>> {
+        match &self.table {
+            Table::Outbox { .. } => None,
+            Table::Branch(outbox) => Some(outbox),
         }
     }
 
+    /// Whether this part does what a relay needs only once: it verifies the premise, and counts the pending messages.
+    pub(super) fn is_first(&self) -> bool {
+        !self.is_branch() || self.premise.mode() == Some(Mode::BranchOnly)
+    }
+
+    pub(super) fn is_copier(&self, dest: usize) -> bool {
+        matches!(self.table, Table::Outbox { copier, .. } if copier == Some(dest))
+    }
+
     pub(super) fn on_lease(&self, leases: &Leases) {
-        if let Self::Outbox { copier: Some(copier), copied_lanes, .. } = self {
+        if let Table::Outbox { copier: Some(copier), copied_lanes } = &self.table {
             let held = leases.lanes.iter().filter(|lease| lease.destination == *copier);
             *copied_lanes.lock().unwrap_or_else(PoisonError::into_inner) =
                 held.map(|lease| (lease.lane, lease.token)).collect();
@@ -56,7 +65,7 @@ impl Role {
 
     /// Removes the outcomes of moved messages, which have no row left to settle. Returns their number.
     pub(super) fn take_moved(&self, settlements: &mut Vec<Settlement>) -> usize {
-        let Self::Outbox { copier: Some(_), copied_lanes, .. } = self else { return 0 };
+        let Table::Outbox { copier: Some(_), copied_lanes } = &self.table else { return 0 };
         let (lanes, before) =
             (copied_lanes.lock().unwrap_or_else(PoisonError::into_inner), settlements.len());
         settlements.retain(|it| {

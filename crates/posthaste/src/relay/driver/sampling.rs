@@ -12,7 +12,7 @@ const MAX_COUNT: u64 = 100_000;
 /// Samples until it is aborted. Returns immediately if sampling is off.
 pub(super) async fn run(shared: Arc<Shared>) {
     // The outbox's samples include its branches.
-    let Some(sampling) = shared.hooks.sampling.as_ref().filter(|_| !shared.role.is_branch()) else { return };
+    let Some(sampling) = shared.hooks.sampling.as_ref().filter(|_| shared.role.is_first()) else { return };
     loop {
         let admin = sampling.admin.clone();
         match store_call(async move { admin.stats(Some(MAX_COUNT)).await }).await {

@@ -135,7 +135,7 @@ impl Shared {
             store,
             vec![publisher],
             Arc::default(),
-            Role::outbox([].into(), None),
+            Role::outbox(Arc::default(), None),
         ))
     }
 
@@ -148,11 +148,16 @@ impl Shared {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The destination whose branch this part publishes, if any.
+    pub(crate) fn branch_name(&self) -> Option<&str> {
+        self.role.is_branch().then(|| self.config.destinations[0].name.as_str())
+    }
+
     /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
     pub(crate) fn span(&self) -> Span {
         let origin = self.config.outbox.as_deref().filter(|_| self.config.member.is_grouped);
-        let outbox = origin.map(|origin| &origin.name);
-        let branch = self.role.is_branch().then(|| &self.config.destinations[0].name);
+        let outbox = origin.and_then(|origin| origin.name.as_deref());
+        let branch = self.branch_name();
         match outbox.or(branch) {
             Some(_) => tracing::error_span!(parent: None, "relay", outbox, branch),
             None => Span::none(),
@@ -292,6 +297,8 @@ impl Shared {
             unrouted: status.unrouted,
             destinations: destinations.collect(),
             report,
+            stranded: BTreeMap::new(),
+            wait: None,
         }
     }
 }

@@ -1,0 +1,144 @@
+//! Reads the state of an outbox's branches, puts the required ones into use, and chooses the parts of a relay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::blueprint::Blueprint;
+use super::destination::Destination;
+use super::driver::Shared;
+use super::engine::protocol::Goal;
+use super::premise::Premise;
+use super::single::{Mode, Single};
+use super::snapshot::Wait;
+use crate::admin::Stats;
+use crate::branching::{Branch, Branching};
+use crate::error::{Error, ErrorKind};
+use crate::fan_out::{AddressHash, Branches, Directory, marked, marker};
+use crate::support::FanOutSupport;
+
+/// What a relay does next.
+pub(super) enum Layout {
+    /// It runs these parts. That of the outbox is the first, if there is one. Without any, it has nothing to do.
+    Parts(Vec<Arc<Shared>>),
+    Wait(Wait),
+}
+
+pub(super) async fn choose(blueprint: &Blueprint, goal: Goal) -> Result<Layout, Error> {
+    let marked = marked(&blueprint.store.paused().await?);
+    if marked.is_empty() && blueprint.required_branches().is_empty() {
+        return Ok(Layout::Parts(vec![blueprint.direct(Premise::default())]));
+    }
+    let Some(source) = blueprint.store.fan_out().map(FanOutSupport::store) else {
+        let text = "the outbox has branches, but the relay's store does not forward `Store::fan_out`";
+        return Err(Error::invalid_input(text));
+    };
+
+    let stats = source.stats(Some(1)).await?;
+    if blueprint.is_single() {
+        without_routes(blueprint, source, marked, &stats, goal).await
+    } else {
+        with_routes(blueprint, source, marked, Directory::new(&stats)).await.map(Layout::Parts)
+    }
+}
+
+async fn with_routes(
+    blueprint: &Blueprint,
+    source: Arc<dyn Branching>,
+    marked: BTreeSet<String>,
+    mut directory: Directory,
+) -> Result<Vec<Arc<Shared>>, Error> {
+    let in_use = &marked | &blueprint.required_branches();
+    let serves_branch = blueprint.served().any(|destination| in_use.contains(&destination.name));
+    if !serves_branch {
+        record_addresses(blueprint, &*source, &mut directory).await?;
+        return Ok(vec![blueprint.direct(Premise::new(marked, None))]);
+    }
+
+    let branches = open_branches(blueprint, &source, &in_use).await?;
+    record_addresses(blueprint, &*source, &mut directory).await?;
+    // This comes last, because running relays then switch to the branches.
+    for name in in_use.difference(&marked) {
+        register(&*source, name, &marker(name), true).await?;
+    }
+    Ok(blueprint.fanned_out(source, &branches, &directory, Premise::new(in_use, None)))
+}
+
+async fn without_routes(
+    blueprint: &Blueprint,
+    source: Arc<dyn Branching>,
+    marked: BTreeSet<String>,
+    stats: &Stats,
+    goal: Goal,
+) -> Result<Layout, Error> {
+    let directory = Directory::new(stats);
+    let address = blueprint.served().find_map(Destination::address);
+    let identity = directory.identify(address.as_deref(), blueprint.publisher_name.as_deref())?;
+    let single = Single::new(source.clone(), identity, &marked, blueprint.settings.on_dead);
+    let mode = single.mode(&stats.relays);
+    if let Some(obstacle) = single.obstacle(mode).await? {
+        return Ok(Layout::Wait(Wait::ForOperator(obstacle)));
+    }
+
+    // A drain is not complete until the other relays have moved the ready messages.
+    let awaits_move = goal == Goal::Drain && stats.ready.count > 0;
+    match mode {
+        Mode::Standby | Mode::BranchOnly if awaits_move => return Ok(Layout::Wait(Wait::ForOtherRelays)),
+        Mode::Standby if goal == Goal::UntilStopped => return Ok(Layout::Wait(Wait::ForOtherRelays)),
+        Mode::Standby => return Ok(Layout::Parts(Vec::new())),
+        _ => {}
+    }
+
+    let named = single.own_branch().map(|name| blueprint.routed_to(name));
+    let premise = Premise::new(marked, Some((single, mode)));
+    let Some(named) = named else { return Ok(Layout::Parts(vec![blueprint.direct(premise)])) };
+    let branches = open_branches(&named, &source, premise.marked()).await?;
+    Ok(Layout::Parts(named.fanned_out(source, &branches, &directory, premise)))
+}
+
+/// Checks and opens the branches that the relay fills or publishes.
+async fn open_branches(
+    blueprint: &Blueprint,
+    source: &Arc<dyn Branching>,
+    in_use: &BTreeSet<String>,
+) -> Result<BTreeMap<String, Branch>, Error> {
+    let mut branches = BTreeMap::new();
+    for Destination { name, publisher, .. } in &blueprint.destinations {
+        if in_use.contains(name) && (publisher.is_some() || blueprint.is_routed(name)) {
+            Branches::new(source.clone()).check(name).await?;
+            branches.insert(name.clone(), source.branch(name)?);
+        }
+    }
+    Ok(branches)
+}
+
+/// Records the addresses of the served destinations, so that a relay without routes can recognize its own.
+async fn record_addresses(
+    blueprint: &Blueprint,
+    source: &dyn Branching,
+    directory: &mut Directory,
+) -> Result<(), Error> {
+    for destination in blueprint.served() {
+        let Some(hash) = destination.address().as_deref().map(AddressHash::of) else { continue };
+        if directory.insert(&destination.name, hash) {
+            register(source, &destination.name, &hash.entry(&destination.name), false).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Registers a destination and a pseudo-destination that describes it.
+async fn register(
+    source: &dyn Branching,
+    destination: &str,
+    entry: &str,
+    is_paused: bool,
+) -> Result<(), Error> {
+    source.register(&[destination.to_owned(), entry.to_owned()]).await?;
+    match source.set_paused(entry, is_paused).await {
+        // A name stays unknown if another relay has taken its number at the same moment.
+        Err(error) if error.kind() == ErrorKind::InvalidInput => {
+            Err(Error::new(ErrorKind::Conflict, "another relay is registering a destination"))
+        }
+        result => result.map(drop),
+    }
+}
