@@ -12,7 +12,7 @@ use posthaste::{
     ReadRequest, RecordRef, RelayId, RelayReport, SettleReport, SettleRequest, Stats, Store, UpkeepReport,
     UpkeepRequest,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::shared::Shared;
 
@@ -30,11 +30,13 @@ pub(super) struct Connection {
     pub(super) has_crashed: Shared<bool>,
     /// Decides which calls fail or stall, if any do.
     pub(super) storm: Option<Shared<Rng>>,
+    /// From this time, all calls stall together, as in a frozen process.
+    pub(super) freezes_at: Option<Instant>,
 }
 
 impl Connection {
     pub(super) fn new(table: Shared<Option<MemoryStore>>, has_crashed: Shared<bool>) -> Self {
-        Self { table, is_locked: false, has_crashed, storm: None }
+        Self { table, is_locked: false, has_crashed, storm: None, freezes_at: None }
     }
 
     fn happens(&self, one_in: u32) -> bool {
@@ -55,6 +57,9 @@ impl Connection {
 
     async fn table(&self) -> Result<MemoryStore, Error> {
         sleep(LATENCY).await;
+        if let Some(at) = self.freezes_at.filter(|at| (*at..*at + STALL).contains(&Instant::now())) {
+            sleep_until(at + STALL).await;
+        }
         if *self.has_crashed.lock() {
             std::future::pending::<()>().await;
         }

@@ -1,7 +1,10 @@
 //! The simulation of fan-out.
 //!
-//! Two processes serve one outbox or two. They change to another list of destinations one after the other, while one
-//! destination is down, slow or paused. In a storm they also crash, and their calls to the database fail or stall.
+//! Two processes serve one outbox or two. They change to another list of destinations twice, one after the other, while one
+//! destination is down, slow or paused. That covers rollouts from a relay without routes, rollbacks to one, and renames. In a
+//! storm they also crash and freeze, and their calls to the database fail or stall.
+//!
+//! The relays must then report what is stranded. Finally they define every destination, and must deliver that too.
 
 mod oracle;
 mod plan;

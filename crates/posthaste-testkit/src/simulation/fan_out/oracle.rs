@@ -75,7 +75,8 @@ impl Oracle {
             || format!("{name} got {message:?} with the position {first} after {before:?}"),
         );
         let wait = self.start.elapsed().saturating_sub(message.at);
-        let is_timed = self.awaited.remove(&delivery) && is_calm && destination != self.plan.troubled;
+        let is_healthy = destination != self.plan.troubled && self.plan.is_always_served(destination);
+        let is_timed = self.awaited.remove(&delivery) && is_calm && is_healthy;
         self.require(!is_timed || wait < MAX_WAIT, || format!("{message:?} waited {wait:?} for {name}"));
     }
 

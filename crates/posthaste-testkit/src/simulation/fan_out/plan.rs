@@ -12,6 +12,8 @@ pub(super) const DESTINATIONS: [&str; 3] = ["a", "b", "c"];
 pub(super) const LISTED: &str = "listed";
 /// Messages, crashes and changes of the routes occur within this time.
 pub(super) const DURATION: Duration = Duration::from_secs(12);
+/// The version that has the last list, and defines every destination.
+pub(super) const FINAL_VERSION: usize = 3;
 const TROUBLE_LASTS: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,16 +23,30 @@ pub(super) enum Trouble {
     Paused,
 }
 
+/// What a relay without routes knows about its destination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Knows {
+    Address,
+    Name,
+    Nothing,
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Plan {
     pub(super) seed: u64,
     pub(super) outboxes: usize,
     pub(super) keys: usize,
     pub(super) backlog: usize,
-    /// The destinations of the route, before and after the change.
-    pub(super) lists: [&'static [usize]; 2],
+    /// The destinations of the route in each version of the configuration.
+    pub(super) lists: [&'static [usize]; FINAL_VERSION + 1],
     /// When each process changes.
-    pub(super) changes: [Duration; 2],
+    pub(super) changes: [[Duration; 2]; 2],
+    /// If set, a version with one destination has no routes.
+    pub(super) without_routes: Option<Knows>,
+    /// Whether a destination that has left the list stays defined, so that its branch is emptied.
+    pub(super) keeps_destinations: bool,
+    /// When each process loses the database for longer than its lease, in a storm.
+    pub(super) freezes: [Duration; 2],
     /// When each process crashes. A run with crashes is a storm.
     pub(super) crashes: Option<[Duration; 2]>,
     /// Whether one process serves the first destination, and the other serves the rest.
@@ -48,13 +64,22 @@ impl Plan {
         let moment = |rng: &mut Rng| DURATION.mul_f64(rng.f64() * 0.7);
         let lists: [&[usize]; 5] = [&[0], &[0, 1], &[1, 0], &[0, 2], &[0, 1, 2]];
         let batches = |keys| Some(Batching::new(7, keys));
+        let without_routes = rng.bool().then(|| pick(rng, &[Knows::Address, Knows::Name, Knows::Nothing]));
+        let listed = pick(rng, &lists[1..]);
+        let [first, second, last] = match without_routes {
+            Some(_) => pick(rng, &[[lists[0], listed, lists[0]], [listed, lists[0], listed]]),
+            None => [(); 3].map(|()| pick(rng, &lists)),
+        };
         Self {
             seed,
             outboxes: rng.usize(1..3),
             keys: pick(rng, &[3, 40]),
             backlog: pick(rng, &[0, 30, 700]),
-            lists: [pick(rng, &lists), pick(rng, &lists)],
-            changes: [moment(rng), moment(rng)],
+            lists: [first, second, last, last],
+            changes: [(); 2].map(|()| [moment(rng), moment(rng)]),
+            without_routes,
+            keeps_destinations: without_routes.is_none() && rng.bool(),
+            freezes: [moment(rng), moment(rng)],
             crashes: rng.bool().then(|| [moment(rng), moment(rng)]),
             is_split: rng.u8(..4) == 0,
             batching: DESTINATIONS
@@ -63,6 +88,16 @@ impl Plan {
             troubled: rng.usize(..DESTINATIONS.len()),
             trouble: pick(rng, &[Trouble::Down, Trouble::Slow, Trouble::Paused]),
             trouble_from: moment(rng),
+        }
+    }
+
+    /// Whether the relays of every version must go on publishing to a destination.
+    pub(super) fn is_always_served(&self, destination: usize) -> bool {
+        match self.without_routes {
+            // A relay that serves the first destination may never have run, and so not have recorded its address.
+            Some(Knows::Address) if self.is_split => false,
+            Some(Knows::Nothing) => false,
+            _ => self.keeps_destinations || self.lists.iter().all(|list| list.contains(&destination)),
         }
     }
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use posthaste::{
-    Admin, Destination, Error, IdGenerator, MemoryStore, Message, Relay, RelayGroup, RelayHandle, Retain,
-    RetryPolicy, Route, State, Summary,
+    Admin, Destination, Error, IdGenerator, MemoryStore, Message, Relay, RelayBuilder, RelayGroup,
+    RelayHandle, Retain, RetryPolicy, Route, State, Summary,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::oracle::{Oracle, Sent};
-use super::plan::{DESTINATIONS, DURATION, LISTED, Plan, Trouble};
+use super::plan::{DESTINATIONS, DURATION, FINAL_VERSION, Knows, LISTED, Plan, Trouble};
 use super::receiver::Receiver;
 use crate::VirtualClock;
 use crate::shared::Shared;
@@ -28,6 +28,8 @@ struct Run {
     rng: Rng,
     ids: IdGenerator,
     outboxes: Vec<MemoryStore>,
+    /// Whether the processes are to run the final version.
+    is_final: bool,
 }
 
 struct Process {
@@ -42,10 +44,11 @@ pub(super) async fn run(plan: &Plan) -> Result<(), String> {
     let (oracle, clock) = (Shared::new(Oracle::new(plan)), VirtualClock::start());
     let outboxes = (0..plan.outboxes).map(|_| MemoryStore::new(4).with_clock(clock)).collect();
     let (rng, ids) = (Rng::with_seed(!plan.seed), IdGenerator::new(clock, plan.seed));
-    let mut run = Run { plan: *plan, oracle, rng, ids, outboxes };
+    let mut run = Run { plan: *plan, oracle, rng, ids, outboxes, is_final: false };
     (0..plan.backlog).for_each(|_| run.enqueue(Duration::ZERO, &plan.lists));
     let (mut processes, mut now) = ([run.start(0, 0), run.start(1, 0)], Duration::ZERO);
     while now < DURATION || !run.oracle.lock().awaited.is_empty() || run.has_pending() {
+        run.is_final = run.is_final || now > DURATION && run.has_only_stranded(&processes);
         for (index, process) in processes.iter_mut().enumerate() {
             run.follow(index, process, now).await?;
         }
@@ -74,10 +77,16 @@ fn tables(outbox: &MemoryStore) -> impl Iterator<Item = (usize, MemoryStore)> {
     DESTINATIONS.map(|name| outbox.branch_store(name)).into_iter().enumerate().chain([(0, outbox.clone())])
 }
 
+/// The relays delete what they have published.
+fn pending(table: &MemoryStore) -> u64 {
+    table.messages().iter().filter(|message| message.info.state != State::Dead).count() as u64
+}
+
 impl Run {
     /// Crashes or stops a process when the plan says so, and starts it again.
     async fn follow(&mut self, index: usize, process: &mut Process, now: Duration) -> Result<(), String> {
-        let version = usize::from(now >= self.plan.changes[index]);
+        let changes = self.plan.changes[index].iter().filter(|at| now >= **at).count();
+        let version = if self.is_final { FINAL_VERSION } else { changes };
         if self.plan.crashes.is_some_and(|at| (now..now + TICK).contains(&at[index])) {
             *process.has_crashed.lock() = true;
             process.tasks.shutdown().await;
@@ -95,33 +104,75 @@ impl Run {
         Ok(())
     }
 
-    fn start(&mut self, index: usize, version: usize) -> Process {
-        let (plan, group, has_crashed) = (self.plan, RelayGroup::new(), Shared::new(false));
+    /// Whether everything has arrived that the present relays can deliver, and they report the rest.
+    fn has_only_stranded(&self, processes: &[Process]) -> bool {
+        let plan = &self.plan;
+        if self.oracle.lock().awaited.iter().any(|(_, destination)| plan.is_always_served(*destination)) {
+            return false;
+        }
+        let mut relays = processes.iter().flat_map(|process| process.relays.iter().zip(&self.outboxes));
+        relays.all(|(relay, outbox)| {
+            let snapshot = relay.snapshot();
+            let asks_for_name = snapshot.store_error.is_some_and(|error| error.contains("publisher_name"));
+            let is_reported = |name: &&str| {
+                snapshot.stranded.get(*name).copied().unwrap_or_default()
+                    == pending(&outbox.branch_store(name))
+            };
+            (asks_for_name && !snapshot.ready) || DESTINATIONS.iter().all(is_reported)
+        })
+    }
+
+    /// Returns what adds the destinations and routes of a version to each relay of a process.
+    fn routing(
+        &self,
+        index: usize,
+        version: usize,
+        has_crashed: &Shared<bool>,
+    ) -> impl Fn(RelayBuilder) -> RelayBuilder + use<> {
+        let plan = self.plan;
+        let receivers: [_; DESTINATIONS.len()] = std::array::from_fn(|destination| {
+            Arc::new(Receiver {
+                destination,
+                plan,
+                oracle: self.oracle.clone(),
+                has_crashed: has_crashed.clone(),
+            })
+        });
         let list = plan.lists[version];
-        // A destination that has left the list stays defined, so that its branch is emptied.
-        let defined = (0..DESTINATIONS.len()).filter(|it| list.contains(it) || plan.lists[0].contains(it));
-        let serves =
-            |destination: usize| !plan.is_split || list.len() == 1 || (destination == 0) == (index == 0);
-        let destinations: Vec<_> = defined
-            .map(|destination| {
-                let (name, oracle, has_crashed) =
-                    (DESTINATIONS[destination], self.oracle.clone(), has_crashed.clone());
-                let receiver = Receiver { destination, plan, oracle, has_crashed };
-                let defined = if serves(destination) {
-                    Destination::new(name, receiver)
+        let is_final = version == FINAL_VERSION;
+
+        move |mut builder| {
+            if let Some(knows) = plan.without_routes.filter(|_| list.len() == 1 && !is_final) {
+                builder = builder.publisher(receivers[0].clone());
+                return if knows == Knows::Name { builder.publisher_name(DESTINATIONS[0]) } else { builder };
+            }
+            for (destination, name) in DESTINATIONS.into_iter().enumerate() {
+                let is_listed = list.contains(&destination);
+                let serves = !plan.is_split || list.len() == 1 || (destination == 0) == (index == 0);
+                let defined = if serves {
+                    Destination::new(name, receivers[destination].clone())
                 } else {
                     Destination::elsewhere(name)
                 };
-                defined.branch(!list.contains(&destination))
-            })
-            .collect();
+                if is_listed || plan.keeps_destinations || is_final {
+                    builder = builder.destination(defined.branch(!is_listed));
+                }
+            }
+            builder
+                .route_by(Route::to_each(list.iter().map(|it| DESTINATIONS[*it])).event_type(LISTED))
+                .route("*", DESTINATIONS[0])
+        }
+    }
+
+    fn start(&mut self, index: usize, version: usize) -> Process {
+        let (plan, group, has_crashed) = (self.plan, RelayGroup::new(), Shared::new(false));
+        let add_routing = self.routing(index, version, &has_crashed);
         let mut process = Process { version, has_crashed, relays: Vec::new(), tasks: JoinSet::new() };
         for outbox in &self.outboxes {
             let mut store = Connection::new(Shared::new(Some(outbox.clone())), process.has_crashed.clone());
             store.storm = plan.crashes.map(|_| Shared::new(self.rng.fork()));
-            let builder = Relay::builder(Arc::new(store))
-                .route_by(Route::to_each(list.iter().map(|it| DESTINATIONS[*it])).event_type(LISTED))
-                .route("*", DESTINATIONS[0])
+            store.freezes_at = plan.crashes.map(|_| self.oracle.lock().start + plan.freezes[index]);
+            let builder = add_routing(Relay::builder(Arc::new(store)))
                 .group(&group)
                 .send_position(true)
                 .lease(LEASE)
@@ -130,7 +181,6 @@ impl Run {
                 .retry(RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400)))
                 .retain(Retain::DeleteOnSettle)
                 .seed(self.rng.u64(..));
-            let builder = destinations.iter().cloned().fold(builder, posthaste::RelayBuilder::destination);
             let relay = builder.build().expect("the settings are valid");
             process.relays.push(relay.handle());
             process.tasks.spawn(relay.run_until(std::future::pending()));
@@ -157,8 +207,7 @@ impl Run {
     }
 
     fn has_pending(&self) -> bool {
-        let mut messages = self.outboxes.iter().flat_map(tables).flat_map(|(_, table)| table.messages());
-        messages.any(|message| message.info.state != State::Dead)
+        self.outboxes.iter().flat_map(tables).any(|(_, table)| pending(&table) > 0)
     }
 
     fn check(&self, now: Duration) -> Result<(), String> {
