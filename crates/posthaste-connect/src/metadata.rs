@@ -46,12 +46,17 @@ pub fn outbox(record: &Record) -> Option<Header<'_>> {
 
 /// An id for a broker that drops duplicates. It is the same at every attempt, and no other message has it.
 ///
-/// An idempotency key is unique only within its outbox, and the id of an adopted row only within its table.
+/// An idempotency key is unique only within its outbox, and the id of an adopted row only within its table. With
+/// fan-out, the copies of a message that may [reach the same broker](Record::destination_if_shared) have different ids too.
 pub fn deduplication_id(record: &Record) -> String {
-    match record.outbox_if_several() {
+    let id = match record.outbox_if_several() {
         // A producer can choose the id, and a copy of a database has the same ones.
         Some(outbox) => format!("{}:{}", record.id, percent_encode(outbox)),
         None => record.id.to_string(),
+    };
+    match record.destination_if_shared() {
+        Some(destination) => format!("{id}@{destination}"),
+        None => id,
     }
 }
 

@@ -25,7 +25,9 @@ pub(crate) fn headers(record: &Record, options: &NatsOptions) -> Result<HeaderMa
     })?;
     let mut headers = HeaderMap::new();
     // The idempotency keys of a single outbox also deduplicate against what its producers publish directly.
-    let is_own_id = record.outbox_if_several().is_none() && !record.is_adopted();
+    let is_own_id = record.outbox_if_several().is_none()
+        && record.destination_if_shared().is_none()
+        && !record.is_adopted();
     let id = if is_own_id { record.message_id() } else { metadata::deduplication_id(record) };
     headers.insert(NATS_MESSAGE_ID, header_value("Nats-Msg-Id", &id)?);
     for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {

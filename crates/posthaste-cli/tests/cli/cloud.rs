@@ -82,6 +82,25 @@ mod emulator {
         }
     }
 
+    #[tokio::test]
+    async fn a_fifo_queue_keeps_the_copy_for_each_destination() {
+        for service in ["sqs", "sns"] {
+            let emulated = Emulated::create(service, ".fifo").await;
+            let resource = if service == "sqs" { &emulated.name } else { &emulated.resource };
+            let fixture = Fixture::new();
+            fixture.ok(&["migrate", "--add-branch=a,b"]);
+            fixture.enqueue(&numbered_lines(5, 5));
+
+            let [a, b] =
+                ["a", "b"].map(|name| format!("--set=destinations.{name}.to={service}://{resource}"));
+            let arguments = [&["relay", "--drain", "--route=*=a,b", &a, &b][..], &PATIENT].concat();
+            let mut relay = command(&fixture, &emulated, &arguments);
+            relay.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", "test");
+            run(relay, b"").succeeded();
+            assert_eq!(emulated.arrived().await.len(), 10, "{service}");
+        }
+    }
+
     /// Starts a relay without credentials, and waits for its outage. Then writes them, and waits for the delivery.
     async fn recovers_with(credentials: &str, emulated: &Emulated, url: &str, reason: &str) {
         let fixture = Fixture::new();

@@ -105,8 +105,8 @@ async fn nats_receives_all_but_an_oversized_message() {
     assert_eq!(stream.info().await.unwrap().state.messages, 50);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
+/// Starts a server without a login. Returns it, its address and a client.
+async fn start_nats() -> (ServerProcess, String, async_nats::jetstream::Context) {
     let address = format!("127.0.0.1:{}", reserve_port());
     let server = ServerProcess::new("nats-server -js -sd . -c nats.conf", "Server is ready");
     std::fs::write(server.directory().join("nats.conf"), format!("listen: {address}\n")).unwrap();
@@ -116,6 +116,50 @@ async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
         .request_timeout(Some(LONG_TIMEOUT));
     let mut jetstream = async_nats::jetstream::new(client.connect(&address).await.unwrap());
     jetstream.set_timeout(LONG_TIMEOUT);
+    (server, address, jetstream)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
+    let (_server, address, jetstream) = start_nats().await;
+    let config = async_nats::jetstream::stream::Config {
+        name: "s".to_owned(),
+        subjects: vec!["s.*".to_owned()],
+        ..Default::default()
+    };
+    let mut stream = jetstream.create_stream(config).await.unwrap();
+    let second = format!("nats://{address}?subject=s.two");
+
+    // Without another destination on NATS, the id is that of an outbox without branches.
+    for (second, options, copies) in [
+        (&*second, &["--serve=a,b"][..], 2),
+        (&second, &["--serve=a", "--serve=b"], 2),
+        ("null", &["--serve=a,b"], 1),
+    ] {
+        stream.purge().await.unwrap();
+        let fixture = Fixture::new();
+        fixture.ok(&["migrate", "--add-branch=a,b"]);
+        let id = fixture.enqueue_one(&["--event-type=e", "--idempotency-key=paid"]);
+        let a = format!("--set=destinations.a.to=nats://{address}?subject=s.one");
+        let b = format!("--set=destinations.b.to={second}");
+        for _ in 0..2 {
+            for serve in options {
+                fixture.ok(&[&DRAIN[..5], &["--route=*=a,b", &a, &b, serve]].concat());
+            }
+            assert_eq!(stream.info().await.unwrap().state.messages, copies, "{second} {options:?}");
+            fixture.ok(&["replay", "--all", "--yes"]);
+        }
+
+        let headers = stream.get_last_raw_message_by_subject("s.one").await.unwrap().headers;
+        let expected = if copies == 1 { "paid".to_owned() } else { format!("{id}@a") };
+        assert_eq!(headers.get("Nats-Msg-Id").unwrap().as_str(), expected);
+        assert_eq!(headers.get("x-outbox-message-id").unwrap().as_str(), "paid");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
+    let (_server, address, jetstream) = start_nats().await;
     let (mut stream, url) =
         (jetstream.create_stream("e").await.unwrap(), format!("nats://{address}?subject=e"));
     let lines = r#"{"event_type":"e","idempotency_key":"paid"}
