@@ -70,13 +70,15 @@ impl Plan {
             Some(_) => pick(rng, &[[lists[0], listed, lists[0]], [listed, lists[0], listed]]),
             None => [(); 3].map(|()| pick(rng, &lists)),
         };
+        // The last update may stall, so that old and new relays stay side by side.
+        let last_change = if rng.bool() { moment(rng) } else { Duration::MAX };
         Self {
             seed,
             outboxes: rng.usize(1..3),
             keys: pick(rng, &[3, 40]),
             backlog: pick(rng, &[0, 30, 700]),
             lists: [first, second, last, last],
-            changes: [(); 2].map(|()| [moment(rng), moment(rng)]),
+            changes: [[moment(rng), moment(rng)], [moment(rng), last_change]],
             without_routes,
             keeps_destinations: without_routes.is_none() && rng.bool(),
             freezes: [moment(rng), moment(rng)],
@@ -94,6 +96,7 @@ impl Plan {
     /// Whether the relays of every version must go on publishing to a destination.
     pub(super) fn is_always_served(&self, destination: usize) -> bool {
         match self.without_routes {
+            _ if destination == 0 && self.lists[FINAL_VERSION].len() > 1 => true,
             // A relay that serves the first destination may never have run, and so not have recorded its address.
             Some(Knows::Address) if self.is_split => false,
             Some(Knows::Nothing) => false,

@@ -9,12 +9,12 @@ use super::*;
 async fn fill_branches(store: &TestStore, two: &Two) -> Vec<Message> {
     drain(both(store, two)).await;
     for name in ["a", "b"] {
-        store.memory().set_paused(name, true).await.unwrap();
+        store.memory().set_paused(name, true).await.expect("it is registered");
     }
     let messages = send(store, 20);
     drain(both(store, two)).await;
     for name in ["a", "b"] {
-        store.memory().set_paused(name, false).await.unwrap();
+        store.memory().set_paused(name, false).await.expect("it is registered");
     }
     messages
 }
@@ -122,7 +122,7 @@ async fn it_stands_by_and_takes_over_if_its_destination_has_no_branch() {
 async fn crash_a_relay(store: &TestStore) {
     let mut request = LeaseRequest::new(RelayId::random(), secs(10));
     request.destinations = vec!["(fan-out)".to_owned()];
-    store.memory().lease(&request).await.unwrap();
+    store.memory().lease(&request).await.expect("the store works");
 }
 
 #[tokio::test(start_paused = true)]
