@@ -7,7 +7,7 @@ use std::fmt::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{PublishError, Record};
-use posthaste_connect::cloud::is_word;
+use posthaste_connect::cloud::{is_word, spare_attributes};
 use posthaste_connect::{Template, metadata};
 use sha2::{Digest, Sha256};
 
@@ -80,16 +80,12 @@ fn attributes(record: &Record, encoding: Option<&'static str>) -> Vec<(String, S
         .chain(added.map(|(name, value)| (name.to_owned(), value.into_owned())))
         .partition(|(name, value)| is_attribute(name, value));
     if plain.len() > MAX_ATTRIBUTES || !overflow.is_empty() {
+        let spare = spare_attributes(record);
         // The sort is stable, so the record's own headers, which filter policies use, precede the relay's others.
         plain.sort_by_key(|(name, _)| match name.as_str() {
-            metadata::MESSAGE_ID
-            | metadata::OUTBOX
-            | metadata::EVENT_TYPE
-            | metadata::TOMBSTONE
-            | ENCODING
-            | "traceparent" => 0,
+            metadata::MESSAGE_ID | metadata::EVENT_TYPE | metadata::TOMBSTONE | ENCODING | "traceparent" => 0,
             metadata::ATTEMPT => 2,
-            _ => 1,
+            name => spare.iter().position(|it| *it == name).map_or(1, |rank| 3 + rank),
         });
         overflow.extend(plain.split_off(plain.len().min(MAX_ATTRIBUTES - 1)));
         let json = serde_json::json!(BTreeMap::from_iter(overflow)).to_string();

@@ -138,3 +138,11 @@ impl<C> Session<C> {
         }
     }
 }
+
+/// The relay's headers that become attributes only in places that no other header needs, most important first.
+///
+/// Subscription filters see only attributes, so a header that a release adds must not displace one. List it here.
+pub fn spare_attributes(record: &posthaste::Record) -> Vec<&'static str> {
+    let outbox = crate::metadata::outbox(record).map(|(name, _)| name);
+    outbox.into_iter().chain(["x-outbox-position"]).collect()
+}

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{PublishError, Record};
+use posthaste_connect::cloud::spare_attributes;
 use posthaste_connect::metadata;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -51,15 +52,36 @@ fn attributes(record: &Record) -> Result<BTreeMap<String, String>, PublishError>
                 && value.len() <= MAX_VALUE_BYTES
         });
     let mut overflow = BTreeMap::from_iter(overflow);
+    let mut spare = Vec::new();
+    for wanted in spare_attributes(record) {
+        spare.extend(plain.extract_if(.., |(name, _)| name == wanted));
+    }
+
     // The record's other headers come last, and are the first to make room.
-    let is_essential = |name: &str| metadata::is_reserved(name) || name == metadata::OUTBOX;
-    plain.sort_by_key(|(name, _)| !is_essential(name) && name != "traceparent");
-    let essential = plain.iter().take_while(|(name, _)| is_essential(name)).count() + 1;
+    plain.sort_by_key(|(name, _)| !metadata::is_reserved(name) && name != "traceparent");
+    let essential = plain.iter().take_while(|(name, _)| metadata::is_reserved(name)).count() + 1;
+    let mut pieces = fit(&mut plain, &mut overflow, essential)?;
+
+    if !spare.is_empty() {
+        // If they need another piece and no place is free, it takes that of the attempt.
+        plain.sort_by_key(|(name, _)| name == metadata::ATTEMPT);
+        plain.extend(spare);
+        pieces = fit(&mut plain, &mut overflow, essential - 1)?;
+    }
+    Ok(plain.into_iter().chain(pieces).collect())
+}
+
+/// Moves the last attributes into `overflow` until the others fit beside its pieces. Returns those pieces.
+fn fit(
+    plain: &mut Vec<(String, String)>,
+    overflow: &mut BTreeMap<String, String>,
+    essential: usize,
+) -> Result<Vec<(String, String)>, PublishError> {
     loop {
         let pieces = if overflow.is_empty() { Vec::new() } else { split(&json!(overflow).to_string()) };
         let room = MAX_ATTRIBUTES.saturating_sub(pieces.len());
         if plain.len() <= room {
-            return Ok(plain.into_iter().chain(pieces).collect());
+            return Ok(pieces);
         } else if room < essential {
             return Err(PublishError::rejected(
                 "the headers are too large for the 100 attributes of Pub/Sub",
