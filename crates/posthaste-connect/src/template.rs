@@ -6,8 +6,6 @@ use posthaste::{Error, PublishError, Record, TraceAddress};
 
 use crate::invalid;
 
-const FIELDS: &str = "event_type, aggregate_type, aggregate_id, id, message_id, outbox and header.NAME";
-
 /// Text with placeholders for the fields of a record.
 ///
 /// The placeholders are `{event_type}`, `{aggregate_type}`, `{aggregate_id}`, `{id}`, `{message_id}` (the idempotency
@@ -33,6 +31,11 @@ enum Part {
 }
 
 impl Template {
+    /// The names of the placeholders, for messages.
+    #[doc(hidden)]
+    pub const FIELDS: &str =
+        "event_type, aggregate_type, aggregate_id, id, message_id, outbox and header.NAME";
+
     /// Parses a template. `setting` names it in errors, for example `"topic"`.
     ///
     /// # Errors
@@ -57,7 +60,7 @@ impl Template {
                 parts.push(Part::Text(std::mem::take(&mut text)));
             }
             parts.push(Part::field(field).ok_or_else(|| {
-                invalid(format!("{setting} has an unknown field {field:?}; the fields are {FIELDS}"))
+                invalid(format!("{setting} has an unknown field {field:?}; the fields are {}", Self::FIELDS))
             })?);
             rest = after;
         }
@@ -83,6 +86,15 @@ impl Template {
         }
         parts.push(Part::Text(text[taken..].to_owned()));
         Self { setting, parts }
+    }
+
+    /// Whether [`within_text`](Self::within_text) has left text that was probably meant as a placeholder.
+    #[doc(hidden)]
+    pub fn has_mistyped_placeholder(&self) -> bool {
+        self.parts.iter().any(|part| match part {
+            Part::Text(text) => text.split('{').skip(1).any(resembles_placeholder),
+            _ => false,
+        })
     }
 
     /// The text, if the template has no placeholder.
@@ -206,6 +218,18 @@ impl Template {
         }
         Ok(output)
     }
+}
+
+/// Whether the text after an opening brace is a name and a closing brace, or a field without one. JSON and GUIDs are neither.
+fn resembles_placeholder(text: &str) -> bool {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+    let Some((inside, _)) = text.split_once('}') else {
+        return text.split(|c| !is_in_name(c)).next().and_then(Part::field).is_some();
+    };
+    let name = inside.trim();
+    let is_name = name.chars().all(|c| is_in_name(c) || c == ' ');
+    let is_number = name.chars().all(|c| c.is_ascii_hexdigit() || "-.".contains(c));
+    name.starts_with("header") || (is_name && !is_number)
 }
 
 impl Part {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use posthaste::{Error, PublishError, Record};
+use posthaste::{Error, Finding, PublishError, Record};
 use posthaste_connect::metadata::{self, percent_encode};
 use posthaste_connect::{CloudEvents, Template, invalid};
 use reqwest::header::{
@@ -39,6 +39,7 @@ pub(crate) struct Headers {
     configured: HeaderMap,
     /// The configured values that have placeholders.
     templates: Vec<(HeaderName, Template)>,
+    warnings: Vec<Finding>,
     cloud_events: Option<CloudEvents>,
     signer: Signer,
     /// Whether a proxy reads the headers.
@@ -58,20 +59,31 @@ impl Headers {
             }
             let text = value.expose().trim();
             let (name, mut value) = parse(name, text).map_err(invalid)?;
-            let template = Template::within_text("configured header", text);
-            templates.retain(|(earlier, _)| *earlier != name);
-            templates.extend(template.as_literal().is_none().then(|| (name.clone(), template)));
+            if !options.literal_headers.iter().any(|it| it.eq_ignore_ascii_case(name.as_str())) {
+                templates.retain(|(earlier, _)| *earlier != name);
+                templates.push((name.clone(), Template::within_text("configured header", text)));
+            }
             value.set_sensitive(true);
             configured.insert(name, value);
         }
+        check_literal(&options.literal_headers, &configured)?;
+
+        let mistyped = templates.iter().filter(|(_, template)| template.has_mistyped_placeholder());
+        let warnings = mistyped.map(|(name, _)| mistyped_placeholder(name)).collect();
+        templates.retain(|(_, template)| template.as_literal().is_none());
         Ok(Self {
             configured,
             templates,
+            warnings,
             cloud_events: options.cloud_events.clone(),
             signer: Signer::new(&options.secrets)?,
             is_forwarded,
             has_warned_of_json: AtomicBool::new(false),
         })
+    }
+
+    pub(crate) fn warnings(&self) -> &[Finding] {
+        &self.warnings
     }
 
     pub(crate) fn for_record(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, PublishError> {
@@ -202,4 +214,27 @@ fn parse(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
     let value = HeaderValue::from_bytes(value.as_bytes())
         .map_err(|_| format!("header {name} contains CR, LF or another control character"))?;
     Ok((parsed, value))
+}
+
+/// A misspelled name would leave the intended header's placeholders active.
+fn check_literal(names: &[String], configured: &HeaderMap) -> Result<(), Error> {
+    for name in names {
+        let name = HeaderName::try_from(name)
+            .map_err(|_| invalid("literal_headers must be a list of header names, without values"))?;
+        if !configured.contains_key(&name) {
+            return Err(invalid(format!("literal_headers names {name}, which is not a configured header")));
+        }
+    }
+    Ok(())
+}
+
+/// It does not quote the value, which may be a secret.
+fn mistyped_placeholder(name: &HeaderName) -> Finding {
+    let message =
+        format!("header {name} has what looks like a mistyped placeholder, which is sent as written");
+    let fix = format!(
+        "write one of {} in single braces, or add {name} to literal_headers to send its whole value as written",
+        Template::FIELDS
+    );
+    Finding::warning("destination", message, fix)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{Error, Publisher};
+use posthaste::{Error, Finding, Publisher};
 use posthaste_connect::kind::{BATCHES, CLOUD_EVENTS, Config, Kind, Setting, Spec, TLS, Type};
 
 use crate::{HttpOptions, HttpPublisher, OAuthOptions};
@@ -21,6 +21,7 @@ const SETTINGS: &[Setting] = &[
     ("token", Type::Secret),
     ("headers", Type::Headers),
     ("headers_file", Type::Text),
+    ("literal_headers", Type::List),
     ("unavailable_statuses", Type::List),
     ("keep_error_body", Type::Bool),
     ("max_message_bytes", Type::Integer),
@@ -32,11 +33,16 @@ const SETTINGS: &[Setting] = &[
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
     let options = HttpOptions::from_settings(spec.url, spec.settings)?.publish_timeout(spec.publish_timeout);
     // It connects only when it is used.
-    Ok(Box::new(HttpPublisher::new(options)?))
+    Ok(Box::new(HttpPublisher::without_logging(options)?))
 }
 
 impl Config for HttpPublisher {
     fn start(&self) -> Result<Arc<dyn Publisher>, Error> {
+        self.log_warnings();
         Ok(Arc::new(self.clone()))
+    }
+
+    fn warnings(&self) -> Vec<Finding> {
+        self.header_warnings().to_vec()
     }
 }

@@ -14,6 +14,7 @@ pub struct HttpOptions {
     pub(crate) url: Secret,
     pub(crate) secrets: Vec<Secret>,
     pub(crate) headers: Vec<(String, Secret)>,
+    pub(crate) literal_headers: Vec<String>,
     pub(crate) oauth: Option<OAuthOptions>,
     pub(crate) proxy: Option<Proxy>,
     pub(crate) cloud_events: Option<CloudEvents>,
@@ -37,6 +38,7 @@ impl HttpOptions {
             url: Secret::from(url),
             secrets: Vec::new(),
             headers: Vec::new(),
+            literal_headers: Vec::new(),
             oauth: None,
             proxy: None,
             cloud_events: None,
@@ -70,6 +72,8 @@ impl HttpOptions {
         for (name, value) in settings.take_prefixed("headers.") {
             options = options.header(name, value);
         }
+        let literal = settings.take("literal_headers").unwrap_or_default();
+        options = options.literal_headers(literal.split_terminator(',').map(str::trim));
         if let Some(token) = settings.take_secret("token")? {
             options = options.bearer_token(token);
         }
@@ -105,9 +109,21 @@ impl HttpOptions {
     }
 
     /// Sets a header on every request. It replaces a message's header of the same name. Placeholders in the value, such as
-    /// `{outbox}`, are filled in. Other braces are sent as they are.
+    /// `{outbox}`, are filled in unless [`literal_headers`](Self::literal_headers) names it. Other braces are sent as they are.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Secret>) -> Self {
         self.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sends these configured headers as written, without filling in placeholders. Case does not matter. Default: none.
+    ///
+    /// ```
+    /// let options = posthaste_http::HttpOptions::new("https://example.com/hooks")
+    ///     .header("x-route", "/orders/{id}")
+    ///     .literal_headers(["x-route"]);
+    /// ```
+    pub fn literal_headers(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.literal_headers.extend(names.into_iter().map(Into::into));
         self
     }
 

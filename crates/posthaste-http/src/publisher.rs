@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BatchOutcome, Batching, Clock, Error, MAX_DELAY, PublishError, Publisher, Record, SystemClock,
+    BatchOutcome, Batching, Clock, Error, Finding, MAX_DELAY, PublishError, Publisher, Record, SystemClock,
     TraceAddress, async_trait,
 };
 use posthaste_connect::{Proxy, TlsOptions, invalid};
@@ -45,7 +45,22 @@ impl HttpPublisher {
     ///
     /// # Errors
     /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if an option is invalid or a TLS file is unreadable.
-    pub fn new(mut options: HttpOptions) -> Result<Self, Error> {
+    pub fn new(options: HttpOptions) -> Result<Self, Error> {
+        Self::without_logging(options).inspect(Self::log_warnings)
+    }
+
+    pub(crate) fn header_warnings(&self) -> &[Finding] {
+        self.0.headers.warnings()
+    }
+
+    pub(crate) fn log_warnings(&self) {
+        for warning in self.header_warnings() {
+            tracing::warn!("webhook: {}; {}", warning.message, warning.fix.as_deref().unwrap_or_default());
+        }
+    }
+
+    /// As [`new`](Self::new), for a caller that may only validate the options.
+    pub(crate) fn without_logging(mut options: HttpOptions) -> Result<Self, Error> {
         let mut target = Target::parse(options.url.expose())?;
         check_limits(&options)?;
         if let Some(credentials) = target.authorization.take() {

@@ -76,6 +76,49 @@ fn json_without_a_content_type_gets_the_default_or_one_warning() {
 }
 
 #[test]
+fn literal_headers_are_named_in_the_file_a_flag_or_a_variable() {
+    let fixture = Fixture::new();
+    let receiver = Receiver::new();
+    fixture.file("headers", "Two: {outbox}");
+    fixture.file("literal.toml", "[destination]\nliteral_headers = ['one', 'two']");
+    for (argument, variable) in [
+        (Some("--config=literal.toml"), None),
+        (Some("--set=literal_headers=One, two"), None),
+        (None, Some(("POSTHASTE_DESTINATION_LITERAL_HEADERS", "one,two"))),
+    ] {
+        let id = fixture.enqueue_one(&["--event-type", "e"]);
+        let mut command = fixture.command(&DRAIN);
+        command.arg(receiver.url("/")).args(argument).envs(variable);
+        command.args([
+            "--set=headers.one=/orders/{id}",
+            "--set=headers_file=headers",
+            "--set=headers.three={id}",
+        ]);
+        run(command, b"").succeeded();
+
+        let headers = receiver.requests().pop().unwrap().headers;
+        assert_eq!(["one", "two", "three"].map(|name| &*headers[name]), ["/orders/{id}", "{outbox}", &id]);
+    }
+}
+
+#[test]
+fn a_mistyped_placeholder_causes_one_warning_unless_its_header_is_literal() {
+    let fixture = Fixture::new();
+    let receiver = Receiver::new();
+    let url = receiver.url("/");
+    fixture.file("headers", "x-kind: {s3cret}/{event_typ}");
+    for command in [&["config", "check"][..], &["relay", "--drain"], &["doctor"]] {
+        for (literal, expected) in [(&[][..], 1), (&["--set=literal_headers=x-kind"], 0)] {
+            let settings = ["--to", &url, "--set=headers_file=headers", "--lease=5m", "--publish-timeout=2m"];
+            let result = fixture.run(&[command, &settings, literal].concat());
+            let output = format!("{result:?}");
+            assert_eq!(output.matches("header x-kind has").count(), expected, "{output}");
+            assert!(result.code == 0 && !output.contains("s3cret"), "{output}");
+        }
+    }
+}
+
+#[test]
 fn stdout_takes_a_default_content_type_from_the_environment() {
     let fixture = Fixture::new();
     fixture.enqueue_one(&["--event-type", "e", "--payload", "a,b"]);
@@ -125,6 +168,8 @@ fn invalid_settings_are_named() {
         ("secrets=s3cret", "the nearest key is destination.secret"),
         ("header.a=s3cret", "the nearest key is destination.headers.NAME"),
         ("headers.Authorization: Basic s3cret==", "--set is written"),
+        ("literal_headers=x-rout", "x-rout, which is not a configured header"),
+        ("literal_headers=x-key: s3cret", "without values"),
         ("exchange=x", "is for RabbitMQ, but the destination is HTTP"),
         ("default_content_type=json", "must be a MIME type"),
         ("ca_file=ca.pem", "https://"),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use posthaste::{ErrorKind, FailureClass, Key, Publisher, Record};
+use posthaste_connect::kind::Config;
 use posthaste_http::{HttpOptions, HttpPublisher};
 use posthaste_testkit::record;
 
@@ -130,4 +131,52 @@ async fn the_receiver_has_stored_every_request_that_it_has_counted() {
     }
     sending.await.unwrap();
     assert_eq!(receiver.received(), 50);
+}
+
+#[tokio::test]
+async fn only_literal_headers_keep_their_placeholders() {
+    let receiver = Receiver::new();
+    let options = HttpOptions::new(receiver.url("/"))
+        .literal_headers(["X-Route", "authorization"])
+        .header("x-route", "/orders/{id}/{header.missing}")
+        .header("x-order", "/orders/{aggregate_id}")
+        .bearer_token("a{id}");
+    for options in [options.clone(), options.batch_size(10)] {
+        publish(options, with_id("7")).await.unwrap();
+        let headers = receiver.requests().pop().unwrap().headers;
+        assert_eq!(headers["x-route"], "/orders/{id}/{header.missing}");
+        assert_eq!(headers["x-order"], "/orders/7");
+        assert_eq!(headers["authorization"], "Bearer a{id}");
+    }
+}
+
+#[test]
+fn only_text_that_resembles_a_placeholder_causes_a_warning() {
+    let warnings = |value: &str| {
+        let options = HttpOptions::new("http://127.0.0.1/").header("x-route", value);
+        crate::publisher(options).warnings().len()
+    };
+    for value in [
+        "{event_typ}",
+        "{eventType}",
+        "{ id }",
+        "{{id}}",
+        "{headers.tenant}",
+        "{header:tenant}",
+        "{header.}",
+        "/{outbox/{id}",
+        r#"{"name":"{outbx}"}"#,
+    ] {
+        assert_eq!(warnings(value), 1, "{value}");
+    }
+    for value in [
+        "id",
+        "/{id}/{header.a}",
+        "{}",
+        "a{b",
+        r#"{"a":{"id":"{id}"}}"#,
+        "{ff47e190-0402-4048-bc2c-89dd54343c01}",
+    ] {
+        assert_eq!(warnings(value), 0, "{value}");
+    }
 }
