@@ -165,6 +165,9 @@ fn kind(dialect: Dialect, name: &str) -> Kind {
         "bit" if dialect == Dialect::MySql => Kind::Integer,
         "date" | "datetime" | "timestamp" | "timestamptz" => Kind::Time,
         "json" | "jsonb" => Kind::Json,
+        "text" | "citext" | "varchar" | "bpchar" | "char" => Kind::Text,
+        // The name of an array or a user's type says nothing about its values.
+        _ if dialect == Dialect::Postgres => Kind::Other,
         _ if name.ends_with("blob") => Kind::Binary,
         _ if dialect == Dialect::Sqlite && (name.contains("int") || name.contains("bool")) => Kind::Integer,
         _ if name.ends_with("text") || name.contains("char") => Kind::Text,

@@ -1,4 +1,4 @@
-//! The column types and roles that an adoption supports. Everything else is refused. `table.sql` lists the kinds of table.
+//! The column types and roles that an adoption supports. `table.sql` lists the kinds of table.
 
 use super::catalog::{Column, Kind};
 use super::dialect::{Dialect, fill};
@@ -6,38 +6,57 @@ use super::mapping::Columns;
 use super::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
-/// The types whose bytes or text are their value. SQLite has no others.
-const POSTGRES: &str = "text varchar bpchar char name citext enum json jsonb xml bytea uuid ulid bool int2 int4 int8 numeric \
-    float4 float8 bit varbit date time timetz timestamp timestamptz interval inet cidr macaddr macaddr8 ltree xid8 pg_lsn";
+/// The types of MySQL whose bytes or text are their value.
 const MYSQL: &str = "char varchar tinytext text mediumtext longtext enum set json binary varbinary tinyblob blob mediumblob \
     longblob uuid bit tinyint smallint mediumint int bigint decimal float double date time datetime timestamp year inet4 inet6";
+const MYSQL_SPATIAL: &str = "geometry point linestring polygon multipoint multilinestring multipolygon geomcollection \
+    geometrycollection";
 
-const CONVERT: &str = "name a column with the value as text or bytes, such as a stored generated one; docs/migrating.md lists the types";
+const STORE_CONTENT: &str = "store the content in a text or bytea column; in Hibernate, remove @Lob";
 
+/// Every type of PostgreSQL and SQLite has a text form, which the trigger forwards.
 pub(super) fn check_type(column: &Column, dialect: Dialect) -> Result<(), Failure> {
-    let Column { name, type_name, .. } = column;
-    let types = match dialect {
-        Dialect::Postgres => POSTGRES,
-        Dialect::MySql => MYSQL,
-        Dialect::Sqlite => return Ok(()),
-    };
-    match type_name.as_str() {
-        _ if types.split(' ').any(|supported| supported == type_name) => Ok(()),
-        "oid" => Err(large_objects(name)),
-        _ => Err(Failure::bad_input(format!(
-            "the column {name:?} has the type {type_name}, which is not supported"
-        ))
-        .hint(CONVERT)),
+    let name = &column.name;
+    let quoted = dialect.quote(name);
+    let is_among = |types: &str| types.split(' ').any(|it| it == column.type_name);
+    match (dialect, column.type_name.as_str()) {
+        (Dialect::Postgres, "oid") if !column.is_key => {
+            let copy = text_copy(column, dialect, &format!("{quoted}::bigint::text"));
+            Err(large_objects(name).hint(format!("{STORE_CONTENT}. To send the number, {copy}")))
+        }
+        (Dialect::Postgres, "virtual generated") => {
+            Err(Failure::bad_input(format!("the column {name:?} is virtual, so a trigger cannot read it"))
+                .hint("name a stored generated column with the same expression"))
+        }
+        (Dialect::MySql, _) if is_among(MYSQL_SPATIAL) => {
+            Err(not_text(column, &format!("ST_AsText({quoted})")))
+        }
+        (Dialect::MySql, _) if !is_among(MYSQL) => Err(not_text(column, &format!("HEX({quoted})"))),
+        _ => Ok(()),
     }
+}
+
+/// Refuses a column for which MySQL would forward its internal format.
+fn not_text(column: &Column, conversion: &str) -> Failure {
+    let Column { name, type_name, .. } = column;
+    Failure::bad_input(format!(
+        "the column {name:?} has the type {type_name}, which cannot be forwarded as text"
+    ))
+    .hint(text_copy(column, Dialect::MySql, conversion))
+}
+
+/// The advice to add a generated column with the value as text.
+fn text_copy(column: &Column, dialect: Dialect, conversion: &str) -> String {
+    let copy = dialect.quote(&format!("{}_text", column.name));
+    let text = if dialect == Dialect::MySql { "LONGTEXT" } else { "text" };
+    format!(
+        "add this column to the table, and name it instead: {copy} {text} GENERATED ALWAYS AS ({conversion}) STORED"
+    )
 }
 
 pub(super) fn check_columns(columns: &Columns, dialect: Dialect) -> Result<(), Failure> {
     if let Some(column) = columns.published().find(|it| dialect == Dialect::MySql && it.type_name == "bit") {
-        return Err(Failure::bad_input(format!(
-            "the column {:?} has the type bit, which is not supported in a message",
-            column.name
-        ))
-        .hint(CONVERT));
+        return Err(not_text(column, &format!("{} + 0", dialect.quote(&column.name))));
     }
     if let Some(column) = columns.marked().find(|column| column.is_generated) {
         return Err(Failure::bad_input(format!(
@@ -76,5 +95,5 @@ fn large_objects(name: &str) -> Failure {
     Failure::bad_input(format!(
         "the column {name:?} holds the oid of a large object, so consumers would get that number and not the content"
     ))
-    .hint("store the content in a text or bytea column; in Hibernate, remove @Lob")
+    .hint(STORE_CONTENT)
 }

@@ -28,8 +28,6 @@ pub(super) fn unsupported_columns_are_refused_by_name(db: &Db) {
             short,
             ("oid", "--payload-column c", "large object"),
             ("oid", "--headers-column c", "large object"),
-            ("text[]", "--payload-column c", "type text[]"),
-            ("money", "--key-column c", "type money"),
         ],
         vec![short, ("POINT", "--payload-column c", "type point"), ("BIT(8)", "--key-column c", "type bit")],
     );
@@ -41,6 +39,73 @@ pub(super) fn unsupported_columns_are_refused_by_name(db: &Db) {
         // A column that is not forwarded may have any type.
         warnings(db, "--from t --event-type e");
         db.sql("DROP TABLE t");
+    }
+}
+
+#[test]
+fn postgres_forwards_other_types_as_their_text_in_every_role() {
+    let db = Db::new(Engine::Postgres);
+    db.sql(
+        "CREATE TYPE charge AS (amount int, note text); CREATE TYPE kind AS ENUM ('paid'); \
+         CREATE DOMAIN tags AS text[]; CREATE TYPE blob AS RANGE (subtype = int)",
+    );
+    let roles =
+        "id event-type aggregate-type key payload content-type header headers error order trace-context";
+    let options: Vec<_> = roles.split(' ').map(|role| format!("--{role}-column c")).collect();
+    for (kind, text) in [
+        ("text[]", r#"{a,"b c",NULL}"#),
+        ("varchar(9)[]", "{a}"),
+        ("int[][]", "{{1,2},{3,4}}"),
+        ("kind[]", "{paid}"),
+        ("tags", "{a,b}"),
+        ("charge", "(7,)"),
+        ("charge[]", r#"{"(7,x)"}"#),
+        ("blob", "[1,5)"),
+        ("tsquery", "'a' & 'b'"),
+    ] {
+        let insert = |id: u8| db.sql(&format!("INSERT INTO t VALUES (ARRAY[{id}], $${text}$$)"));
+        db.sql(&format!("CREATE TABLE t (id int[] PRIMARY KEY, c {kind})"));
+        insert(1);
+        db.adopt(&format!("--from t --backlog {}", options.join(" ")));
+        insert(2);
+
+        let published = db.fixture.drain();
+        for name in
+            ["idempotency_key", "event_type", "aggregate_type", "aggregate_id", "payload", "content_type"]
+        {
+            assert_eq!(field(&published, name), [text; 2], "{name} from {kind}");
+        }
+        for message in published {
+            assert_eq!(message["headers"], json!({ "c": text, "headers": text }));
+        }
+        assert!(db.findings().starts_with("ok"), "{}", db.findings());
+        db.adopt("--from t --undo");
+        db.sql("DROP TABLE t; DELETE FROM outbox_key");
+    }
+}
+
+#[test]
+fn the_hint_for_a_refused_type_works_on_postgres_mysql_and_mariadb() {
+    for (engine, kind, value, expected) in [
+        (Engine::Postgres, "oid", "7", "7"),
+        (Engine::MySql, "BIT(8)", "200", "200"),
+        (Engine::MySql, "POINT", "POINT(1, 2)", "POINT(1 2)"),
+        (Engine::MariaDb, "BIT(8)", "200", "200"),
+        (Engine::MariaDb, "POINT", "POINT(1, 2)", "POINT(1 2)"),
+    ] {
+        let db = Db::new(engine);
+        let insert = |id: u8| db.sql(&format!("INSERT INTO t (id, c) VALUES ({id}, {value})"));
+        db.sql(&format!("CREATE TABLE t (id INT PRIMARY KEY, payload TEXT, sent INT, c {kind})"));
+        insert(1);
+        let options = "--from t --event-type e --status-column sent --sent-value 1 --header-column";
+        let refusal = db.run(&format!("adopt {options} c")).stderr;
+        let (_, definition) = refusal.split_once("name it instead: ").expect(&refusal);
+
+        db.sql(&format!("ALTER TABLE t ADD {definition}"));
+        db.adopt(&format!("{options} c_text=c"));
+        insert(2);
+        let headers: Vec<_> = db.fixture.drain().iter().map(|message| message["headers"].clone()).collect();
+        assert_eq!(field(&headers, "c"), [expected; 2], "{kind} on {engine:?}");
     }
 }
 
