@@ -31,7 +31,7 @@ fn relay_to(url: &str, target: &str) {
 #[cfg(feature = "kafka")]
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_receives_all_but_an_oversized_message() {
-    let broker = krafka::testing::FakeBroker::start().await.unwrap();
+    let broker = posthaste_test_deps::FakeBroker::start().await.unwrap();
     broker.require_sasl_plain("relay", "hunter2");
     relay_to(&format!("kafka://relay@{}", broker.bootstrap_servers()), "topic=events.{event_type}");
     assert_eq!(broker.all_records("events.e").unwrap().len(), 50);
@@ -40,7 +40,7 @@ async fn kafka_receives_all_but_an_oversized_message() {
 #[cfg(feature = "kafka")]
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_takes_a_token_from_a_command_or_from_the_file_of_each_outbox() {
-    let broker = krafka::testing::FakeBroker::start().await.unwrap();
+    let broker = posthaste_test_deps::FakeBroker::start().await.unwrap();
     broker.require_sasl_plain("bearer", "accepted");
     let proxy = posthaste_testkit::broker::BearerProxy::start(broker.bootstrap_servers(), |_| true).await;
     broker.with_state(|state| state.brokers[0].port = proxy.address.port().into());
@@ -105,8 +105,8 @@ async fn nats_receives_all_but_an_oversized_message() {
     assert_eq!(stream.info().await.unwrap().state.messages, 50);
 }
 
-/// Starts a server without a login. Returns it, its address and a client.
-async fn start_nats() -> (ServerProcess, String, async_nats::jetstream::Context) {
+/// Starts a server with one stream. Returns both, and the URL that publishes there.
+pub(crate) async fn start_nats() -> (ServerProcess, async_nats::jetstream::stream::Stream, String) {
     let address = format!("127.0.0.1:{}", reserve_port());
     let server = ServerProcess::new("nats-server -js -sd . -c nats.conf", "Server is ready");
     std::fs::write(server.directory().join("nats.conf"), format!("listen: {address}\n")).unwrap();
@@ -116,19 +116,17 @@ async fn start_nats() -> (ServerProcess, String, async_nats::jetstream::Context)
         .request_timeout(Some(LONG_TIMEOUT));
     let mut jetstream = async_nats::jetstream::new(client.connect(&address).await.unwrap());
     jetstream.set_timeout(LONG_TIMEOUT);
-    (server, address, jetstream)
+    let subjects = vec!["e".to_owned(), "e.*".to_owned()];
+    let config =
+        async_nats::jetstream::stream::Config { name: "e".to_owned(), subjects, ..Default::default() };
+    let stream = jetstream.create_stream(config).await.unwrap();
+    (server, stream, format!("nats://{address}?subject=e"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
-    let (_server, address, jetstream) = start_nats().await;
-    let config = async_nats::jetstream::stream::Config {
-        name: "s".to_owned(),
-        subjects: vec!["s.*".to_owned()],
-        ..Default::default()
-    };
-    let mut stream = jetstream.create_stream(config).await.unwrap();
-    let second = format!("nats://{address}?subject=s.two");
+    let (_server, mut stream, url) = start_nats().await;
+    let second = format!("{url}.two");
 
     // Without another destination on NATS, the id is that of an outbox without branches.
     for (second, options, copies) in [
@@ -140,7 +138,7 @@ async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
         let fixture = Fixture::new();
         fixture.ok(&["migrate", "--add-branch=a,b"]);
         let id = fixture.enqueue_one(&["--event-type=e", "--idempotency-key=paid"]);
-        let a = format!("--set=destinations.a.to=nats://{address}?subject=s.one");
+        let a = format!("--set=destinations.a.to={url}.one");
         let b = format!("--set=destinations.b.to={second}");
         for _ in 0..2 {
             for serve in options {
@@ -150,7 +148,7 @@ async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
             fixture.ok(&["replay", "--all", "--yes"]);
         }
 
-        let headers = stream.get_last_raw_message_by_subject("s.one").await.unwrap().headers;
+        let headers = stream.get_last_raw_message_by_subject("e.one").await.unwrap().headers;
         let expected = if copies == 1 { "paid".to_owned() } else { format!("{id}@a") };
         assert_eq!(headers.get("Nats-Msg-Id").unwrap().as_str(), expected);
         assert_eq!(headers.get("x-outbox-message-id").unwrap().as_str(), "paid");
@@ -159,9 +157,7 @@ async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
-    let (_server, address, jetstream) = start_nats().await;
-    let (mut stream, url) =
-        (jetstream.create_stream("e").await.unwrap(), format!("nats://{address}?subject=e"));
+    let (_server, mut stream, url) = start_nats().await;
     let lines = r#"{"event_type":"e","idempotency_key":"paid"}
         {"event_type":"e","id":"0193a0c0-0000-7000-8000-000000000001"}"#;
 

@@ -1,7 +1,7 @@
 //! Kills, freezes and disconnects real relay processes on every database. Counts losses, published rollbacks,
 //! duplicates and order violations, and compares them with the guarantees.
 //!
-//! `./test` runs a subset, and `./test --faults` runs everything (docs/reliability.md).
+//! `./test full extended` runs a subset, and `./test --faults` runs everything (docs/reliability.md).
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod broker;

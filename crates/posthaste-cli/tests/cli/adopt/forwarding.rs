@@ -154,7 +154,7 @@ pub(super) fn other_outbox_layouts_keep_order_and_payloads(db: &Db) {
 #[test]
 fn kafka_consumers_see_what_debezium_sent() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let broker = runtime.block_on(krafka::testing::FakeBroker::start()).unwrap();
+    let broker = runtime.block_on(posthaste_test_deps::FakeBroker::start()).unwrap();
     let db = Db::new(Engine::Sqlite);
     db.create_debezium();
     db.adopt(&format!("{DEBEZIUM} --header-column type=eventType"));

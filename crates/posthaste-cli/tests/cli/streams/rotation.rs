@@ -89,7 +89,7 @@ async fn a_nats_token_client_certificate_and_ca_are_rotated() {
 #[cfg(feature = "kafka")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_password_is_rotated() {
-    let (fixture, broker) = (Fixture::new(), krafka::testing::FakeBroker::start().await.unwrap());
+    let (fixture, broker) = (Fixture::new(), posthaste_test_deps::FakeBroker::start().await.unwrap());
     broker.require_sasl_plain("relay", "s3cret-1");
     fixture.file("password", "s3cret-1");
     let url = format!("kafka://relay@{}?topic=events", broker.bootstrap_servers());
