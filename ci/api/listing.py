@@ -1,4 +1,4 @@
-"""Lists the public API of the published crates: cargo metadata | listing.py RUSTDOC_JSON_DIRECTORY [OMITTED_CRATE…]
+"""Lists the public API of the published crates: cargo metadata | listing.py RUSTDOC_JSON_DIRECTORY
 
 A compatible change only adds lines. Sets that must not grow share one line: the fields or variants of an exhaustive type, and the
 required items of a trait. Items appear under their public paths and types under their bare names, so private modules can move.
@@ -6,8 +6,10 @@ required items of a trait. Items appear under their public paths and types under
 
 import json
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
+POINTERS = {"Arc", "Box", "Pin", "Rc"}
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 
 
@@ -135,6 +137,19 @@ class Crate:
                 yield header
                 yield from self.members(header, [each["id"] for each in self.items(it["items"]) if "assoc_type" in each["inner"]])
 
+    def pointer_methods(self, path: str, implementations: list[int], required: list[str]) -> Iterator[str]:
+        """Lists the methods that a trait gives to smart pointers, where they hide those of the value inside."""
+        for item in self.items(implementations):
+            it = item["inner"]["impl"]
+            pointer = self.show(it["for"]).partition("<")[0]
+            if "generic" in it["for"]:
+                pointer = "any type"
+            elif pointer not in POINTERS:
+                continue
+            # Unlike the trait's items, its provided methods include those with #[doc(hidden)].
+            for name in required + it["provided_trait_methods"]:
+                yield f"{path}::{name} is a method of {pointer}"
+
     def lines(self, path, item):
         kind, it = tagged(item["inner"])
         match kind:
@@ -163,6 +178,7 @@ class Crate:
                     yield f"{path} is dyn compatible"
                 yield from self.members(path, it["items"])
                 yield from self.implementations(path, it["implementations"])
+                yield from self.pointer_methods(path, it["implementations"], required)
             case "struct_field":
                 yield f"{path} field {self.show(it)}"
             case "constant" | "static" | "assoc_const" | "type_alias" | "assoc_type":
@@ -180,7 +196,7 @@ def main():
     lines = set()
     for package in json.load(sys.stdin)["packages"]:
         for target in package["targets"]:
-            if "lib" in target["kind"] and package["publish"] != [] and target["name"] not in sys.argv[2:]:
+            if "lib" in target["kind"] and package["publish"] != []:
                 name = target["name"]
                 crate = Crate(name)
                 lines.update(crate.lines(name, crate.root))
