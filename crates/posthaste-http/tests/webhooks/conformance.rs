@@ -136,6 +136,8 @@ mod in_batches {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_restart_under_load_loses_nothing() {
+    // The test runner shows the log only after a failure.
+    tracing_subscriber::fmt().with_env_filter("posthaste=debug").with_test_writer().init();
     let fixture = Fixture::new().await.unwrap();
     survives_restart(&fixture, async || fixture.receiver.kill(), async || fixture.receiver.start()).await;
 }

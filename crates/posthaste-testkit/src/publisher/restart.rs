@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{DestinationState, MemoryStore, Message, Relay, RetryPolicy};
+use posthaste::{DestinationState, MemoryStore, Message, Relay, RelayHandle, RetryPolicy};
 
 use super::fixture::PublisherFixture;
 use super::support::{DEADLINE, payloads};
@@ -33,6 +33,7 @@ pub async fn survives_restart(
         .build()
         .expect("the settings are valid");
     let handle = relay.handle();
+    let _report = StateOnPanic(relay.handle());
     let running = tokio::spawn(relay.run_until(std::future::pending()));
     let has_published = |count| {
         let summary = handle.summary();
@@ -66,6 +67,17 @@ pub async fn survives_restart(
     }
     next.retain(|_, expected| *expected < total);
     assert!(next.is_empty(), "confirmed messages are missing, by key: {next:?}");
+}
+
+/// Prints the relay's state if the test fails, because a timeout alone does not show its cause.
+struct StateOnPanic(RelayHandle);
+
+impl Drop for StateOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the relay's state: {:#?}\n{:#?}", self.0.snapshot(), self.0.summary());
+        }
+    }
 }
 
 fn enqueue_batch(store: &MemoryStore, total: &mut u64) {
