@@ -20,7 +20,7 @@ pub(crate) fn broker() -> String {
 }
 
 /// Declares a topic exchange and a queue that receives all of its messages. Both end with the connection.
-async fn exchange(connection: &Connection) -> (Channel, String, String) {
+pub(crate) async fn exchange(connection: &Connection) -> (Channel, String, String) {
     let channel = connection.create_channel().await.unwrap();
     let name = format!("posthaste_test_{}", posthaste::MessageId::generate());
     let options = ExchangeDeclareOptions { auto_delete: true, ..ExchangeDeclareOptions::default() };

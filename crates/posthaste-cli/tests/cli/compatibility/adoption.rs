@@ -74,9 +74,10 @@ fn check(engine: Engine, database: &str) {
     for release in releases().filter(|release| has_adoption(release)) {
         let db = restore(engine, database, &release);
         assert_eq!(db.run("migrate --check").succeeded(), "up to date\n");
-        assert_eq!(adoption_severity(&db), db.pick("warning", "ok", "ok"));
-        assert_eq!(db.findings().contains("SQLite reuses that id"), engine == Engine::Sqlite);
-        check_forwarding(&db, "1");
+        let reuses_ids = engine == Engine::Sqlite && release == "6c31427";
+        assert_eq!(adoption_severity(&db), if reuses_ids { "warning" } else { "ok" });
+        assert_eq!(db.findings().contains("SQLite reuses that id"), reuses_ids);
+        check_forwarding(&db, if reuses_ids { "1" } else { db.pick("2", "1", "1") });
         check_missed_row(&db);
         check_undo(&db);
         drop(db);

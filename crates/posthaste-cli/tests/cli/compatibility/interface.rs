@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
+use super::branches::{CONFIG, webhooks};
 use super::{Binary, CURRENT, recorded, releases};
 use crate::http::HttpRelay;
 use crate::support::{Fixture, json_lines, run, until_matches, until_some};
@@ -287,6 +288,72 @@ impl Interface {
         );
         self.add_responses("dashboard(many)", &Ui::new(start("ui --listen 0 --base-path /ops")), &requests);
     }
+
+    /// Adds the commands and pages that cover all outboxes at once.
+    fn add_all_outboxes(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        binary.ok(&["migrate"]);
+        binary.enqueue(MESSAGES);
+        binary
+            .fixture
+            .file("many.toml", "[outboxes.shop]\ntable = 'outbox'\n[outboxes.other]\ntable = 'other'");
+        binary.ok(&["migrate", "--config=many.toml"]);
+        binary.ok(&["relay", "--drain", "--config=many.toml"]);
+        for command in [
+            "list",
+            "show --event-type delayed",
+            "explain --event-type delayed",
+            "pause default --all-outboxes --yes",
+            "resume default --all-outboxes --yes",
+            "retry --all --all-outboxes --yes",
+            "cancel --all --all-outboxes --yes",
+            "redrive --all --all-outboxes --dry-run",
+            "discard --all --all-outboxes --yes",
+            "replay --event-type bytes --all-outboxes --yes",
+            "purge --event-type text --all-outboxes --yes",
+        ] {
+            let name = command.split(' ').next().unwrap();
+            self.add_output(&format!("{name}(many)"), &binary, &format!("{command} --config=many.toml"));
+        }
+        let ui = Ui::new(
+            binary.start(&["ui", "--listen=0", "--time-limit=2m", "--config=many.toml"], Stdio::piped()),
+        );
+        let requests = [
+            "GET /find?q=k",
+            "GET /actions/pause?destination=default",
+            "POST /actions/pause?destination=default",
+            "POST /actions/resume?destination=default",
+        ];
+        self.add_responses("dashboard(many)", &ui, &requests);
+    }
+
+    /// Adds what differs for messages that are published at one destination, and dead at another.
+    fn add_fan_out(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        let [_audit, broker] = webhooks(binary.fixture);
+        broker.refuse("/", 413, None);
+        binary.ok(&["migrate", CONFIG]);
+        binary.enqueue(MESSAGES);
+        binary.ok(&["relay", CONFIG, "--drain", "--max-attempts=1", "--lease=5m", "--publish-timeout=2m"]);
+        for command in [
+            "status",
+            "list",
+            "show --event-type text",
+            "explain --event-type text",
+            "redrive --event-type text --destination broker --dry-run",
+            "replay --event-type text --destination audit --dry-run",
+        ] {
+            let name = command.split(' ').next().unwrap();
+            self.add_output(&format!("{name}(fan-out)"), &binary, command);
+        }
+
+        let arguments = ["relay", CONFIG, "--http=127.0.0.1:0", "--count-every=50ms", "--lease=2m"];
+        let relay = HttpRelay::new(binary.start(&arguments, Stdio::piped()));
+        relay.until_metric("posthaste_messages{state=\"dead\"}", 2.0);
+        let ready = until_matches("readiness", || relay.readiness(), |it| it.0 == 200);
+        self.add_json("readyz(fan-out)", &ready.1);
+        self.add_metrics("label(fan-out)", &relay.get("/metrics").1);
+    }
 }
 
 fn between<'a>(text: &'a str, start: &str, end: &[char]) -> Option<&'a str> {
@@ -359,6 +426,11 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
         interface.add_adoption(path);
         interface.add_outages(path);
         interface.add_many_outboxes(path);
+    }
+    // Since 0.1.3.
+    if interface.0.contains("flag posthaste migrate --add-branch VALUE") {
+        interface.add_all_outboxes(path);
+        interface.add_fan_out(path);
     }
     interface.0
 }

@@ -3,11 +3,12 @@
 use std::fs::{self, File};
 use std::process::Stdio;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::branches::{CONFIG, DESTINATIONS, webhooks};
 use super::configuration::check_configuration;
 use super::interface::interface_of;
-use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, has_adoption, recorded, releases};
+use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, has_adoption, has_fan_out, recorded, releases};
 use crate::adopt::client::{Db, EVENTS, Engine, field};
 use crate::support::{Fixture, Running, check_numbered, json_lines, numbered_lines, until, until_matches};
 
@@ -68,6 +69,61 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(fixture: &Fixture, database: &s
 
     let published = json_lines(&fs::read_to_string(fixture.path("published")).unwrap());
     assert_eq!(check_numbered(&published, 2_000), 0, "duplicates");
+}
+
+on_each_database!(
+    #[ignore = "needs the released binary"]
+    both_versions_share_branches
+);
+
+/// Each version creates one branch. Both then move and publish messages, together and alone.
+fn both_versions_share_branches(fixture: &Fixture, _database: &str, release: &str) {
+    if !has_fan_out(release) {
+        return;
+    }
+    let old = Binary { path: &released_binary(release), fixture };
+    let new = Binary { path: CURRENT, fixture };
+    let receivers = webhooks(fixture);
+    let start = |binary: &Binary<'_>| binary.start(&["relay", CONFIG], Stdio::null());
+    let messages = numbered_lines(400, 20);
+    let messages: Vec<_> = messages.split_inclusive('\n').collect();
+    let produce = |round: usize| {
+        old.enqueue(&messages[round * 100..][..100].concat());
+        until("the round is published", || receivers[0].received() >= (round + 1) * 100);
+    };
+
+    old.ok(&["migrate", "--add-branch", DESTINATIONS[0]]);
+    new.ok(&["migrate", CONFIG]);
+    let old_relay = start(&old);
+    produce(0);
+
+    let new_relay = start(&new);
+    fixture
+        .wait_for_status("shared by both relays", |status| status["relays"].as_array().unwrap().len() == 2);
+    produce(1);
+
+    // The pause leaves copies that the new version has made to the old one.
+    stop(old_relay);
+    new.ok(&["pause", DESTINATIONS[1]]);
+    produce(2);
+
+    stop(new_relay);
+    old.ok(&["resume", DESTINATIONS[1]]);
+    let old_relay = start(&old);
+    produce(3);
+    until("the backlog is published", || receivers[1].received() >= 400);
+    stop(old_relay);
+
+    for receiver in &receivers {
+        let lines = receiver.requests().into_iter().map(|request| {
+            json!({
+                "id": request.headers["webhook-id"],
+                "aggregate_id": request.headers["x-outbox-aggregate-key"],
+                "payload": str::from_utf8(&request.body).unwrap(),
+            })
+        });
+        assert_eq!(check_numbered(&lines.collect::<Vec<_>>(), 400), 0, "duplicates");
+    }
 }
 
 on_each_database!(

@@ -49,11 +49,13 @@ macro_rules! on_each_database {
 
 mod adoption;
 mod api;
+mod branches;
 mod configuration;
 mod interface;
 mod mixed;
 mod upgrade;
 mod versions;
+mod wire;
 
 const CURRENT: &str = env!("CARGO_BIN_EXE_posthaste");
 const ADD_INDEX: [&str; 3] = ["migrate", "--add", "idempotency-key-index"];
@@ -65,6 +67,11 @@ const FIRST_RELEASE: &str = "986bd30";
 /// Whether a release has adopted tables, relay reports and many outboxes, which came with 0.1.2.
 fn has_adoption(release: &str) -> bool {
     ![FIRST_RELEASE, "e17e3aa"].contains(&release)
+}
+
+/// Whether a release has fan-out, which came with 0.1.3.
+fn has_fan_out(release: &str) -> bool {
+    has_adoption(release) && release != "6c31427"
 }
 
 /// The commits of all releases, or the one in `POSTHASTE_TEST_RELEASE`. Prints each, to identify it in failures.
