@@ -275,7 +275,8 @@ impl Shared {
         let lease_left = status.lease_until.map(|until| until - now).filter(|left| !left.is_zero());
         let checks = [
             ("settle", status.settles_fail),
-            ("read", status.reads_fail),
+            // A read fails too until the first poll for pauses has succeeded.
+            ("read", status.reads_fail && !status.awaits_pauses),
             ("lease", lease_left.is_none()),
             ("paused", status.awaits_pauses),
         ];
