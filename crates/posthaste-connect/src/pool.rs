@@ -5,12 +5,13 @@
 //!
 //! An outbox makes one call at a time for each [`Purpose`] but [`Purpose::Outcomes`]. In a private pool, each purpose has
 //! its own slot. In a shared pool any free slot serves, within the limits of `admission.rs`. `source.rs` and `password.rs` supply the credentials.
+//! A private pool becomes a shared one of the same size when its outbox opens a branch.
 
 mod admission;
 mod password;
 mod source;
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ pub use self::source::{Source, Target, read_url};
 
 /// A call that fails after this long has stalled. It is less than the lock timeouts of shared pools.
 const STALL_TIME: Duration = Duration::from_millis(200);
+const MAX_CONNECTIONS: usize = 1_024;
 const PURPOSES: usize = 4;
 /// More settles at a time would each get too small a part of the relay's buffer.
 const MAX_SETTLES: usize = 8;
@@ -53,7 +55,7 @@ pub fn check_options(lanes: u16, connections: usize, timeouts: [Duration; 3]) ->
 /// # Errors
 /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) unless it is from 2 to 1,024.
 pub fn check_max_connections(max_connections: usize) -> Result<(), Error> {
-    if (2..=1_024).contains(&max_connections) {
+    if (2..=MAX_CONNECTIONS).contains(&max_connections) {
         return Ok(());
     }
     let text = format!("max_connections is {max_connections}; it must be from 2 to 1024");
@@ -95,7 +97,8 @@ pub trait Connector: Send + Sync {
     /// Whether an idle connection may be used again.
     fn is_reusable(&self, connection: &Self::Connection) -> bool;
 
-    fn connect(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
+    /// Opens a connection for a pool that is shared or private at this moment.
+    fn connect(&self, is_shared: bool) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
 }
 
 /// One outbox's access to a fixed number of slots, each for one connection.
@@ -111,8 +114,10 @@ pub struct Pool<C: Connector> {
 
 struct Slots<C: Connector> {
     connector: C,
-    /// `None` in a private pool.
-    admission: Option<Admission>,
+    admission: Admission,
+    is_shared: AtomicBool,
+    /// Whether dedicated connections count towards the size.
+    counts_dedicated: bool,
     /// A slot that is in use is `None`.
     free: Mutex<Vec<Option<Slot<C>>>>,
     /// The generation and the server of the newest connection. The generation grows when the server may have changed.
@@ -156,23 +161,34 @@ pub struct Checkout<C: Connector> {
 impl<C: Connector> Pool<C> {
     /// Creates a pool for one outbox.
     pub fn private(connector: C, size: usize) -> Self {
-        Self::new(connector, size.clamp(1, MAX_SETTLES + 2), None)
+        Self::new(connector, size.clamp(1, MAX_CONNECTIONS), false)
     }
 
     /// Creates a pool for many outboxes, each of which calls [`share`](Self::share).
     pub fn shared(connector: C, size: usize) -> Self {
-        Self::new(connector, size.max(1), Some(Admission::new(size.max(1))))
+        Self::new(connector, size.max(1), true)
     }
 
-    fn new(connector: C, size: usize, admission: Option<Admission>) -> Self {
+    fn new(connector: C, size: usize, is_shared: bool) -> Self {
+        let slots = Slots {
+            connector,
+            admission: Admission::new(size),
+            is_shared: AtomicBool::new(is_shared),
+            counts_dedicated: is_shared,
+            free: Mutex::new((0..size).map(|_| Some(Slot::default())).collect()),
+            newest: Mutex::default(),
+            outboxes: AtomicUsize::new(0),
+        };
+        Self::for_outbox(Arc::new(slots), 0)
+    }
+
+    fn for_outbox(slots: Arc<Slots<C>>, home: usize) -> Self {
+        let size = lock(&slots.free).len();
+        let is_shared = slots.is_shared();
         // Leases and reads keep their connections, and one outbox takes at most a quarter of a shared pool for its settles.
-        let settles =
-            if admission.is_some() { size / 4 } else { size.saturating_sub(2) }.clamp(1, MAX_SETTLES);
-        let gates = new_gates(if admission.is_some() { PURPOSES + settles - 1 } else { size });
-        let free = Mutex::new((0..size).map(|_| Some(Slot::default())).collect());
-        let slots =
-            Slots { connector, admission, free, newest: Mutex::default(), outboxes: AtomicUsize::new(0) };
-        Self { slots: Arc::new(slots), gates, turns: new_gates(settles), home: 0 }
+        let settles = if is_shared { size / 4 } else { size.saturating_sub(2) }.clamp(1, MAX_SETTLES);
+        let gates = if is_shared { PURPOSES + settles - 1 } else { size.min(MAX_SETTLES + 2) };
+        Self { slots, gates: new_gates(gates), turns: new_gates(settles), home }
     }
 
     /// Another outbox's access to the same connections. In a private pool it counts as the same outbox.
@@ -180,15 +196,19 @@ impl<C: Connector> Pool<C> {
     pub fn share(&self) -> Self {
         let slots = self.slots.clone();
         if self.is_shared() {
-            let (gates, turns) = (new_gates(self.gates.len()), new_gates(self.turns.len()));
-            Self { home: slots.outboxes.fetch_add(1, Ordering::Relaxed), gates, turns, slots }
+            Self::for_outbox(slots, self.slots.outboxes.fetch_add(1, Ordering::Relaxed))
         } else {
             Self { home: self.home, gates: self.gates.clone(), turns: self.turns.clone(), slots }
         }
     }
 
+    /// Turns a private pool into a shared one. It keeps its size and its connections, and calls may be running.
+    pub fn start_sharing(&self) {
+        self.slots.is_shared.store(true, Ordering::SeqCst);
+    }
+
     pub fn is_shared(&self) -> bool {
-        self.slots.admission.is_some()
+        self.slots.is_shared()
     }
 
     /// How many calls for [`Purpose::Outcomes`] can run at a time.
@@ -212,7 +232,9 @@ impl<C: Connector> Pool<C> {
         let checkout = tokio::time::timeout_at(latest, async {
             let (turn, number, gate) = self.enter(purpose).await;
             let is_stalled = *gate;
-            let class = if purpose == Purpose::Lease {
+            let class = if !self.is_shared() {
+                Class::Private
+            } else if purpose == Purpose::Lease {
                 Class::Lease { is_stalled }
             } else {
                 Class::Work { is_stalled }
@@ -252,12 +274,12 @@ impl<C: Connector> Pool<C> {
         (turn, number, self.gates[number].clone().lock_owned().await)
     }
 
-    /// Makes room for a dedicated connection. It counts towards the size of a shared pool, but not of a private one.
+    /// Makes room for a dedicated connection. It counts towards the size of a pool that was created as a shared one.
     ///
     /// # Errors
     /// If there is no room within `limit`.
     pub async fn reserve(&self, limit: Duration) -> Result<Reservation<C>, C::Error> {
-        if !self.is_shared() {
+        if !self.slots.counts_dedicated {
             return Ok(Reservation(None));
         }
         let claim = tokio::time::timeout(limit, self.claim(Class::Dedicated, self.home)).await;
@@ -268,10 +290,7 @@ impl<C: Connector> Pool<C> {
 
     /// Takes a free slot, starting the search at `home`. The permits or the gate guarantee that there is one.
     async fn claim(&self, class: Class, home: usize) -> Option<Claim<C>> {
-        let permits = match &self.slots.admission {
-            Some(admission) => admission.admit(class).await,
-            None => Vec::new(),
-        };
+        let permits = self.slots.admission.admit(class).await;
         let mut free = lock(&self.slots.free);
         let (size, wants_open) = (free.len(), !matches!(class, Class::Dedicated));
         let candidates = (0..if self.is_shared() { size } else { 1 }).map(|step| (home % size + step) % size);
@@ -299,6 +318,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+impl<C: Connector> Slots<C> {
+    fn is_shared(&self) -> bool {
+        self.is_shared.load(Ordering::SeqCst)
+    }
+}
+
 impl<C: Connector> Default for Slot<C> {
     fn default() -> Self {
         Self { idle: None, generation: 0, failures: 0, retry_at: None }
@@ -317,10 +342,10 @@ impl<C: Connector> Slot<C> {
             let bound = exponential(MIN_RECONNECT_DELAY, doublings, MAX_RECONNECT_DELAY);
             Instant::now() + equal_jitter(bound)
         });
-        let connection = slots.connector.connect().await?;
+        let connection = slots.connector.connect(slots.is_shared()).await?;
         (self.failures, self.retry_at) = (0, None);
         // In a shared pool, an outbox that keeps losing connections must not make all others read from the start.
-        let server = C::server_id(&connection).filter(|_| slots.admission.is_some());
+        let server = C::server_id(&connection).filter(|_| slots.is_shared());
         let mut newest = lock(&slots.newest);
         *newest = (newest.0 + u64::from(server.is_none() || server != newest.1), server);
         self.generation = newest.0;

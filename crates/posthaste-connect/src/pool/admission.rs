@@ -9,9 +9,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// A kind of call. A call is *stalled* if the outbox's last call for the same purpose waited for the server and failed.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Class {
-    Lease { is_stalled: bool },
-    Work { is_stalled: bool },
+    Lease {
+        is_stalled: bool,
+    },
+    Work {
+        is_stalled: bool,
+    },
     Dedicated,
+    /// Any call in a private pool. It never waits, but must be counted in case the pool becomes shared.
+    Private,
 }
 
 pub(super) struct Admission {
@@ -44,6 +50,7 @@ impl Admission {
             Class::Lease { is_stalled } => [is_stalled.then_some(&self.stalled_leases), None],
             Class::Work { is_stalled } => [is_stalled.then_some(&self.stalled_work), Some(&self.work)],
             Class::Dedicated => [Some(&self.dedicated), Some(&self.work)],
+            Class::Private => [None, None],
         };
         let mut permits = Vec::new();
         for limit in limits.into_iter().flatten().chain([&self.all]) {

@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::AtomicU32;
 
 use super::*;
 
@@ -32,7 +32,7 @@ impl Connector for Counter {
         !self.is_down.load(Ordering::Relaxed)
     }
 
-    async fn connect(&self) -> Result<(u32, u64), &'static str> {
+    async fn connect(&self, _is_shared: bool) -> Result<(u32, u64), &'static str> {
         let connection =
             (self.attempts.fetch_add(1, Ordering::Relaxed) + 1, self.server.load(Ordering::Relaxed));
         if self.is_down.load(Ordering::Relaxed) { Err("refused") } else { Ok(connection) }
@@ -181,4 +181,20 @@ async fn concurrent_settles_stay_within_the_size_and_leave_leases_and_reads_thei
             held.push(pool.checkout(purpose, LIMIT).await.unwrap());
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_private_pool_keeps_its_size_and_connections_when_it_becomes_shared() {
+    let pool = Pool::private(Counter::default(), 4);
+    let running = pool.checkout(Purpose::Read, LIMIT).await.unwrap();
+    pool.start_sharing();
+    let branches = outboxes(&pool, 8);
+    let reads = take_all(&branches, Purpose::Read).await;
+    assert_eq!(reads.len(), 3);
+
+    let (lease, ()) = tokio::join!(pool.checkout(Purpose::Lease, LIMIT), async { running.release(true) });
+    lease.unwrap().release(true);
+    assert!(pool.checkout(Purpose::Read, LIMIT).await.is_err(), "the last connection is for leases");
+    assert_eq!(pool.connector().attempts.load(Ordering::Relaxed), 4);
+    assert!(pool.reserve(LIMIT).await.is_ok(), "a migration does not wait for a slot");
 }

@@ -10,6 +10,7 @@ use posthaste_connect::pool::Source;
 use tokio::time::Instant;
 
 use crate::connection::open::open;
+use crate::connection::row::missing_result;
 use crate::connection::target::Target;
 use crate::error::Failure;
 
@@ -21,6 +22,9 @@ pub(super) struct Connection {
     pub(super) server: Server,
     /// Differs between servers, and survives a restart.
     pub(super) server_id: u64,
+    /// The session's `max_allowed_packet`.
+    pub(super) max_packet: usize,
+    pub(super) timeouts: Timeouts,
     /// The number of switchovers that had been noticed when the connection was opened.
     pub(super) epoch: u32,
     /// The revision of the credentials.
@@ -29,7 +33,7 @@ pub(super) struct Connection {
 }
 
 /// The time limits of a connection.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Timeouts {
     pub(super) connect: Duration,
     pub(super) lock: Duration,
@@ -69,21 +73,38 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let (conn, revision) = open(source, database, timeouts.connect).await?;
         let server = Server { is_mariadb: false, version: (0, 0) };
-        let mut connection =
-            Self { conn: Some(conn), server, server_id: 0, epoch, revision, used_at: Instant::now() };
+        let mut connection = Self {
+            conn: Some(conn),
+            server,
+            server_id: 0,
+            max_packet: 0,
+            timeouts,
+            epoch,
+            revision,
+            used_at: Instant::now(),
+        };
         let set_up = tokio::time::timeout(timeouts.connect, async {
-            let sql = "SELECT VERSION(), CONCAT_WS(' ', @@server_id, @@hostname, @@port)";
+            let sql =
+                "SELECT VERSION(), CONCAT_WS(' ', @@server_id, @@hostname, @@port), @@max_allowed_packet";
             let mut row = connection.query(sql).await?.pop().and_then(|mut result| result.rows.pop());
             let mut text = |column| row.as_mut().and_then(|row| row.take_opt::<String, _>(column)?.ok());
             connection.server = Server::parse(&text(0).unwrap_or_default())?;
             let mut hasher = DefaultHasher::new();
             text(1).hash(&mut hasher);
             connection.server_id = hasher.finish();
-            connection.query(&session_settings(timeouts)).await?;
-            Ok::<_, Failure>(())
+            connection.max_packet =
+                text(2).and_then(|bytes| bytes.parse().ok()).ok_or_else(missing_result)?;
+            connection.configure(timeouts).await
         });
         set_up.await.unwrap_or(Err(Failure::TimedOut))?;
         Ok(connection)
+    }
+
+    /// Applies the session settings.
+    pub(super) async fn configure(&mut self, timeouts: Timeouts) -> Result<(), Failure> {
+        self.query(&session_settings(self.server, timeouts)).await?;
+        self.timeouts = timeouts;
+        Ok(())
     }
 
     /// Sends statements in one round trip, and returns the result of each.
@@ -130,14 +151,17 @@ impl Drop for Connection {
 /// The settings of every session, regardless of the server's defaults. Times are in UTC. Strict mode prevents silent
 /// truncation. READ COMMITTED takes no gap locks. The network timeouts close a connection that stalls while it sends a
 /// statement or receives a result.
-fn session_settings(timeouts: Timeouts) -> String {
+fn session_settings(server: Server, timeouts: Timeouts) -> String {
+    // Past this limit the server may answer a list of keys with a scan, which waits for every locked row. Zero removes it.
+    let list_limit =
+        if server.is_mariadb { "in_predicate_conversion_threshold" } else { "range_optimizer_max_mem_size" };
     let (seconds, idle_timeout) = (timeouts.lock.as_secs().max(1), timeouts.idle.as_secs());
     format!(
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET NAMES utf8mb4; \
          SET SESSION time_zone = '+00:00', SESSION autocommit = 1, \
          SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO', \
          SESSION wait_timeout = {idle_timeout}, SESSION net_read_timeout = 10, SESSION net_write_timeout = 10, \
-         SESSION sql_safe_updates = 0, SESSION sql_select_limit = DEFAULT, \
+         SESSION sql_safe_updates = 0, SESSION sql_select_limit = DEFAULT, SESSION {list_limit} = 0, \
          SESSION innodb_lock_wait_timeout = {seconds}, SESSION lock_wait_timeout = {seconds}"
     )
 }

@@ -11,10 +11,13 @@ use crate::connection::conn::{Connection, Timeouts};
 use crate::connection::target::Target;
 use crate::error::Failure;
 
+/// In a shared pool, a statement on a locked table must soon free its connection. The server counts whole seconds.
+const SHARED_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The settings with which connections are opened.
 pub(super) struct MySqlConnector {
     pub(super) source: Source<Target>,
-    /// The default database. A shared pool has none, because its outboxes may be in any.
+    /// The default database. A pool for many outboxes has none, because they may be in any.
     pub(super) database: Option<String>,
     pub(super) timeouts: Timeouts,
     pub(super) failover: Arc<Failover>,
@@ -31,6 +34,11 @@ pub(super) struct Failover {
 }
 
 impl MySqlConnector {
+    /// The time limits of a connection in a shared or a private pool.
+    pub(super) fn pooled_timeouts(&self, is_shared: bool) -> Timeouts {
+        if is_shared { Timeouts { lock: SHARED_LOCK_TIMEOUT, ..self.timeouts } } else { self.timeouts }
+    }
+
     pub(super) async fn open(
         &self,
         database: Option<&str>,
@@ -62,7 +70,7 @@ impl Connector for MySqlConnector {
             && connection.used_at.elapsed() < self.timeouts.idle / 2
     }
 
-    async fn connect(&self) -> Result<Connection, Failure> {
-        self.open(self.database.as_deref(), self.timeouts).await
+    async fn connect(&self, is_shared: bool) -> Result<Connection, Failure> {
+        self.open(self.database.as_deref(), self.pooled_timeouts(is_shared)).await
     }
 }

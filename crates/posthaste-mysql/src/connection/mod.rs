@@ -28,9 +28,6 @@ pub(crate) use self::session::Session;
 pub(crate) use self::target::Target;
 use crate::error::Failure;
 
-/// In a shared pool, a statement on a locked table must soon free its connection. The server counts whole seconds.
-const SHARED_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// One outbox's access to a pool of connections, which are opened on demand and closed whenever their state is uncertain.
 pub(crate) struct Connections {
     pool: Pool<MySqlConnector>,
@@ -59,7 +56,7 @@ impl Connections {
         lock_timeout: Duration,
     ) -> Self {
         let database = source.initial().database.clone();
-        let timeouts = Timeouts { lock: SHARED_LOCK_TIMEOUT, ..Timeouts::new(connect_timeout, lock_timeout) };
+        let timeouts = Timeouts::new(connect_timeout, lock_timeout);
         let connector = MySqlConnector { source, database: None, timeouts, failover: Arc::default() };
         Self { pool: Pool::shared(connector, size), database }
     }
@@ -69,9 +66,14 @@ impl Connections {
         Self { pool: self.pool.share(), database }
     }
 
-    /// Whether pooled connections lack a default database, so that table names must be qualified.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.pool.is_shared()
+    /// Lets other outboxes use a private pool.
+    pub(crate) fn start_sharing(&self) {
+        self.pool.start_sharing();
+    }
+
+    /// Whether pooled connections lack a default database.
+    pub(crate) fn needs_qualified_names(&self) -> bool {
+        self.pool.connector().database.is_none()
     }
 
     pub(crate) fn database(&self) -> &str {
@@ -93,10 +95,20 @@ impl Connections {
     /// Borrows a connection for a purpose, and opens it if necessary. All work on it must end within `limit`, plus
     /// any time that the URL allows for connecting.
     pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
-        Ok(Session::new(self.pool.checkout(purpose, limit).await?, self.pool.connector().failover.clone()))
+        let connector = self.pool.connector();
+        let mut checkout = self.pool.checkout(purpose, limit).await?;
+        // The pool may have become shared since the connection was opened.
+        let timeouts = connector.pooled_timeouts(self.pool.is_shared());
+        if checkout.connection.timeouts != timeouts {
+            let configure = checkout.connection.configure(timeouts);
+            tokio::time::timeout_at(checkout.deadline, configure)
+                .await
+                .map_err(|_elapsed| Failure::TimedOut)??;
+        }
+        Ok(Session::new(checkout, connector.failover.clone()))
     }
 
-    /// Opens a session outside the pool, for long-running work. It counts towards the size of a shared pool.
+    /// Opens a session outside the pool, for long-running work. It counts towards the size of a pool for many outboxes.
     pub(crate) async fn dedicated(
         &self,
         limit: Duration,

@@ -34,6 +34,11 @@ impl Session {
         self.checkout.connection.server
     }
 
+    /// The most bytes that the server accepts in one round trip.
+    pub(crate) fn max_packet(&self) -> usize {
+        self.checkout.connection.max_packet
+    }
+
     /// A number that differs between servers.
     pub(crate) fn server_id(&self) -> u64 {
         self.checkout.connection.server_id

@@ -14,15 +14,15 @@ use crate::store::handle::MySqlStore;
 
 #[async_trait]
 impl Branching for MySqlStore {
-    /// A branch stores payloads as bytes, so that it changes none. It is in this store's pool, unless that is private.
+    /// A branch stores payloads as bytes, so that it changes none. It is in this store's pool.
     fn branch(&self, destination: &str) -> Result<Branch, Error> {
         let jobs = &self.0;
         let table = fan_out::table_of(&jobs.table, destination)?.qualified("");
         let store = Self(jobs.branches.get(&table, || {
             let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() }
                 .table(&table);
-            let is_shared = jobs.table.connections.is_shared();
-            Ok(if is_shared { Self::in_pool(options, &jobs.pool) } else { Self::new(options) }?.0)
+            jobs.table.connections.start_sharing();
+            Ok(Self::in_pool(options, &jobs.pool)?.0)
         })?);
         Ok(Branch::new(destination, table, Arc::new(store.clone()), store.waker().clone()))
     }

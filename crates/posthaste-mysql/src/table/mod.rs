@@ -55,7 +55,7 @@ impl Table {
         timeout: Duration,
     ) -> Result<Self, Error> {
         let database = configured.database().unwrap_or(connections.database()).to_owned();
-        let name = if connections.is_shared() {
+        let name = if connections.needs_qualified_names() {
             MySqlTable::parse(&format!("{}.{}", MySqlTable::quote(&database), configured.unqualified()))?
         } else {
             configured.clone()

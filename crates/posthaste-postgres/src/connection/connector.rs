@@ -11,6 +11,7 @@ use tokio_postgres::{Client, Statement};
 
 use super::direct::is_direct_to_primary;
 use super::open::open_client;
+use super::settings::{Timeouts, session_settings};
 use super::statements::StatementCache;
 use super::target::Target;
 use crate::error::Failure;
@@ -23,6 +24,8 @@ pub(crate) struct Connection {
     pub(super) prepared: Option<Mutex<StatementCache<Statement>>>,
     /// Whether a prepared statement was ever missing in this pool, which reveals a pooler that was not detected.
     pub(super) is_pooled: Arc<AtomicBool>,
+    /// Whether it has the settings of a shared pool.
+    pub(super) is_shared: bool,
     server_id: Option<u64>,
     /// The revision of the credentials.
     revision: u64,
@@ -38,11 +41,24 @@ impl Drop for Connection {
 
 pub(crate) struct PostgresConnector {
     pub(super) source: Arc<Source<Target>>,
-    /// The `SET` commands for a direct connection.
-    pub(super) settings: String,
+    pub(super) statement_timeout: Duration,
     pub(super) is_pooled: Arc<AtomicBool>,
-    /// Only a shared pool needs to know whether a new connection leads to the same server.
-    pub(super) identifies_server: bool,
+}
+
+impl PostgresConnector {
+    /// Applies the session settings of a shared or a private pool. Only a direct connection has any.
+    pub(super) async fn configure(
+        &self,
+        connection: &mut Connection,
+        is_shared: bool,
+    ) -> Result<(), tokio_postgres::Error> {
+        if connection.prepared.is_some() {
+            let settings = session_settings(Timeouts::new(self.statement_timeout, is_shared));
+            connection.client.batch_execute(&settings).await?;
+        }
+        connection.is_shared = is_shared;
+        Ok(())
+    }
 }
 
 impl Connector for PostgresConnector {
@@ -66,17 +82,18 @@ impl Connector for PostgresConnector {
         !connection.client.is_closed() && connection.revision == self.source.revision()
     }
 
-    async fn connect(&self) -> Result<Connection, Failure> {
+    async fn connect(&self, is_shared: bool) -> Result<Connection, Failure> {
         let (client, task, revision) = open_client(&self.source).await?;
         let is_pooled = self.is_pooled.clone();
         let mut connection =
-            Connection { client, prepared: None, is_pooled, server_id: None, revision, task };
+            Connection { client, prepared: None, is_pooled, is_shared, server_id: None, revision, task };
         let setup = tokio::time::timeout(self.source.current().connect_timeout, async {
             if !self.is_pooled.load(Ordering::Relaxed) && is_direct_to_primary(&connection.client).await? {
-                connection.client.batch_execute(&self.settings).await?;
                 connection.prepared = Some(Mutex::new(StatementCache::new()));
             }
-            if self.identifies_server {
+            self.configure(&mut connection, is_shared).await?;
+            // Only a shared pool needs to know whether a new connection leads to the same server.
+            if is_shared {
                 connection.server_id = server_id(&connection.client).await;
             }
             Ok::<_, tokio_postgres::Error>(connection)

@@ -39,17 +39,18 @@ use crate::error::Failure;
 pub(crate) struct Connections {
     pool: Pool<PostgresConnector>,
     statement_timeout: Duration,
-    begin_read: Begin,
-    begin_write: Begin,
+    /// Each for a private pool and for a shared one.
+    begin_read: [Begin; 2],
+    begin_write: [Begin; 2],
 }
 
 impl Connections {
     pub(crate) fn private(source: Arc<Source<Target>>, size: usize, statement_timeout: Duration) -> Self {
-        Self::new(Pool::private(connector(source, statement_timeout, false), size), statement_timeout)
+        Self::new(Pool::private(connector(source, statement_timeout), size), statement_timeout)
     }
 
     pub(crate) fn shared(source: Arc<Source<Target>>, size: usize, statement_timeout: Duration) -> Self {
-        Self::new(Pool::shared(connector(source, statement_timeout, true), size), statement_timeout)
+        Self::new(Pool::shared(connector(source, statement_timeout), size), statement_timeout)
     }
 
     /// Another outbox's access to the same connections.
@@ -58,13 +59,18 @@ impl Connections {
     }
 
     fn new(pool: Pool<PostgresConnector>, statement_timeout: Duration) -> Self {
-        let timeouts = Timeouts::new(statement_timeout, pool.is_shared());
+        let timeouts = [false, true].map(|is_shared| Timeouts::new(statement_timeout, is_shared));
         Self {
             pool,
             statement_timeout,
-            begin_read: Begin::read(timeouts),
-            begin_write: Begin::write(timeouts),
+            begin_read: timeouts.map(Begin::read),
+            begin_write: timeouts.map(Begin::write),
         }
+    }
+
+    /// Lets other outboxes use a private pool.
+    pub(crate) fn start_sharing(&self) {
+        self.pool.start_sharing();
     }
 
     pub(crate) fn is_shared(&self) -> bool {
@@ -84,11 +90,11 @@ impl Connections {
     }
 
     pub(crate) fn begin_read(&self) -> &Begin {
-        &self.begin_read
+        &self.begin_read[usize::from(self.is_shared())]
     }
 
     pub(crate) fn begin_write(&self) -> &Begin {
-        &self.begin_write
+        &self.begin_write[usize::from(self.is_shared())]
     }
 
     /// The usual time limit of a session.
@@ -100,9 +106,17 @@ impl Connections {
     /// Checks out the connection for a purpose. All work on it must end within `limit`, plus any time that the URL
     /// allows for connecting.
     pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
+        let mut checkout = self.pool.checkout(purpose, limit).await?;
+        if self.is_shared() && !checkout.connection.is_shared {
+            let configure = self.pool.connector().configure(&mut checkout.connection, true);
+            tokio::time::timeout_at(checkout.deadline, configure)
+                .await
+                .map_err(|_elapsed| Failure::TimedOut)??;
+        }
+
         // The occasional statements of hundreds of outboxes would evict those that run every few seconds.
         let should_cache = !(self.is_shared() && purpose == Purpose::Other);
-        Ok(Session::new(self.pool.checkout(purpose, limit).await?, should_cache))
+        Ok(Session::new(checkout, should_cache))
     }
 
     /// Waits until the pool has room for a [`client`](Self::client).
@@ -116,9 +130,8 @@ impl Connections {
     }
 }
 
-fn connector(source: Arc<Source<Target>>, statement_timeout: Duration, is_shared: bool) -> PostgresConnector {
-    let settings = settings::session_settings(Timeouts::new(statement_timeout, is_shared));
-    PostgresConnector { source, settings, is_pooled: Arc::default(), identifies_server: is_shared }
+fn connector(source: Arc<Source<Target>>, statement_timeout: Duration) -> PostgresConnector {
+    PostgresConnector { source, statement_timeout, is_pooled: Arc::default() }
 }
 
 /// The source of a URL that never changes.

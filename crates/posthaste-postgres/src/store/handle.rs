@@ -280,13 +280,13 @@ impl PostgresStore {
         partitions::interval(self.table().await?).await
     }
 
-    /// The store of a branch. It is in this store's pool, unless that is private.
+    /// The store of a branch, in this store's pool.
     pub(super) fn open_branch(&self, table: &str) -> Result<Self, Error> {
         self.0.branches.get(table, || {
             let options = PostgresOptions { partition: None, wake_trigger: false, ..self.options().clone() }
                 .table(table);
-            let is_shared = self.0.configured.connections().is_shared();
-            if is_shared { Self::in_pool(options, &self.0.pool) } else { Self::new(options) }
+            self.0.configured.connections().start_sharing();
+            Self::in_pool(options, &self.0.pool)
         })
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use posthaste::fan_out::Branches;
 use posthaste::{Admin, BoxError, ErrorKind, LeaseRequest, Message, Relay, RelayId, Store, publish_fn};
 use posthaste_postgres::{PostgresOptions, PostgresPool, PostgresStore};
 use posthaste_testkit::helpers::{eventually, until};
@@ -217,4 +218,38 @@ fn only_the_schema_may_differ_from_the_pool() {
                 .contains("from 2 to 1024")
         );
     }
+}
+
+/// The pool's only connection predates the branches, and so began with a long lock timeout.
+#[tokio::test]
+async fn branches_share_a_private_pool_and_its_listener_although_one_is_locked() {
+    let outboxes = Outboxes::new(2).await;
+    let store = PostgresStore::new(outboxes.options.clone().connections(1)).unwrap();
+    store.migrate().await.unwrap();
+    listen(&store).await;
+    let before = outboxes.backends("true").await;
+
+    let branches = Branches::new(Arc::new(store.clone()));
+    let mut stores = Vec::new();
+    for name in ["locked", "healthy"] {
+        branches.create(name).await.unwrap();
+        let branch = branches.open(name).unwrap().store;
+        branch.set_idle(RelayId::random(), true).await.unwrap();
+        until("the branch listens", async || branch.receives_notifications() == Some(true)).await;
+        stores.push(branch);
+    }
+    assert_eq!(outboxes.backends("true").await, before);
+
+    let holder = support::client().await.unwrap();
+    holder
+        .batch_execute(&outboxes.schema.expand("BEGIN; LOCK TABLE {}outbox_to_locked__branch"))
+        .await
+        .unwrap();
+    let read = all_lanes();
+    let lease = lease();
+    let (failed, page, leases) =
+        tokio::join!(biased; stores[0].read(&read), stores[1].read(&read), store.lease(&lease));
+    assert!(failed.unwrap_err().to_string().contains("lock was not granted"));
+    page.unwrap();
+    leases.unwrap();
 }
