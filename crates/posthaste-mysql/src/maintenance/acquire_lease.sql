@@ -1,5 +1,5 @@
 -- Acquires or renews the maintenance lease, which is the row of lane -1. A concurrent relay waits for the row, and then
 -- finds it taken.
-UPDATE {outbox_lane} SET token = token + IF(owner <=> :relay, 0, 1), owner = :relay,
+UPDATE {outbox_lane} FORCE INDEX (PRIMARY) SET token = token + IF(owner <=> :relay, 0, 1), owner = :relay,
     leased_until = NOW(6) + INTERVAL :duration MICROSECOND
 WHERE lane = -1 AND (owner = :relay OR owner IS NULL OR leased_until IS NULL OR leased_until <= NOW(6))

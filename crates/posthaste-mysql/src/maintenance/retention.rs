@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::connection::{Purpose, get, get_uuid};
 use crate::error::Failure;
 use crate::maintenance::warnings::Warnings;
-use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, primary_key, uuid};
+use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, primary_keys, uuid};
 use crate::table::{Statement, Table, statements};
 
 const OPERATION: &str = "running maintenance";
@@ -160,7 +160,7 @@ impl Deleter {
             let chunk;
             (chunk, ids) = ids.split_at(MAX_ROWS_PER_STATEMENT.min(max_rows - deleted.rows).min(ids.len()));
             let values = [
-                ("rows", list(chunk.iter().map(|id| primary_key(*id)))),
+                ("rows", primary_keys(chunk.iter().copied())),
                 ("status", int(status)),
                 ("age", int(micros(older_than))),
             ];

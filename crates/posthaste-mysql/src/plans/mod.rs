@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::options::MySqlOptions;
 use crate::schema::layout;
-use crate::table::value::{Literal, after_id, created_ts, int, list, position, primary_key, time, uuid};
+use crate::table::value::{Literal, after_id, created_ts, int, list, position, primary_keys, time, uuid};
 use crate::table::{Order, Statement};
 
 const URLS: [(&str, &str); 2] = [
@@ -50,7 +50,7 @@ fn values(order: Order) -> Vec<(&'static str, Literal)> {
         ("lanes", list((0..64).map(int))),
         ("crowded", int(-1)),
         ("ids", list(ids().into_iter().map(uuid))),
-        ("rows", list(ids().into_iter().map(primary_key))),
+        ("rows", primary_keys(ids())),
         ("id", uuid(ids()[0])),
         ("created_ts", int(created_ts(ids()[0]))),
         ("range", order.between(Some(position(1, Uuid::nil())), None)),
@@ -80,7 +80,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
-        order.bind(&load("ops/search/search"), &crate::ops::search::values(&request, Some(ids()[7])))
+        order.bind(&load("ops/search/search"), &crate::ops::search::values(&request, Some(ids()[7]), false))
     };
     let mut all = vec![
         one("read/snapshot/probe_lanes", 0, &["posthaste_ready"]),

@@ -14,12 +14,12 @@ use posthaste::{
 use crate::connection::{Purpose, Session, get};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, OUT_OF_RANGE, WITHOUT_CHECKS};
 use crate::table::value::{
-    Literal, created_ts, int, lane, list, null, primary_key, stored_attempts, text, uuid,
+    Literal, created_ts, int, lane, list, null, primary_keys, stored_attempts, text, uuid,
 };
 use crate::table::{Table, statements};
 
 const OPERATION: &str = "settling";
-/// MariaDB turns a list of 1,000 values into a join, and MySQL stops using an index for lists of many thousands.
+/// Bounds the memory that the server needs to plan a statement.
 const MAX_ROWS_PER_STATEMENT: usize = 500;
 
 statements! { struct Sql { fence, current_tokens, begin_attempt, is_pending, mark_processed, delete_settled, apply_outcomes } }
@@ -118,7 +118,7 @@ impl Settler {
             settlements.iter().copied().partition(|it| it.outcome == Outcome::Processed);
         let statement = if delete_processed { &self.sql.delete_settled } else { &self.sql.mark_processed };
         let processed_batches = processed.chunks(MAX_ROWS_PER_STATEMENT).map(|chunk| {
-            let rows = list(chunk.iter().map(|it| primary_key(*it.record.id.as_uuid())));
+            let rows = primary_keys(chunk.iter().map(|it| *it.record.id.as_uuid()));
             statement.bind(&[("rows", rows)]) + ";"
         });
         let rest = others

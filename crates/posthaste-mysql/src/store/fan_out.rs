@@ -37,6 +37,6 @@ impl Branching for MySqlStore {
     }
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
-        fan_out::transfer(&self.0.table, &self.0.order, transfer).await
+        fan_out::transfer(&self.0.table, transfer).await
     }
 }

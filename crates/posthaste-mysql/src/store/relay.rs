@@ -1,5 +1,7 @@
 //! The relay's interface to the store.
 
+use std::borrow::Cow;
+
 use async_trait::async_trait;
 use posthaste::dialect::Selection;
 use posthaste::fan_out::FanOutSupport;
@@ -10,6 +12,7 @@ use posthaste::{
 };
 
 use crate::store::handle::MySqlStore;
+use crate::table::overflow;
 
 #[async_trait]
 impl Store for MySqlStore {
@@ -26,11 +29,26 @@ impl Store for MySqlStore {
     }
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        Ok(self.0.reader.fetch(&Selection::read(request)).await?.page)
+        if !self.0.table.is_branch {
+            return Ok(self.0.reader.fetch(&Selection::read(request)).await?.page);
+        }
+        let request = overflow::stored_request(request);
+        let mut page = self.0.reader.fetch(&Selection::read(&request)).await?.page;
+        overflow::restore_page(&self.0.table, &mut page).await?;
+        Ok(page)
     }
 
     async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
-        self.0.reader.fetch(&Selection::fetch(request)).await
+        if !self.0.table.is_branch {
+            return self.0.reader.fetch(&Selection::fetch(request)).await;
+        }
+        let mut stored = Cow::Borrowed(request);
+        if let Cow::Owned(read) = overflow::stored_request(&request.read) {
+            stored.to_mut().read = read;
+        }
+        let mut fetched = self.0.reader.fetch(&Selection::fetch(&stored)).await?;
+        overflow::restore_page(&self.0.table, &mut fetched.page).await?;
+        Ok(fetched)
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {

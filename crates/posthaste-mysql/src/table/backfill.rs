@@ -19,7 +19,7 @@ const OPERATION: &str = "looking for uncommitted messages";
 /// The sample covers about a million pending rows.
 const STRIDE: u64 = 512;
 const MAX_SAMPLE: usize = 2_000;
-/// MariaDB turns a list of 1,000 values into a join.
+/// Bounds the memory that the server needs to plan a statement.
 const MAX_IDS: usize = 500;
 /// Fewer uncommitted rows do no harm.
 const MIN_ROWS: u64 = 5_000;

@@ -1,10 +1,12 @@
 //! One outbox's tables: their names, and the means to run statements on them.
 //!
 //! `sql.rs` fills in the statement templates, `value.rs` encodes values, and `order.rs` supplies the column that orders
-//! the rows. `backfill.rs` sets the time limit of scans. The SQL files here are those that several jobs use.
+//! the rows. `backfill.rs` sets the time limit of scans, and `overflow.rs` fits long values into a branch.
+//! The SQL files here are those that several jobs use.
 
 mod backfill;
 mod order;
+pub(crate) mod overflow;
 mod sql;
 pub(crate) mod value;
 
@@ -14,6 +16,7 @@ use std::time::Duration;
 use mysql_async::Row;
 use posthaste::Error;
 use posthaste::dialect::MySqlTable;
+use posthaste::fan_out::is_branch_table;
 use tokio::time::Instant;
 
 pub(crate) use self::order::{Order, OrderCache, RELOAD_INTERVAL};
@@ -22,7 +25,7 @@ use crate::connection::{Connections, Purpose, Session};
 use crate::error::Failure;
 use crate::table::value::{Literal, text};
 
-statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions, sample_pending, count_rows } }
+statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions, sample_pending, count_rows, load_overflow } }
 
 /// The names of an outbox and the connections that reach it.
 pub(crate) struct Table {
@@ -30,6 +33,7 @@ pub(crate) struct Table {
     pub(crate) name: MySqlTable,
     /// The name as it was given, from which all processes derive the same lock names.
     pub(crate) configured: MySqlTable,
+    pub(crate) is_branch: bool,
     /// The database that contains the table.
     pub(crate) database: String,
     pub(crate) connections: Connections,
@@ -61,7 +65,8 @@ impl Table {
             configured.clone()
         };
         let (sql, backfill) = (SharedSql::new(&name), Mutex::default());
-        Ok(Self { name, configured, database, connections, timeout, sql, backfill })
+        let is_branch = is_branch_table(&name.derived(""));
+        Ok(Self { name, configured, is_branch, database, connections, timeout, sql, backfill })
     }
 
     /// The values that identify a side table in `information_schema`, or the outbox itself for an empty suffix.

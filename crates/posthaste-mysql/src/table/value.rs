@@ -76,9 +76,15 @@ pub(crate) fn lane_list(lanes: &BTreeSet<Lane>) -> Literal {
     list(lanes.iter().map(|lane| int(lane.0)))
 }
 
-/// The full primary key of an outbox row, as a row constructor.
-pub(crate) fn primary_key(id: Uuid) -> Literal {
-    Literal(format!("({},{})", uuid(id).as_sql(), created_ts(id)))
+/// A list for `(id, created_ts) IN`. A single key is repeated, because MariaDB scans the table for an UPDATE whose list has
+/// only one.
+pub(crate) fn primary_keys(ids: impl IntoIterator<Item = Uuid>) -> Literal {
+    let key = |id| Literal(format!("({},{})", uuid(id).as_sql(), created_ts(id)));
+    let mut keys: Vec<_> = ids.into_iter().map(key).collect();
+    if let [only] = &keys[..] {
+        keys.push(only.clone());
+    }
+    list(keys)
 }
 
 /// A timestamp in UTC, from microseconds since the Unix epoch.

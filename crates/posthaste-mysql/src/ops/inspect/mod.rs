@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::connection::{Purpose, get, get_uuid};
 use crate::error::Failure;
 use crate::read::LargeJson;
+use crate::table::overflow::Originals;
 use crate::table::value::{attempts, lane, lossy, system_time, uuid};
 use crate::table::{OrderCache, Table, statements};
 
@@ -37,6 +38,12 @@ pub(crate) async fn show(
         if get::<Option<Vec<u8>>>(&row, "headers")?.is_some_and(|json| json.is_empty()) {
             let json = large_json.read_column(&mut session, id, "headers").await?;
             details.headers = headers_from_json(&json.unwrap_or_default());
+        }
+        if table.is_branch
+            && let Some(originals) = Originals::take(&mut details.headers)
+        {
+            originals.restore_info(&mut details.info);
+            originals.restore(details.content_type.iter_mut().chain(&mut details.idempotency_key));
         }
         Ok::<_, Failure>(Some(details))
     };

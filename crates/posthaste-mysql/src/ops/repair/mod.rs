@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::connection::{Purpose, Session, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, WITHOUT_CHECKS};
 use crate::lease::Leaser;
-use crate::table::value::{Literal, int, lane, lane_list, list, primary_key, text};
+use crate::table::value::{Literal, int, lane, lane_list, list, primary_keys, text};
 use crate::table::{Table, statements};
 
 /// How many lanes get a new revision in one round trip.
@@ -117,7 +117,7 @@ impl Repairer {
         let affects_relays = !matches!(change, Change::DeleteProcessed);
         let lanes: BTreeSet<_> = batch.iter().map(|(_, lane)| *lane).filter(|_| affects_relays).collect();
         let lock_lanes = self.sql.lock_lanes.bind(&[("lanes", lane_list(&lanes))]);
-        let rows = list(batch.iter().map(|(id, _)| primary_key(*id)));
+        let rows = primary_keys(batch.iter().map(|(id, _)| *id));
         let skip = Literal::raw(if matches!(change, Change::Purge) { "SKIP LOCKED" } else { "" });
         let eligible = Literal::raw(eligible);
         let values =
@@ -141,8 +141,7 @@ impl Repairer {
             session.query("COMMIT").await?;
             return Ok(0);
         }
-        let change = statement
-            .bind(&[("rows", list(ids.iter().map(|id| primary_key(*id)))), ("error", text(CANCELLED))]);
+        let change = statement.bind(&[("rows", primary_keys(ids)), ("error", text(CANCELLED))]);
         let mut revise = self.table.sql.bump_revisions.bind(&[("lanes", lane_list(&revised))]);
         if !fenced.is_empty() {
             revise = format!("{revise};{}", self.sql.fence_old_relays.bind(&[("lanes", lane_list(&fenced))]));

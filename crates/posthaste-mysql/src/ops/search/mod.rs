@@ -11,7 +11,8 @@ use uuid::Uuid;
 use crate::connection::{get, get_uuid};
 use crate::error::Failure;
 use crate::ops::inspect::{blocked_by, decode_info, idempotency_key};
-use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time, uuid};
+use crate::table::overflow::{self, Originals};
+use crate::table::value::{Literal, bytes, lane, limit, list, micros, null, text, time, uuid};
 use crate::table::{OrderCache, Table, statements};
 
 const OPERATION: &str = "listing";
@@ -23,25 +24,39 @@ pub(crate) async fn scan(
     order: &OrderCache,
     request: &ScanRequest,
 ) -> Result<ScanPage, Error> {
+    let mut stored = request.clone();
+    if table.is_branch {
+        stored.aggregate = request.aggregate.as_ref().map(overflow::stored_key);
+        stored.idempotency_key = request.idempotency_key.as_deref().map(overflow::stored_idempotency_key);
+    }
+    let request = &stored;
+
     let error = |failure| table.error(OPERATION, failure);
     let (sql, mut bound) = (Sql::new(&table.name), None);
     if !matches!(request.source, Source::Ids(_)) {
-        let rows = table.scan(OPERATION, &sql.search_bound.bind(&values(request, None))).await?;
+        let rows =
+            table.scan(OPERATION, &sql.search_bound.bind(&values(request, None, table.is_branch))).await?;
         bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
     }
-    let sql = order.get(OPERATION).await?.bind(&sql.search, &values(request, bound));
+    let sql = order.get(OPERATION).await?.bind(&sql.search, &values(request, bound, table.is_branch));
     let rows = table.scan(OPERATION, &sql).await?;
     let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
     Ok(ScanPage::by_id(request, entries, bound))
 }
 
 /// The values of `search.sql` and `search_bound.sql`.
-pub(crate) fn values(request: &ScanRequest, bound: Option<Uuid>) -> [(&'static str, Literal); 8] {
+pub(crate) fn values(
+    request: &ScanRequest,
+    bound: Option<Uuid>,
+    is_branch: bool,
+) -> [(&'static str, Literal); 9] {
     let ((index, source), (low, high)) = (source(request), request.id_range(bound));
+    let overflow = if is_branch { overflow::header_sql() } else { null() };
     [
         ("index", Literal::raw(index)),
         ("source", Literal::raw(source)),
-        ("conditions", Literal::raw(conditions(request))),
+        ("conditions", Literal::raw(conditions(request, &overflow))),
+        ("overflow", overflow),
         ("low", uuid(low)),
         ("high", uuid(high)),
         ("start", uuid(request.start_id())),
@@ -67,7 +82,7 @@ fn source(request: &ScanRequest) -> (&'static str, String) {
     }
 }
 
-fn conditions(request: &ScanRequest) -> String {
+fn conditions(request: &ScanRequest, overflow: &Literal) -> String {
     // An adopted table may use any character set and collation.
     let utf8 = |column: &str| format!("CAST(CONVERT(t.{column} USING utf8mb4) AS BINARY)");
     let equals = |column, value: &str| format!("{} = {}", utf8(column), bytes(value.as_bytes()).as_sql());
@@ -81,10 +96,16 @@ fn conditions(request: &ScanRequest) -> String {
         request.aggregate.as_ref().map(|key| equals("aggregate_id", key.aggregate_id())),
         request.aggregate.as_ref().map(|key| equals("aggregate_type", key.aggregate_type())),
         request.idempotency_key.as_deref().map(has_key),
-        request
-            .event_type_part
-            .as_ref()
-            .map(|part| format!("INSTR({}, {}) > 0", utf8("event_type"), bytes(part.as_bytes()).as_sql())),
+        request.event_type_part.as_ref().map(|part| {
+            // A stand-in may lack the part. The caller matches the whole pattern.
+            let part = bytes(part.as_bytes());
+            format!(
+                "(INSTR({}, {}) > 0 OR {} IS NOT NULL)",
+                utf8("event_type"),
+                part.as_sql(),
+                overflow.as_sql()
+            )
+        }),
         request.since.map(|at| created(">=", at)),
         request.until.map(|at| created("<=", at)),
         request.older_than.map(|age| format!("t.status <> 0 AND {}", is_older_than(age))),
@@ -116,5 +137,10 @@ fn decode_entry(row: &Row) -> Result<Entry, Failure> {
     entry.blocked_by = blocked_by(row)?;
     entry.is_delayed = get(row, "waits")?;
     entry.parks_key = get::<Option<bool>>(row, "parks")?.unwrap_or(false);
+    if let Some(json) = get::<Option<Vec<u8>>>(row, "overflow")? {
+        let originals = Originals::parse(&json);
+        originals.restore_info(&mut entry.info);
+        originals.restore(&mut entry.idempotency_key);
+    }
     Ok(entry)
 }

@@ -11,7 +11,7 @@ use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
 use crate::table::{Order, statements};
 
-/// MariaDB turns a list of 1,000 values into a join, and each row has two.
+/// Bounds the memory that the server needs to plan a statement.
 const MAX_ROWS_PER_STATEMENT: usize = 499;
 /// The largest payload that is loaded with its row. Larger ones are loaded separately, once they are known to fit in
 /// the page.
