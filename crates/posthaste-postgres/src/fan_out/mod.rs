@@ -22,7 +22,7 @@ pub(crate) fn table_of(outbox: &PostgresTable, destination: &str) -> Result<Post
 pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize, Error> {
     let (mut sql, mut calls) = (fill(table.name(), include_str!("take.sql"), &[]), String::new());
     let mut branches = Vec::new();
-    for (number, destination) in (3..).zip(transfer.copies.keys()) {
+    for (number, destination) in (5..).zip(transfer.copies.keys()) {
         let branch = table_of(table.name(), destination)?;
         let insert = fill(&branch, &include_str!("insert.sql").replace("$ids", &format!("${number}")), &[]);
         let _ = write!(sql, ", copied_{number} AS ({insert})");
@@ -32,11 +32,25 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
     let _ = write!(sql, " SELECT (SELECT count(*) FROM moved){calls}");
     let all = ids(&transfer.records);
     let copies: Vec<_> = transfer.copies.values().map(|records| ids(records)).collect();
-    let mut params: Vec<(&(dyn ToSql + Sync), Type)> =
-        vec![(&all, Type::UUID_ARRAY), (&Transfer::POSITION_HEADER, Type::TEXT)];
+    let (repaired_ids, repaired): (Vec<_>, Vec<_>) =
+        transfer.records.iter().filter_map(|record| repaired_headers(record)).unzip();
+    let mut params: Vec<(&(dyn ToSql + Sync), Type)> = vec![
+        (&all, Type::UUID_ARRAY),
+        (&Transfer::POSITION_HEADER, Type::TEXT),
+        (&repaired_ids, Type::UUID_ARRAY),
+        (&repaired, Type::TEXT_ARRAY),
+    ];
     params.extend(copies.iter().map(|ids| (ids as _, Type::UUID_ARRAY)));
     let operation = format!("moving messages into {}", branches.join(", "));
     Ok(count(table.query_one(Purpose::Settle, &operation, &sql, &params).await?.get(0)))
+}
+
+/// An `SQL_ASCII` database can hold headers that are not UTF-8. They are read as one repaired header, which would swallow
+/// the position. Returns the id and that header's value.
+fn repaired_headers(record: &Record) -> Option<(Uuid, &str)> {
+    let text = record.headers.get("headers")?;
+    let is_repaired = record.headers.len() == 1 && text.contains(char::REPLACEMENT_CHARACTER);
+    is_repaired.then_some((*record.id.as_uuid(), text))
 }
 
 /// In ascending order, so that concurrent transfers lock rows in the same order.

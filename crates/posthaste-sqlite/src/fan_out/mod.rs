@@ -9,7 +9,7 @@ use rusqlite::{ErrorCode, params};
 
 use crate::connection::Session;
 use crate::table::value::message_id;
-use crate::table::{Table, Transaction};
+use crate::table::{Catalog, Table, Transaction};
 
 pub(crate) fn table_of(outbox: &SqliteTable, destination: &str) -> Result<SqliteTable, Error> {
     SqliteTable::new(&branch_table(outbox.as_str(), destination))
@@ -20,7 +20,7 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
         transfer.copies.keys().map(|name| table_of(table.name(), name)).collect::<Result<_, _>>()?;
     let names: Vec<_> = branches.iter().map(SqliteTable::as_str).collect();
     let source = table.name().fill(include_str!("source.sql"));
-    table.write(session, &format!("moving messages into {}", names.join(", ")), |tx| {
+    let moved = table.write(session, &format!("moving messages into {}", names.join(", ")), |tx| {
         let mut pending = HashSet::new();
         for record in &transfer.records {
             let seq = record.position.major;
@@ -40,7 +40,9 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
         }
         let mut delete = tx.prepare(&table.name().fill(include_str!("delete.sql")))?;
         pending.into_iter().map(|seq| delete.execute([seq])).sum()
-    })
+    });
+    let explain = |error, branch| Catalog::new(branch).explain(session.connection(), error);
+    moved.map_err(|error| branches.into_iter().fold(error, explain))
 }
 
 /// A producer can store a row that breaks the checks, and the relay publishes it. So a branch must accept it too.

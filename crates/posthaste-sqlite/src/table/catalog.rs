@@ -19,7 +19,7 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn new(name: SqliteTable) -> Self {
+    pub(crate) fn new(name: SqliteTable) -> Self {
         Self { sql: Sql::new(&name), name }
     }
 
@@ -36,7 +36,7 @@ impl Catalog {
     }
 
     /// Replaces an error that a missing table caused with one that names the cause.
-    pub(super) fn explain(&self, connection: &Connection, error: Error) -> Error {
+    pub(crate) fn explain(&self, connection: &Connection, error: Error) -> Error {
         if !error::is_schema_mismatch(&error) {
             return error;
         }
