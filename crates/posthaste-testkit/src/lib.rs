@@ -6,6 +6,7 @@
 //!
 //! - [`store_conformance!`] tests a store through a [`StoreFixture`]. [`MemoryFixture`] is the reference, and [`store`]
 //!   has a glossary of the terms in the test names.
+//! - [`branching_conformance!`] tests a store's support for fan-out, with the same fixture.
 //! - [`publisher_conformance!`] tests a publisher through a [`PublisherFixture`]. [`MemoryDestination`] is the
 //!   reference.
 //! - [`FaultProxy`] injects TCP faults, and [`network_matrix!`] runs every store operation through it.

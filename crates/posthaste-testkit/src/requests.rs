@@ -1,8 +1,10 @@
 //! Constructors for store requests.
 #![allow(clippy::missing_panics_doc, reason = "a panic fails the calling test")]
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::fan_out::Transfer;
 use posthaste::{
     DueRecords, Keys, Lane, LaneLease, LeaseRequest, Outcome, ReadRequest, Record, RecordRef, RelayId, Scan,
     SettleRequest, Settlement, UpkeepRequest,
@@ -66,4 +68,14 @@ pub fn maintenance_request(
     limit: usize,
 ) -> UpkeepRequest {
     UpkeepRequest { relay, lease, keep_processed: keep, keep_keys: keep, keep_inbox: keep, limit }
+}
+
+/// A transfer of records into the branch of each destination.
+pub fn transfer_request(records: &[Record], destinations: &[&str]) -> Transfer {
+    let mut transfer = Transfer::default();
+    transfer.records = records.iter().cloned().map(Arc::new).collect();
+    transfer.records.sort_unstable_by_key(|record| record.position);
+    transfer.copies =
+        destinations.iter().map(|name| ((*name).to_owned(), transfer.records.clone())).collect();
+    transfer
 }

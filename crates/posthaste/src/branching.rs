@@ -15,11 +15,12 @@ use crate::wake::Waker;
 
 /// A store whose outbox can have branches.
 ///
-/// **Audience:** store authors. Return it from [`Store::fan_out`] and [`Admin::branching`].
+/// **Audience:** store authors. Return it from [`Store::fan_out`] and [`Admin::branching`]. Test it with
+/// `branching_conformance!` from `posthaste-testkit`.
 #[async_trait]
 pub trait Branching: Store + Admin {
     /// The branch of a destination: an ordinary outbox that one transaction can change together with this one. It does no
-    /// I/O, and the tables need not exist.
+    /// I/O, and the tables need not exist. It shares this store's connections.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if the branch can have no table.
@@ -35,7 +36,7 @@ pub trait Branching: Store + Admin {
 
     /// Moves messages into branches in one transaction, and returns how many it moved.
     ///
-    /// - It locks the messages first, skips those that are no longer pending, and deletes the others.
+    /// - It locks the messages first, skips those that are no longer pending, and deletes the others. It waits for no other row.
     /// - It inserts them into each of their branches in order of position, unless the branch has the id already.
     /// - A copy has no attempts or error, and has the header [`Transfer::POSITION_HEADER`]. All else is unchanged.
     /// - It runs its statements for a branch without messages too, so that a missing table or privilege is an error.

@@ -5,6 +5,7 @@ mod with_one_lane {
     posthaste_testkit::store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }
 
 mod with_8_lanes {
@@ -12,6 +13,7 @@ mod with_8_lanes {
     posthaste_testkit::store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }
 
 mod with_13_lanes {
@@ -19,4 +21,5 @@ mod with_13_lanes {
     posthaste_testkit::store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }

@@ -7,6 +7,7 @@ mod mysql_binary {
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }
 
 mod mysql_json {
@@ -16,6 +17,12 @@ mod mysql_json {
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+
+    mod slow {
+        use super::Fixture;
+
+        posthaste_testkit::branching_conformance!(Fixture);
+    }
 }
 
 mod mariadb_binary {
@@ -25,6 +32,12 @@ mod mariadb_binary {
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+
+    mod slow {
+        use super::Fixture;
+
+        posthaste_testkit::branching_conformance!(Fixture);
+    }
 }
 
 mod mariadb_json {
@@ -34,4 +47,5 @@ mod mariadb_json {
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }

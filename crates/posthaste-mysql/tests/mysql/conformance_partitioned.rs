@@ -7,6 +7,7 @@ mod mysql_partitioned {
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }
 
 mod mariadb_partitioned {
@@ -16,4 +17,5 @@ mod mariadb_partitioned {
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
+    posthaste_testkit::branching_conformance!(Fixture);
 }

@@ -7,6 +7,7 @@ use crate::support::PostgresFixture;
 store_conformance!(PostgresFixture);
 posthaste_testkit::fetch_conformance!(PostgresFixture);
 posthaste_testkit::operations_conformance!(PostgresFixture);
+posthaste_testkit::branching_conformance!(PostgresFixture);
 
 mod pooled {
     use posthaste_testkit::store_conformance;
@@ -16,4 +17,5 @@ mod pooled {
     store_conformance!(PooledFixture);
     posthaste_testkit::fetch_conformance!(PooledFixture);
     posthaste_testkit::operations_conformance!(PooledFixture);
+    posthaste_testkit::branching_conformance!(PooledFixture);
 }

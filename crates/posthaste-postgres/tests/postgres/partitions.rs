@@ -17,6 +17,12 @@ store_conformance!(PartitionedFixture);
 posthaste_testkit::fetch_conformance!(PartitionedFixture);
 posthaste_testkit::operations_conformance!(PartitionedFixture);
 
+mod slow {
+    use super::PartitionedFixture;
+
+    posthaste_testkit::branching_conformance!(PartitionedFixture);
+}
+
 const DAY: Duration = Duration::from_hours(24);
 
 async fn partitioned() -> Option<PostgresFixture> {

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 store_conformance!(SqliteFixture);
 posthaste_testkit::fetch_conformance!(SqliteFixture);
 posthaste_testkit::operations_conformance!(SqliteFixture);
+posthaste_testkit::branching_conformance!(SqliteFixture);
 
 /// With `REAL_TIME`, the store follows the system clock and `advance` has no effect.
 pub(crate) struct SqliteFixture<const REAL_TIME: bool = false> {

@@ -11,6 +11,7 @@ pub use self::teardown::after_test;
 pub use self::transaction::{TransactionRequest, spawn_transaction};
 pub use crate::requests::{
     lane_token, lease_request, maintenance_request, read_request, record_ref, settle_one, settle_request,
+    transfer_request,
 };
 pub use crate::wait::{eventually, retry_on, until};
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use posthaste::fan_out::Transfer;
 use posthaste::{ErrorKind, Key, MAX_NAME_CHARS, Message, MessageId, Record};
 
 use super::fixture::{Payloads, StoreFixture};
@@ -42,6 +43,13 @@ async fn check_bytes(f: &dyn StoreFixture, messages: &[Message]) {
     assert_eq!(labels(&read_all(f).await), ["before"], "the transaction stays usable");
 }
 
+/// The headers without the one that a copy in a branch gains.
+fn without_position(headers: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut headers = headers.clone();
+    headers.remove(Transfer::POSITION_HEADER);
+    headers
+}
+
 #[track_caller]
 fn check_record(record: &Record, message: &Message) {
     let name = message.event_type();
@@ -49,7 +57,7 @@ fn check_record(record: &Record, message: &Message) {
     assert_eq!(record.aggregate, Key::new(message.aggregate_type(), message.aggregate_id()), "{name}");
     assert_eq!(record.payload.as_ref(), message.payload_bytes(), "the payload of {name}");
     assert_eq!(record.content_type.as_deref(), message.content_type_str(), "the content type of {name}");
-    assert_eq!(&record.headers, message.headers(), "the headers of {name}");
+    assert_eq!(&without_position(&record.headers), message.headers(), "the headers of {name}");
     assert_eq!(record.idempotency_key.as_deref(), message.idempotency_key_str(), "the key of {name}");
     assert_eq!((record.attempts, record.held_back), (0, false), "{name} has no attempts");
 }
@@ -62,7 +70,7 @@ async fn check_details(f: &dyn StoreFixture, message: &Message) {
     assert_eq!(details.info.aggregate_id, message.aggregate_id(), "{name}");
     assert_eq!(details.payload.as_ref(), message.payload_bytes(), "the payload of {name}, shown");
     assert_eq!(details.content_type.as_deref(), message.content_type_str(), "{name}");
-    assert_eq!(&details.headers, message.headers(), "the headers of {name}, shown");
+    assert_eq!(&without_position(&details.headers), message.headers(), "the headers of {name}, shown");
     assert_eq!(details.idempotency_key.as_deref(), message.idempotency_key_str(), "{name}");
 }
 
@@ -203,7 +211,7 @@ pub async fn many_and_large_headers_come_out_as_they_went_in(f: &dyn StoreFixtur
         .fold(Message::new("many"), |message, n| message.header(format!("header-{n}"), format!("value {n}")));
     let large = Message::new("large").header("large", "é".repeat(32_000));
     check_round_trip(f, &[many, large]).await;
-    assert_eq!(find_now(f, "many").await.headers.len(), 200);
+    assert_eq!(without_position(&find_now(f, "many").await.headers).len(), 200);
 }
 
 pub async fn no_headers_are_an_empty_map(f: &dyn StoreFixture) {

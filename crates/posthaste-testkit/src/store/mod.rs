@@ -29,6 +29,7 @@
 
 pub mod admin;
 pub mod blocked;
+pub mod branching;
 pub mod content;
 pub mod destinations;
 pub mod due_runs;
@@ -53,6 +54,7 @@ pub mod settle;
 pub mod stats;
 mod suite;
 mod support;
+mod through_branch;
 pub mod together;
 pub mod upkeep;
 
@@ -60,3 +62,5 @@ pub use fixture::{FixtureTransaction, Payloads, StoreFixture};
 pub use memory::MemoryFixture;
 #[doc(hidden)]
 pub use suite::run;
+#[doc(hidden)]
+pub use through_branch::ThroughBranch;

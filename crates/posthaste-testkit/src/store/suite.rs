@@ -408,6 +408,47 @@ macro_rules! operations_conformance {
     };
 }
 
+/// Additional tests for a store that implements [`Branching`](posthaste::fan_out::Branching). Use it next to
+/// [`store_conformance!`], with the same fixture. It also repeats tests of content and order through a branch.
+#[macro_export]
+macro_rules! branching_conformance {
+    ($fixture:ty) => {
+        $crate::__store_tests! {
+            mod branching_conformance for $fixture;
+            branching from new {
+                a_copy_differs_only_in_its_position_header,
+                large_payloads_and_headers_keep_their_order_among_small_ones,
+                each_branch_gets_only_its_messages,
+                a_copy_has_no_attempts_or_error,
+                messages_that_are_no_longer_pending_are_skipped,
+                a_repeated_transfer_does_not_restore_a_deleted_copy,
+                a_branch_keeps_the_first_message_with_an_id,
+                concurrent_transfers_move_each_message_once_and_in_order,
+                an_open_transaction_delays_no_transfer_of_any_size,
+                a_missing_branch_fails_the_whole_transfer_even_if_it_is_empty,
+                a_registered_name_can_be_paused_and_stays_paused,
+                the_relays_of_a_branch_are_not_those_of_the_outbox,
+            }
+        }
+        $crate::__store_tests! {
+            mod through_branch for $crate::store::ThroughBranch<$fixture>;
+            content from new {
+                every_byte_value_comes_out_as_it_went_in,
+                an_empty_payload_is_not_a_tombstone,
+                json_is_not_rewritten,
+                strange_text_comes_out_as_it_went_in,
+                names_may_have_128_characters_of_any_size,
+                many_and_large_headers_come_out_as_they_went_in,
+            }
+            order from new {
+                interleaved_keys_keep_their_order_each,
+                order_is_that_of_enqueueing_not_of_ids,
+                keys_that_look_alike_are_different_keys,
+            }
+        }
+    };
+}
+
 /// The timeout of one test.
 const TIME_LIMIT: Duration = Duration::from_mins(2);
 

@@ -5,14 +5,17 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, TxOpts};
-use posthaste::{Admin, BoxError, Message, MessageId, Record, Relay, RelayId, State, Store, publish_fn};
+use posthaste::fan_out::Branches;
+use posthaste::{
+    Admin, BoxError, Destination, Message, MessageId, Record, Relay, RelayId, Route, State, Store, publish_fn,
+};
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_testkit::FaultProxy;
 use posthaste_testkit::helpers::until;
 use tokio::sync::mpsc;
 
 use super::{DedicatedServer, lease};
-use crate::support::{Fixture, Server, enqueue};
+use crate::support::{Fixture, Server, create_branch, enqueue};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 
@@ -21,12 +24,24 @@ struct Published(mpsc::UnboundedReceiver<Arc<Record>>);
 
 impl Published {
     fn by_relay_on(store: &MySqlStore) -> Self {
+        Self::start(store, false)
+    }
+
+    /// With `fans_out`, they are those of the second of two destinations.
+    fn start(store: &MySqlStore, fans_out: bool) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
         let publisher = publish_fn(move |record: Arc<Record>| {
             std::future::ready(sender.send(record).map_err(BoxError::from))
         });
-        let relay =
-            Relay::builder(Arc::new(store.clone())).publisher(publisher).idle_poll(Duration::from_millis(50));
+        let relay = Relay::builder(Arc::new(store.clone())).idle_poll(Duration::from_millis(50));
+        let relay = if fans_out {
+            relay
+                .destination(Destination::new("a", publish_fn(|_| async { Ok::<_, BoxError>(()) })))
+                .destination(Destination::new("b", publisher))
+                .route_by(Route::to_each(["a", "b"]))
+        } else {
+            relay.publisher(publisher)
+        };
         tokio::spawn(relay.build().unwrap().run_until(std::future::pending()));
         Self(receiver)
     }
@@ -60,7 +75,12 @@ async fn insert(conn: &mut Conn, payload: &str, headers: &str) -> MessageId {
 #[tokio::test]
 async fn json_larger_than_a_packet_is_delivered_whole_or_dead_lettered() {
     let server = DedicatedServer::start("json", &[]);
-    let mut conn = create(&server, "d").await;
+    check_large_json(&server, "plain", false).await;
+    check_large_json(&server, "fanned_out", true).await;
+}
+
+async fn check_large_json(server: &DedicatedServer, database: &str, fans_out: bool) {
+    let mut conn = create(server, database).await;
     let array = format!("[{}]", vec!["false"; 30_000].join(", "));
     let members = |count, value: &str| {
         let members: Vec<_> = (0..count).map(|n| format!(r#""k{n:05}": {value}"#)).collect();
@@ -82,17 +102,21 @@ async fn json_larger_than_a_packet_is_delivered_whole_or_dead_lettered() {
     }
     conn.query_drop("SET GLOBAL max_allowed_packet = 65536").await.unwrap();
 
-    let store = open(server.url("d"));
-    let mut published = Published::by_relay_on(&store);
+    let store = open(server.url(database));
+    if fans_out {
+        create_branch(&store, "a").await;
+        create_branch(&store, "b").await;
+    }
+    let mut published = Published::start(&store, fans_out);
     for (case, (payload, header)) in cases.iter().enumerate() {
         let record = published.next().await;
         assert!(record.payload.as_deref() == Some(payload.as_bytes()), "payload of case {case}");
         assert!(record.headers == [("h".to_owned(), (*header).to_owned())].into(), "headers of case {case}");
-        let shown = store.show(record.id).await.unwrap().unwrap();
+        let shown = Branches::new(Arc::new(store.clone())).show(record.id).await.unwrap().unwrap();
         assert!(shown.payload == record.payload && shown.headers == record.headers, "show of case {case}");
     }
     conn.query_drop("SET GLOBAL max_allowed_packet = DEFAULT").await.unwrap();
-    let dead = open(server.url("d")).show(unreadable).await.unwrap().unwrap().info;
+    let dead = open(server.url(database)).show(unreadable).await.unwrap().unwrap().info;
     assert_eq!(dead.state, State::Dead);
     assert!(dead.last_error.unwrap().contains("max_allowed_packet"));
 }
@@ -182,5 +206,37 @@ async fn a_scheduled_time_is_exact_in_the_repeated_autumn_hour() {
     let mut published = Published::by_relay_on(&store);
     for _ in 0..4 {
         assert!(published.next().await.held_back);
+    }
+}
+
+mod slow {
+    use super::*;
+    use crate::{fan_out, other_rows};
+
+    #[tokio::test]
+    async fn the_smallest_buffers_and_other_join_methods_affect_neither_locks_nor_moves() {
+        let server = DedicatedServer::start("buffers", &[]);
+        let mut conn = create(&server, "d").await;
+        let settings = "SET GLOBAL range_optimizer_max_mem_size = 1, GLOBAL sort_buffer_size = 32768, \
+             GLOBAL max_allowed_packet = 65536, GLOBAL optimizer_switch = 'batched_key_access=on,mrr_cost_based=off'";
+        conn.query_drop(settings).await.unwrap();
+        let store = open(server.url("d"));
+        other_rows::check(&store, &[1, 3, 50]).await;
+
+        let message =
+            |n: usize| Message::new("𝄞".repeat(128)).aggregate("t", 1).header("h", "x".repeat(2 * n));
+        let mut messages: Vec<_> = (0..500).map(message).collect();
+        messages.reverse();
+        for (packet, destination) in [("65536", "b"), ("DEFAULT", "c")] {
+            let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
+            store.outbox().enqueue_all(&mut tx, &messages).await.unwrap();
+            tx.commit().await.unwrap();
+            conn.query_drop(format!("SET GLOBAL max_allowed_packet = {packet}")).await.unwrap();
+            let store = open(server.url("d"));
+            assert_eq!(
+                fan_out::check_move(&store, &create_branch(&store, destination).await).await.len(),
+                500
+            );
+        }
     }
 }

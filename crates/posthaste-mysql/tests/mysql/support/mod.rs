@@ -16,6 +16,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mysql_async::prelude::{FromValue, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
+use posthaste::fan_out::{Branch, Branches};
 use posthaste::{
     Admin, BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Message, Outbox, Page,
     ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
@@ -271,6 +272,10 @@ impl Store for LaneScanning {
         self.0.set_idle(relay, idle).await
     }
 
+    fn fan_out(&self) -> Option<posthaste::fan_out::FanOutSupport> {
+        self.0.fan_out()
+    }
+
     async fn rung(&self) {
         self.0.rung().await;
     }
@@ -353,6 +358,13 @@ pub async fn enqueue(database: &Database, outbox: &Outbox, messages: &[Message])
     let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
     outbox.enqueue_all(&mut tx, messages).await.unwrap();
     tx.commit().await.unwrap();
+}
+
+/// Creates the branch of a destination.
+pub async fn create_branch(store: &MySqlStore, destination: &str) -> Branch {
+    let branches = Branches::new(Arc::new(store.clone()));
+    branches.create(destination).await.unwrap();
+    branches.open(destination).unwrap()
 }
 
 /// A derived table whose column `n` has the numbers below `count`, at most a million.
