@@ -21,6 +21,15 @@ macro_rules! on_every_database {
     (@one $module:ident $engine:ident $($file:ident::$test:ident)*) => {
         mod $module {
             $(#[test] fn $test() { super::$file::$test(&super::Db::new(super::Engine::$engine)); })*
+
+            crate::through_branches::repeat_through_branches!(
+                debezium_producers_notice_nothing,
+                unusual_rows_are_published_unchanged,
+                integer_ids_of_two_tables_stay_distinct,
+                other_outbox_layouts_keep_order_and_payloads,
+                debezium_trace_context_becomes_headers,
+                an_open_transaction_postpones_the_switch,
+            );
         }
     };
 }

@@ -3,21 +3,37 @@
 use crate::support::Fixture;
 use crate::{admin, bad_input, counts, crash, enqueue, outage_reports, relay, secrets, shared_table, ui};
 
+macro_rules! also_through_branches {
+    () => {
+        crate::through_branches::repeat_through_branches!(
+            every_message_field_round_trips,
+            absent_fields_are_null_and_a_tombstone_has_no_payload,
+            payloads_are_read_from_files_and_stdin_byte_for_byte,
+            ndjson_keeps_bytes_and_order,
+            a_delayed_message_waits,
+        );
+    };
+}
+
 macro_rules! on_every_database {
     ($($file:ident::$test:ident,)*) => {
         mod sqlite {
             $(#[test] fn $test() { super::$file::$test(&super::Fixture::new()); })*
+            also_through_branches!();
         }
         mod mysql {
             use crate::mysql_server::Kind;
             $(#[test] fn $test() { super::$file::$test(&super::Fixture::on_mysql(Kind::MySql)); })*
+            also_through_branches!();
         }
         mod mariadb {
             use crate::mysql_server::Kind;
             $(#[test] fn $test() { super::$file::$test(&super::Fixture::on_mysql(Kind::MariaDb)); })*
+            also_through_branches!();
         }
         mod postgres {
             $(#[test] fn $test() { super::Fixture::on_postgres().iter().for_each(super::$file::$test); })*
+            also_through_branches!();
         }
     };
 }

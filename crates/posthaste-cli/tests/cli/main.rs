@@ -54,6 +54,7 @@ mod service;
 mod shared_table;
 mod streams;
 mod support;
+mod through_branches;
 mod traces;
 mod ui;
 mod webhooks;

@@ -221,3 +221,9 @@ fn the_hint_for_an_oversized_packet_names_the_server_setting() {
         assert!(!result.stderr.contains("--max-payload-bytes"), "{}", result.stderr);
     }
 }
+
+crate::through_branches::repeat_through_branches!(
+    printed_migrations_create_the_same_tables,
+    a_velmie_table_is_upgraded_with_a_notice,
+    the_json_layout_refuses_other_payloads,
+);

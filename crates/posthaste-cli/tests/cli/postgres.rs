@@ -436,3 +436,8 @@ fn a_long_reader_postpones_a_drop() {
     drop(reader);
     assert_eq!(fixture.ok(&["partitions", "--once"]), "dropped old\n");
 }
+
+crate::through_branches::repeat_through_branches!(
+    a_producer_needs_only_minimal_privileges,
+    a_plain_insert_is_a_valid_message,
+);

@@ -1,5 +1,6 @@
 //! Helpers that create a database, run the binary on it, and wait for conditions.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write as _};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -19,6 +20,17 @@ use tokio::time::Instant;
 
 use crate::mysql_server::{Kind, TestDatabase};
 use crate::server::Schema;
+
+thread_local! {
+    static FANS_OUT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a test in which [`Fixture::drain`] uses a route with two destinations.
+pub(crate) fn through_branches(test: impl FnOnce()) {
+    FANS_OUT.set(true);
+    test();
+    FANS_OUT.set(false);
+}
 
 /// A temporary directory and a database: an SQLite file in it, a PostgreSQL schema or a MySQL database.
 pub(crate) struct Fixture {
@@ -140,7 +152,25 @@ impl Fixture {
 
     /// Publishes all ready messages and returns them, in order per key.
     pub(crate) fn drain(&self) -> Vec<Value> {
-        json_lines(&self.ok(&["relay", "--drain", "--quiet"]))
+        self.drain_at(&self.url())
+    }
+
+    /// Like `drain`, with another URL. Within [`through_branches`], it returns the messages of the second destination, and
+    /// checks that the first got as many.
+    pub(crate) fn drain_at(&self, url: &str) -> Vec<Value> {
+        if !FANS_OUT.get() {
+            return json_lines(&self.ok(&["relay", "--drain", "--quiet", "--database-url", url]));
+        }
+        self.ok(&["migrate", "--add-branch=a,b", "--database-url", url]);
+        let route = ["--route=*=a,b", "--set=destinations.a.to=null", "--set=destinations.b.to=stdout"];
+        let result = self.run(&[&["relay", "--drain", "--database-url", url][..], &route].concat());
+        let lines = json_lines(&result.stdout);
+        let summary = format!("published {} messages", 2 * lines.len());
+        assert!(result.code == 0 && result.stderr.contains(&summary), "{}", result.stderr);
+        // The relay retries a move that the database refuses, and may then succeed.
+        let mut errors = result.stderr.lines().filter(|line| line.contains("moving messages"));
+        assert!(errors.all(|line| line.contains("did not answer in time")), "{}", result.stderr);
+        lines
     }
 
     /// Like `drain`, sorted by event type, because messages without a key have no order.

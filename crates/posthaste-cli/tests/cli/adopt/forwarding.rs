@@ -186,3 +186,5 @@ fn text_that_sqlite_alone_can_store_is_published() {
     assert_eq!(fields.map(|name| &message[name]), ["a\0", "x\0y", "\0", "1.5"]);
     assert_eq!(message["headers"], json!({ "headers": "\u{fffd}" }));
 }
+
+crate::through_branches::repeat_through_branches!(text_that_sqlite_alone_can_store_is_published,);

@@ -2,9 +2,9 @@
 
 use super::{Db, Engine, postgres_sql};
 use crate::cluster::Cluster;
-use crate::support::{Fixture, json_lines};
+use crate::support::{Fixture, json_lines, through_branches};
 
-on_every_database!(unusual_rows_stop_neither_the_relay_nor_any_command);
+on_every_database!(unusual_rows_stop_neither_the_relay_nor_any_command, unusual_rows_pass_a_branch_unchanged);
 
 /// Assignments after which a message is still due.
 fn deliverable(engine: Engine) -> Vec<&'static str> {
@@ -63,19 +63,51 @@ fn undeliverable(engine: Engine) -> &'static [&'static str] {
     }
 }
 
-fn unusual_rows_stop_neither_the_relay_nor_any_command(db: &Db) {
-    let lenient = match db.engine {
+/// Statements after which a session accepts the assignments.
+fn lenient(engine: Engine) -> &'static str {
+    match engine {
         Engine::Sqlite => "PRAGMA ignore_check_constraints = 1;",
         Engine::Postgres => "",
         Engine::MySql => "SET sql_mode = 'ALLOW_INVALID_DATES';",
         Engine::MariaDb => "SET sql_mode = 'ALLOW_INVALID_DATES', check_constraint_checks = 0;",
+    }
+}
+
+/// Enqueues a message for each assignment.
+fn enqueue_with(db: &Db, assignments: &[&str]) {
+    db.enqueue(&crate::support::numbered_lines(assignments.len(), assignments.len()));
+    for (key, assignment) in assignments.iter().enumerate() {
+        db.sql(&format!(
+            "{} UPDATE outbox SET {assignment} WHERE aggregate_id = '{key}'",
+            lenient(db.engine)
+        ));
+    }
+}
+
+fn unusual_rows_pass_a_branch_unchanged(db: &Db) {
+    let mut due = deliverable(db.engine);
+    due.retain(|assignment| !assignment.contains("= 2147483647"));
+    enqueue_with(db, &due);
+    let drain = || {
+        let mut lines = db.drain();
+        lines.sort_by_key(|line| line["id"].to_string());
+        lines
     };
-    let due = deliverable(db.engine);
-    let all = [&due[..], undeliverable(db.engine)].concat();
-    db.enqueue(&crate::support::numbered_lines(all.len(), all.len()));
-    for (key, assignment) in all.iter().enumerate() {
+    let direct = drain();
+    assert_eq!(direct.len(), due.len());
+
+    let lenient = lenient(db.engine);
+    db.sql(&format!("{lenient} UPDATE outbox SET status = 0"));
+    for (key, assignment) in due.iter().enumerate().filter(|(_, it)| it.starts_with("next_attempt_at")) {
         db.sql(&format!("{lenient} UPDATE outbox SET {assignment} WHERE aggregate_id = '{key}'"));
     }
+    through_branches(|| assert_eq!(drain(), direct));
+}
+
+fn unusual_rows_stop_neither_the_relay_nor_any_command(db: &Db) {
+    let lenient = lenient(db.engine);
+    let due = deliverable(db.engine);
+    enqueue_with(db, &[&due[..], undeliverable(db.engine)].concat());
     db.ok(&["status", "--exact"]);
     db.ok(&["list"]);
     db.ok(&["purge", "--older-than", "1d", "--include-dead"]);
@@ -119,7 +151,10 @@ fn postgres_with_sql_ascii_delivers_text_that_is_not_utf8() {
     );
     let listed = json_lines(&ok(&["list", "--json"]));
     ok(&["show", listed[0]["id"].as_str().unwrap()]);
-    let published = json_lines(&ok(&["relay", "--drain"]));
+    let published = fixture.drain_at(&url);
+    assert_eq!(published[0]["headers"]["headers"], "{\"h\": \"a\u{fffd}\"}");
     assert_eq!(published[0]["event_type"], "a\u{fffd}");
     assert_eq!(published[0]["idempotency_key"], "0x61ff");
 }
+
+crate::through_branches::repeat_through_branches!(postgres_with_sql_ascii_delivers_text_that_is_not_utf8,);

@@ -75,3 +75,5 @@ fn postgres_attaching_a_partition_fails_no_insert() {
     assert_eq!(db.schema().sql("SELECT count(*) FROM {}.outbox_default"), "0");
     assert_eq!(db.drain().len(), inserted);
 }
+
+crate::through_branches::repeat_through_branches!(postgres_attaching_a_partition_fails_no_insert,);
