@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use posthaste::Error;
 use posthaste::fan_out::{Branch, Branching, Transfer};
+use posthaste::{Error, RelayInfo};
 
 use super::handle::PostgresStore;
+use crate::connection::Purpose;
 use crate::fan_out;
+use crate::ops::stats;
 
 #[async_trait]
 impl Branching for PostgresStore {
@@ -19,6 +21,11 @@ impl Branching for PostgresStore {
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {
         self.jobs().await?.leaser.register(names).await
+    }
+
+    async fn relays(&self) -> Result<Vec<RelayInfo>, Error> {
+        // The connection for other calls may be busy with a slow count.
+        stats::relays(self.table().await?, Purpose::Settle).await
     }
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {

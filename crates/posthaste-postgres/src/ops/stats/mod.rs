@@ -31,7 +31,7 @@ pub(crate) async fn stats(
     table.finish(session, OPERATION, visible)?;
     let max_rows = cap.map(|cap| i64::try_from(cap).unwrap_or(i64::MAX).saturating_add(1));
     let rows = count_messages(table, &sql, max_rows).await?;
-    let relays = query(table, &sql.relays, &[]).await?;
+    let relays = relays(table, Purpose::Other).await?;
     let destinations = query(table, &sql.destinations, &[]).await?;
     let row = rows.first().ok_or_else(|| table.error(OPERATION, Failure::no_row(OPERATION)))?;
     let get = |name: &str| count(row.get(name)) as u64;
@@ -41,10 +41,15 @@ pub(crate) async fn stats(
         oldest_ready_age: age_of_oldest(row),
         lanes_total: count(row.get("lanes")),
         lanes_leased: count(row.get("leased")),
-        relays: relays.iter().map(to_relay).collect(),
+        relays,
         destinations: destinations.iter().map(to_destination).collect(),
         ..message_counts(cap, unscheduled, scheduled, get("due"), get("dead"))
     })
+}
+
+pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayInfo>, Error> {
+    let rows = table.query(purpose, OPERATION, &Sql::new(table.name()).relays, &[]).await?;
+    Ok(rows.iter().map(to_relay).collect())
 }
 
 fn age_of_oldest(row: &Row) -> Option<Duration> {
