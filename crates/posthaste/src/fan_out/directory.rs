@@ -93,7 +93,7 @@ impl Identity {
         let names = names.iter().map(String::as_str).collect::<Vec<_>>().join(" or ");
         Some(format!(
             "set `--to-name NAME` (`RelayBuilder::publisher_name` in Rust), where NAME is the name that the relay's \
-             destination has in the routes: {names}"
+             destination had in the latest routes: {names}"
         ))
     }
 }

@@ -34,6 +34,7 @@
 
 mod branches;
 mod directory;
+mod mover;
 mod names;
 mod totals;
 
@@ -44,6 +45,7 @@ pub use self::branches::stranded_fix;
 pub(crate) use self::directory::Directory;
 #[doc(hidden)]
 pub use self::directory::Identity;
+pub(crate) use self::mover::{is_mover, is_mover_into, mover_id};
 pub(crate) use self::names::{AddressHash, COPIER, marked, marker};
 #[doc(hidden)]
 pub use self::names::{branch_table, is_branch_table};

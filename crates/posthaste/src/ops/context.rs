@@ -8,7 +8,7 @@ use super::finding::{Cause, Finding};
 use super::health::{Health, resume, unsettled};
 use super::time::clamp_time;
 use crate::admin::{Action, Entry};
-use crate::fan_out::{Branches, COPIER};
+use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
 
 /// Without a destination, the relay would consume the backlog by printing it.
@@ -54,6 +54,7 @@ pub(super) struct Context<'a> {
     routes: &'a [Route],
     /// The destinations that have a branch.
     branches: Vec<String>,
+    is_default_paused: bool,
     /// The headers of the messages for which they were loaded.
     headers: HashMap<MessageId, BTreeMap<String, String>>,
 }
@@ -66,6 +67,7 @@ impl<'a> Context<'a> {
         let is_default = |destination: &DestinationInfo| destination.name == DEFAULT_DESTINATION;
         let takes_all =
             stats.destinations.iter().any(|destination| is_default(destination) && destination.relays > 0);
+        let is_default_paused = stats.destinations.iter().any(|it| is_default(it) && it.paused_for.is_some());
         if !stats.relays.is_empty() {
             stats.destinations.retain(|destination| is_default(destination) == takes_all);
         }
@@ -76,6 +78,7 @@ impl<'a> Context<'a> {
             stats,
             routes,
             branches,
+            is_default_paused,
             headers: HashMap::new(),
         })
     }
@@ -97,10 +100,15 @@ impl<'a> Context<'a> {
     }
 
     fn no_relay(&self) -> Option<Finding> {
-        self.stats
-            .relays
-            .is_empty()
-            .then(|| Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY))
+        if !self.stats.relays.is_empty() {
+            return None;
+        }
+        if self.branches.is_empty() {
+            return Some(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
+        }
+        let summary = "No relay is running, or it waits for --to-name and says so in its log. Start one whose routes have every \
+                       destination that needs new messages.";
+        Some(Finding { cause: Cause::NoRelay, summary: summary.to_owned(), commands: Vec::new() })
     }
 
     /// The causes that are not about one message.
@@ -217,9 +225,26 @@ impl<'a> Context<'a> {
             let summary = format!("Destination {name} is paused.{caveat}");
             findings.push(Finding::new(Cause::Paused, summary, &resume(name)));
         }
+
+        let has_branch = self.branches.iter().any(|branch| branch == name);
+        let mut serving =
+            self.stats.relays.iter().filter(|relay| relay.destinations.iter().any(|it| it == name));
+        if self.is_default_paused && has_branch && serving.any(is_mover) {
+            let summary = format!(
+                "Destination {name} is paused as {DEFAULT_DESTINATION}, because its relay has no routes."
+            );
+            findings.push(Finding::new(Cause::Paused, summary, &resume(DEFAULT_DESTINATION)));
+        }
+
         if !self.stats.relays.is_empty() && destination.is_none_or(|destination| destination.relays == 0) {
             let summary = format!("No relay is serving destination {name}.{caveat}");
-            findings.push(Finding::new(Cause::NoRelay, summary, START_RELAY));
+            findings.push(if has_branch {
+                // A relay for this destination alone would take new messages away from the others.
+                let summary = format!("{summary} For the messages in its branch, {}.", stranded_fix(name));
+                Finding { cause: Cause::NoRelay, summary, commands: Vec::new() }
+            } else {
+                Finding::new(Cause::NoRelay, summary, START_RELAY)
+            });
         }
         findings
     }

@@ -9,8 +9,8 @@ use super::lag::lag;
 use super::time::clamp_time;
 use crate::fan_out::{COPIER, FanOutSupport, marked};
 use crate::{
-    Admin, Clock, DestinationInfo, DestinationReport, Error, Outage, RelayInfo, RelayReport, Stats,
-    StoredReport, SystemClock, UnsettledMessage,
+    Admin, Clock, DEFAULT_DESTINATION, DestinationInfo, DestinationReport, Error, Outage, RelayInfo,
+    RelayReport, Stats, StoredReport, SystemClock, UnsettledMessage,
 };
 
 /// The combined reports of the live relays. Names and reasons are untrusted text.
@@ -136,7 +136,8 @@ async fn unneeded(admin: &dyn Admin, stats: &Stats) -> Result<Vec<String>, Error
         } else {
             outbox.stats(Some(1)).await?
         };
-        if own.ready.count == 0 {
+        // No route leads to `default`. Its relays have given way, or publish under the name of their branch.
+        if own.ready.count == 0 || name == DEFAULT_DESTINATION {
             names.push(name.clone());
         }
     }

@@ -76,8 +76,13 @@ async fn without_routes(
     let single = Single::new(source.clone(), identity, &marked, blueprint.settings.on_dead);
     let mode = single.mode(&stats.relays);
     if let Some(obstacle) = single.obstacle(mode).await? {
-        return Ok(Layout::Wait(Wait::ForOperator(obstacle)));
+        let reason = match &blueprint.publisher_name {
+            Some(name) => format!("the outbox has no destination named {name}; {obstacle}"),
+            None => obstacle,
+        };
+        return Ok(Layout::Wait(Wait::ForOperator(reason)));
     }
+    single.check_rivals(&stats.relays).await?;
 
     // A drain is not complete until the other relays have moved the ready messages.
     let awaits_move = goal == Goal::Drain && stats.ready.count > 0;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::single::{Mode, Single, Verdict, mover_id};
+use super::single::{Mode, Single, Verdict};
 use crate::error::Error;
-use crate::fan_out::marked;
+use crate::fan_out::{marked, mover_id};
 use crate::store::RelayId;
 
 /// The state of the outbox for which a relay's parts were built. They are built again when it no longer holds.
@@ -35,9 +35,15 @@ impl Premise {
         self.single.as_ref().map(|(_, mode)| *mode)
     }
 
+    /// The branch into which a relay without routes moves every message, if it does.
+    pub(super) fn only_branch(&self) -> Option<&str> {
+        let (single, mode) = self.single.as_ref()?;
+        single.own_branch().filter(|_| *mode == Mode::ThroughBranch)
+    }
+
     /// A new id for the relay.
     pub(super) fn relay_id(&self) -> RelayId {
-        if self.mode() == Some(Mode::ThroughBranch) { mover_id() } else { RelayId::random() }
+        self.only_branch().map_or_else(RelayId::random, mover_id)
     }
 
     pub(super) fn is_outdated(&self) -> bool {

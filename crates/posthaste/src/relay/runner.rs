@@ -36,6 +36,13 @@ pub(super) fn run(
             let parts = handle.parts();
             let mut watch = StrandedWatch::new(&*blueprint.store, &parts, &handle);
             let span = parts[0].span();
+            if let Some(name) = parts[0].role.premise.only_branch() {
+                span.in_scope(|| {
+                    tracing::warn!(
+                        "this relay has no routes, so new messages go only to the branch of {name}"
+                    );
+                });
+            }
             tokio::select! {
                 biased;
                 result = run_parts(&parts, goal) => result?,

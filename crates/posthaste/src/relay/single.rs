@@ -3,26 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use super::settings::DeadPolicy;
 use crate::admin::RelayInfo;
 use crate::branching::Branching;
 use crate::error::Error;
-use crate::fan_out::{COPIER, Identity};
-use crate::store::RelayId;
-
-/// The id of a relay that only fills its own branch ends with zeros. Its lease is otherwise that of a relay with routes.
-const MOVER_ID_MASK: u128 = 0xffff_ffff;
-
-/// A new id for a relay in the mode [`Mode::ThroughBranch`].
-pub(super) fn mover_id() -> RelayId {
-    RelayId(Uuid::from_u128(RelayId::random().0.as_u128() & !MOVER_ID_MASK))
-}
-
-fn is_mover(relay: &RelayInfo) -> bool {
-    Uuid::parse_str(&relay.id).is_ok_and(|id| id.as_u128() & MOVER_ID_MASK == 0)
-}
+use crate::fan_out::{COPIER, Identity, is_mover, is_mover_into, stranded_fix};
 
 fn fills_branches(relay: &RelayInfo) -> bool {
     relay.destinations.iter().any(|name| name == COPIER)
@@ -95,6 +80,24 @@ impl Single {
             _ => self.backlog().await?,
         };
         Ok(cause.map(|cause| format!("{cause}, and this relay cannot tell which branch is its own; {fix}")))
+    }
+
+    /// Refuses a relay that was probably started only for the stranded messages of its branch. It would also take new messages
+    /// away from the destination of a running relay.
+    pub(super) async fn check_rivals(&self, relays: &[RelayInfo]) -> Result<(), Error> {
+        let Some(own) = self.own_branch() else { return Ok(()) };
+        let is_rival =
+            |relay: &&RelayInfo| relay.lease_left.is_some() && is_mover(relay) && !is_mover_into(relay, own);
+        match relays.iter().find(is_rival) {
+            Some(RelayInfo { name, .. }) if self.backlog().await?.is_some() => {
+                Err(Error::invalid_input(format!(
+                    "the relay {name} sends every message to another destination, and this relay would take some away from it; for \
+                 the messages in the branch of {own}, {}",
+                    stranded_fix(own)
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Describes the first branch with messages that a direct publish could overtake.

@@ -28,7 +28,7 @@ pub(super) async fn diagnose(
         match database.branches.identify_publisher(address.as_deref(), settings.publisher_name()).await {
             Ok(found) => identity = Some(found),
             Err(error) => {
-                findings.push(Finding::error(CHECK, "the branch of --to is unknown", error.to_string()));
+                return vec![Finding::error(CHECK, "the branch of --to is unknown", error.to_string())];
             }
         }
     }

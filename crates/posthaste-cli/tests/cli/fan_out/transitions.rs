@@ -119,8 +119,10 @@ fn a_relay_that_cannot_tell_its_branch_names_the_setting() {
 
     let drain = |url: &str, name| pair.fixture.run(&["relay", "--drain", "--to", url, "--to-name", name]);
     drain(&moved, "").failed_with(2, &["--to-name NAME", "a or b"]);
-    drain(&moved, "mistyped").failed_with(2, &["a or b"]);
+    drain(&moved, "mistyped").failed_with(2, &["no destination named mistyped", "a or b"]);
     drain(&pair.receiver.url("/a"), "b").failed_with(2, &["has the address of a"]);
+    let doctor = pair.fixture.run(&["doctor", "--to", &pair.receiver.url("/a"), "--to-name", "b"]).stdout;
+    assert!(doctor.contains("has the address of a") && !doctor.contains("cancel"), "{doctor}");
     pair.fixture.run(&pair.arguments("relay --to-name a")).failed_with(2, &["applies only to --to"]);
     assert_eq!(pair.receiver.received(), 0);
 
@@ -152,4 +154,31 @@ fn a_running_relay_reports_what_an_old_one_leaves_under_a_former_name() {
     new.process.wait_for_log("posthaste cancel --destination b");
     pair.ok("cancel --destination b --yes");
     new.until_metric(STRANDED_AT_B, 0.0);
+}
+
+#[test]
+fn the_advice_after_a_rollback_takes_nothing_from_the_first_destination() {
+    let pair = &Pair::new(Fixture::new());
+    fill_branches(pair);
+    let explain = |name| pair.fixture.ok(&["explain", "--state=ready", "--destination", name]);
+    assert!(!explain("b").contains("relay --to"));
+
+    let mut relay = HttpRelay::start(&pair.fixture, &["--to", &pair.receiver.url("/a"), "--lease", "5m"]);
+    relay.process.wait_for_log("new messages go only to the branch of a");
+    relay.until_ready();
+    let advice = explain("b");
+    assert!(advice.contains("define b beside") && !advice.contains("relay --to"), "{advice}");
+
+    pair.fixture.ok(&["pause", "default"]);
+    until("the relay has paused", || relay.readiness().1.to_string().contains("paused"));
+    send(pair, 20..40);
+    until("the pause is explained", || explain("a").contains("posthaste resume default"));
+    pair.fixture.ok(&["resume", "default"]);
+    await_messages(pair, "a", 40);
+
+    // Its lease stays valid.
+    relay.process.signal("KILL");
+    let alone = pair.fixture.run(&["relay", "--drain", "--to", &pair.receiver.url("/b")]);
+    alone.failed_with(2, &["would take some away", "define b beside"]);
+    assert_eq!(pair.counts(), [40, 0]);
 }
