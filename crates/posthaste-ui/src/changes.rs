@@ -64,7 +64,7 @@ impl Change {
         progress: &watch::Sender<Progress>,
     ) -> Result<String, Error> {
         match self {
-            Self::Repair(repair) if self.ends_backoff() && repair.limit == Some(0) => {
+            Self::Repair(repair) if self.ends_backoff() && repair.total_limit == Some(0) => {
                 Ok(format!("0 messages {}", repair.action.past_tense()))
             }
             Self::Repair(repair) => {

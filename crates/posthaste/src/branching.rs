@@ -1,12 +1,13 @@
 //! What a store provides for fan-out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 
 use crate::admin::{Admin, RelayInfo};
+use crate::diagnostics::Diagnose;
 use crate::error::{Error, ErrorKind};
 use crate::record::{Record, SOURCE_POSITION};
 use crate::store::Store;
@@ -25,6 +26,13 @@ pub trait Branching: Store + Admin {
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if the branch can have no table.
     fn branch(&self, destination: &str) -> Result<Branch, Error>;
+
+    /// The destinations whose branch is in the database's catalog. With the default, `None`, only the branches that the outbox
+    /// has recorded are found.
+    #[doc(hidden)]
+    async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
+        Ok(None)
+    }
 
     /// Makes these names known as destinations, as a relay's first lease does. Idempotent.
     async fn register(&self, names: &[String]) -> Result<(), Error>;
@@ -69,12 +77,31 @@ pub struct Branch {
     pub admin: Arc<dyn Admin>,
     /// Wakes the relays that use [`store`](Self::store).
     pub waker: Waker,
+    pub(crate) diagnostics: Option<Arc<dyn Diagnose>>,
 }
 
 impl Branch {
     /// Describes a branch, for implementations of [`Branching`].
     pub fn new(destination: &str, table: String, store: Arc<impl Store + Admin>, waker: Waker) -> Self {
-        Self { destination: destination.to_owned(), table, admin: store.clone(), store, waker }
+        Self {
+            destination: destination.to_owned(),
+            table,
+            admin: store.clone(),
+            store,
+            waker,
+            diagnostics: None,
+        }
+    }
+
+    /// Like [`new`](Self::new), for a store whose checks `posthaste doctor` runs on the branch too.
+    #[doc(hidden)]
+    pub fn with_diagnostics(
+        destination: &str,
+        table: String,
+        store: Arc<impl Store + Admin + Diagnose>,
+        waker: Waker,
+    ) -> Self {
+        Self { diagnostics: Some(store.clone()), ..Self::new(destination, table, store, waker) }
     }
 
     /// Names the branch in an error of its store, and adds the fix for a missing table or privilege.

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::admin::{Admin, Expiry};
 use crate::error::{Error, ErrorKind};
-use crate::fan_out::Branches;
+use crate::fan_out::{Table, Tables};
 use crate::internal::maintenance::{BATCH_DELAY, BATCH_ROWS, warn_about_locked_rows};
 use crate::store::{RelayId, Store, UpkeepRequest};
 
@@ -42,7 +42,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 #[must_use = "a cleaner does nothing until it is run"]
 pub struct Cleaner {
     store: Arc<dyn Store>,
-    admin: Arc<dyn Admin>,
+    tables: Arc<Tables>,
     settings: Settings,
 }
 
@@ -76,6 +76,26 @@ pub struct CleanerReport {
     pub yielded: bool,
 }
 
+/// The result of [`Cleaner::expire_copies`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ExpiredCopies {
+    /// What it deleted.
+    pub report: CleanerReport,
+    /// The first error.
+    pub error: Option<Error>,
+}
+
+impl ExpiredCopies {
+    /// Logs the error, for a caller whose own work has succeeded.
+    pub fn logged(self) -> CleanerReport {
+        if let Some(error) = self.error {
+            tracing::warn!(%error, "cannot delete expired copies");
+        }
+        self.report
+    }
+}
+
 impl Cleaner {
     /// Creates a cleaner that keeps messages for `retention` after they are settled, by the database's clock.
     pub fn new(store: Arc<impl Store + Admin>, retention: Duration) -> Self {
@@ -95,7 +115,7 @@ impl Cleaner {
             keep_inbox: None,
             lock_name: None,
         };
-        Self { store, admin: Arc::new(Branches::new(admin)), settings }
+        Self { store, tables: Arc::new(Tables::new(admin)), settings }
     }
 
     /// Sets the time from the end of one pass to the start of the next. Default: one hour.
@@ -192,20 +212,11 @@ impl Cleaner {
         mut on_pass: impl FnMut(&CleanerReport, Option<Error>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         self.settings.check()?;
-        let (mut stop, stopping, mut is_first) = (pin!(stop), AtomicBool::new(false), true);
+        let mut stop = pin!(stop);
+        let stopping = AtomicBool::new(false);
+        let mut is_first = true;
         loop {
-            let mut report = CleanerReport::default();
-            let result = {
-                let mut pass = pin!(self.pass(&mut report, &stopping));
-                tokio::select! {
-                    biased;
-                    () = &mut stop => {
-                        stopping.store(true, Ordering::Relaxed);
-                        timeout(STOP_TIMEOUT, pass).await.unwrap_or(Ok(()))
-                    }
-                    result = &mut pass => result,
-                }
-            };
+            let (report, result) = self.pass_until(&mut stop, &stopping).await;
             let error = match result {
                 Err(error) if is_first && !is_transient(error.kind()) => return Err(error),
                 result => result.err(),
@@ -225,19 +236,77 @@ impl Cleaner {
         }
     }
 
+    /// Runs one pass, unless `stop` ends it early. Returns what it deleted, also if it then failed.
+    #[doc(hidden)]
+    pub async fn run_pass(
+        &self,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(CleanerReport, Option<Error>), Error> {
+        self.settings.check()?;
+        let (report, result) = self.pass_until(stop, &AtomicBool::new(false)).await;
+        Ok((report, result.err()))
+    }
+
+    async fn pass_until(
+        &self,
+        stop: impl Future<Output = ()>,
+        stopping: &AtomicBool,
+    ) -> (CleanerReport, Result<(), Error>) {
+        let mut report = CleanerReport::default();
+        let result = {
+            let mut pass = pin!(self.pass(&mut report, stopping));
+            tokio::select! {
+                biased;
+                () = stop => {
+                    stopping.store(true, Ordering::Relaxed);
+                    timeout(STOP_TIMEOUT, pass).await.unwrap_or(Ok(()))
+                }
+                result = &mut pass => result,
+            }
+        };
+        (report, result)
+    }
+
+    /// Runs one pass on every table but the outbox's own, for a caller that cleans that one in another way.
+    #[doc(hidden)]
+    pub async fn expire_copies(&self, stopping: &AtomicBool) -> ExpiredCopies {
+        let mut report = CleanerReport::default();
+        let result = match self.tables.all().await {
+            Ok(tables) => self.clean_tables(&tables[1..], &mut report, stopping).await,
+            Err(error) => Err(error),
+        };
+        ExpiredCopies { report, error: result.err() }
+    }
+
     async fn pass(&self, report: &mut CleanerReport, stopping: &AtomicBool) -> Result<(), Error> {
-        self.delete_messages(false, report, stopping).await?;
-        if self.settings.include_dead {
-            self.delete_messages(true, report, stopping).await?;
-        }
+        self.clean_tables(&self.tables.all().await?, report, stopping).await?;
         if self.settings.keep_keys.or(self.settings.keep_inbox).is_some() {
             self.delete_keys_and_inbox_entries(report, stopping).await?;
         }
         Ok(())
     }
 
+    /// A table that fails does not keep the others from being cleaned. Returns the first error.
+    async fn clean_tables(
+        &self,
+        tables: &[Table],
+        report: &mut CleanerReport,
+        stopping: &AtomicBool,
+    ) -> Result<(), Error> {
+        let mut first = Ok(());
+        for table in tables {
+            let mut result = self.delete_messages(table, false, report, stopping).await;
+            if result.is_ok() && self.settings.include_dead {
+                result = self.delete_messages(table, true, report, stopping).await;
+            }
+            first = first.and(result);
+        }
+        first
+    }
+
     async fn delete_messages(
         &self,
+        table: &Table,
         dead: bool,
         report: &mut CleanerReport,
         stopping: &AtomicBool,
@@ -252,7 +321,7 @@ impl Cleaner {
             if expiry.limit == 0 || report.yielded || stopping.load(Ordering::Relaxed) {
                 return Ok(());
             }
-            let Some(batch) = self.admin.purge_expired(&expiry).await? else {
+            let Some(batch) = table.purge_expired(&expiry).await? else {
                 report.yielded = true;
                 return Ok(());
             };

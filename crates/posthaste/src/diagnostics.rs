@@ -23,11 +23,14 @@ pub trait Diagnose: Send + Sync + 'static {
 pub struct DiagnoseOptions {
     /// Transactions that have been open for longer cause a warning. Default: 1 minute.
     pub max_transaction_age: Duration,
+    /// Whether the server and the relays were checked already, with another table of the same outbox.
+    #[doc(hidden)]
+    pub is_further_table: bool,
 }
 
 impl Default for DiagnoseOptions {
     fn default() -> Self {
-        Self { max_transaction_age: Duration::from_mins(1) }
+        Self { max_transaction_age: Duration::from_mins(1), is_further_table: false }
     }
 }
 

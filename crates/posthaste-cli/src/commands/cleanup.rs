@@ -1,12 +1,12 @@
 //! `posthaste cleanup`: delete old messages periodically, without a relay.
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use posthaste::{Cleaner, CleanerReport};
+use serde_json::json;
 
 use super::CommandFuture;
-use super::periodic::{Schedule, Stopped, report};
+use super::periodic::{Pass, Schedule, Stopped};
 use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
 use crate::database::{Extras, Target};
@@ -50,15 +50,26 @@ SIGTERM or Ctrl-C, unless --once is given. It never deletes pending messages, or
 park their key. On MySQL it needs only SELECT and DELETE on the table. For a partitioned outbox, use \
 `posthaste partitions`.
 
+With --json, each line has: deleted, dead (how many of those), locked, limit_reached, postponed (another instance was \
+running) and error. With many outboxes it also has outbox. A run that cannot start has no counts.
+
 Examples:
   posthaste cleanup --retention 168h
   posthaste cleanup --retention 30d --include-dead --limit 100000 --once
   posthaste cleanup --retention 7d --check-every 10m --lock-name shop:cleanup";
 
+impl Args {
+    fn limit(&self) -> usize {
+        if self.limit == 0 { DEFAULT_LIMIT } else { self.limit }
+    }
+}
+
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         args.logs.start();
-        let work = async |outbox: &Outbox, stopped: &Stopped| clean(&outbox.target, &args, stopped).await;
+        let work = async |outbox: &Outbox, stopped: &Stopped, pass: &mut Pass| {
+            clean(&outbox.target, &args, stopped, pass).await
+        };
         args.schedule.run(outboxes, config, work).await
     })
 }
@@ -77,27 +88,32 @@ async fn cleaner(target: &Target, args: &Args) -> Result<Cleaner, Failure> {
     }
     let cleaner = Cleaner::from_parts(database.store, database.admin, args.retention)
         .include_dead(args.include_dead)
-        .limit(if args.limit == 0 { DEFAULT_LIMIT } else { args.limit });
+        .limit(args.limit());
     Ok(match &args.lock_name {
         Some(name) => cleaner.lock_name(name),
         None => cleaner,
     })
 }
 
-/// Runs one pass and prints its result. Returns whether no other instance was in the way.
-async fn clean(target: &Target, args: &Args, stopped: &Stopped) -> Result<bool, Failure> {
-    let (mut pass, is_once) = ((CleanerReport::default(), None), args.schedule.once);
-    let on_pass = |report: &CleanerReport, error| {
-        pass = (*report, error);
-        ControlFlow::Break(())
-    };
-    cleaner(target, args).await?.run_observed(async { *stopped.wait().await }, on_pass).await?;
-    let (CleanerReport { processed, dead, locked, yielded, .. }, error) = pass;
-    if processed + dead > 0 || (is_once && error.is_none() && !yielded) {
-        report(format_args!("deleted {} ({dead} dead)", messages(processed + dead)))?;
+/// Runs one pass. Returns whether no other instance was in the way.
+async fn clean(target: &Target, args: &Args, stopped: &Stopped, pass: &mut Pass) -> Result<bool, Failure> {
+    let is_once = args.schedule.once;
+    let (CleanerReport { processed, dead, locked, yielded, .. }, error) =
+        cleaner(target, args).await?.run_pass(async { *stopped.wait().await }).await?;
+
+    let deleted = processed + dead;
+    pass.fields = json!({
+        "deleted": deleted,
+        "dead": dead,
+        "locked": locked,
+        "limit_reached": deleted >= args.limit() as u64,
+        "postponed": yielded,
+    });
+    if deleted > 0 || (is_once && error.is_none() && !yielded) {
+        pass.lines.push(format!("deleted {} ({dead} dead)", messages(deleted)));
     }
     if locked > 0 {
-        report(skipped_as_locked(locked))?;
+        pass.lines.push(skipped_as_locked(locked));
     }
     match error {
         Some(error) => Err(error.into()),

@@ -17,7 +17,6 @@ use super::message::{InfoJson, key_text};
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
-use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, messages};
 use crate::scope::append_flags;
@@ -67,21 +66,20 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let (filter, limit) = (Filter::from(args.filter), args.limit.get());
         let mut other_conditions = filter.clone();
         let key = other_conditions.aggregate.take();
-        let open = async |outbox: &Outbox| {
-            let operations = args.timeout.operations(&filter::open(outbox, &filter).await?);
-            Ok::<_, Failure>(operations.with_routes(config.routing.relay_routes(&outbox.name)))
+        let operations = |outbox: &Outbox, database| {
+            args.timeout.operations(&database).with_routes(config.routing.relay_routes(&outbox.name))
         };
         let mut printer = Printer { output: Output::new(), json: args.json, config, has_printed: false };
         if filter.is_empty() {
-            let work = async |outbox: &Outbox| {
-                let operations = open(outbox).await?;
+            let work = async |outbox: &Outbox, database| {
+                let operations = operations(outbox, database);
                 let keys = operations.blocking_keys(limit).await?;
                 keys.timed_out.then(|| warn_incomplete(None));
                 note_omitted(keys.items.len(), keys.total, "keys");
                 Ok((keys, operations.explain_outbox().await?))
             };
             let (results, checked) =
-                batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+                filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
             for (outbox, (keys, findings)) in results {
                 printer.overview(outbox.as_deref(), keys, findings)?;
             }
@@ -89,8 +87,11 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             return checked;
         }
         let key = key.filter(|_| other_conditions.is_empty());
-        let work = async |outbox: &Outbox| explain(&open(outbox).await?, key.as_ref(), &filter, limit).await;
-        let (results, checked) = batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+        let work = async |outbox: &Outbox, database| {
+            explain(&operations(outbox, database), key.as_ref(), &filter, limit).await
+        };
+        let (results, checked) =
+            filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
         let mut explained = Vec::new();
         for (outbox, explanations) in results {
             // Most outboxes do not have the key.

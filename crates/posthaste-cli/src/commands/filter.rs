@@ -1,19 +1,24 @@
 //! The options that select messages, shared by every search and repair command.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use posthaste::ops::{Filter, Operations, StateFilter, parse_aggregate, parse_time};
 use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 
+use crate::config::Configuration;
 use crate::database::Database;
 use crate::durations::{self, OrForever};
 use crate::failure::{Failure, diagnostic, warn};
-use crate::outboxes::Outbox;
-use crate::scope;
+use crate::outboxes::batch::{self, Batch, Missing};
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::name_list;
 
 /// The id of the argument group, for rules such as `required_unless_present`.
 pub(super) const FILTER: &str = "filter";
+/// An error lists at most this many destinations.
+const MAX_LISTED: usize = 50;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Filter (a message must meet every condition)")]
@@ -105,23 +110,55 @@ fn time(text: &str) -> Result<SystemTime, Error> {
     parse_time(text, SystemClock.now()).inspect(|_| posthaste::internal::text::warn_about_months(text))
 }
 
-/// Opens an outbox for a search or a repair. The destination of a filter must have a branch, unless other outboxes may.
-pub(super) async fn open(outbox: &Outbox, filter: &Filter) -> Result<Database, Failure> {
-    let database = outbox.target.open().await?;
-    let Some(name) = &filter.destination else { return Ok(database) };
-    let branches = database.branches.list().await?;
-    if branches.contains(name) {
-        return Ok(database);
+/// Opens every outbox, and runs a search or prepares a repair in it. It fails if none has copies for the filter's destination.
+pub(super) async fn in_each_outbox<T>(
+    outboxes: &Outboxes,
+    config: &Configuration,
+    filter: &Filter,
+    work: impl AsyncFn(&Outbox, Database) -> Result<T, Failure>,
+) -> Result<Batch<T>, Failure> {
+    let lacking = match &filter.destination {
+        Some(name) => outboxes_without(name, outboxes, config).await?,
+        None => Vec::new(),
+    };
+    let work = async |outbox: &Outbox| {
+        if let Some(name) = filter.destination.as_ref().filter(|_| lacking.contains(&outbox.name)) {
+            warn(&no_branch(name));
+        }
+        work(outbox, outbox.target.open().await?).await
+    };
+    batch::run(outboxes, config, Missing::Report, work).await
+}
+
+fn no_branch(destination: &str) -> String {
+    format!("the destination {destination} has no branch")
+}
+
+/// The outboxes in which a destination has no branch. It fails if it is known to have none anywhere.
+async fn outboxes_without(
+    destination: &String,
+    outboxes: &Outboxes,
+    config: &Configuration,
+) -> Result<Vec<String>, Failure> {
+    let names = async |outbox: &Outbox| {
+        let tables = outbox.target.open().await?.tables().readable().await?;
+        Ok(tables.iter().filter_map(|table| table.destination().map(str::to_owned)).collect::<Vec<_>>())
+    };
+    let batch = batch::run(outboxes, config, Missing::Report, names).await?;
+    let is_complete = batch.check().is_ok();
+    let results = batch.into_results();
+    let known: BTreeSet<_> = results.iter().flat_map(|(_, names)| names).collect();
+    if is_complete && !known.contains(destination) {
+        let choices = if known.is_empty() {
+            "--destination is for fan-out".to_owned()
+        } else {
+            format!("these have one: {}", name_list(&Vec::from_iter(known), MAX_LISTED))
+        };
+        return Err(Failure::bad_input(no_branch(destination))
+            .hint(format!("{choices}; select other messages with --event-type")));
     }
-    let text = format!("the destination {name} has no branch");
-    if scope::name().is_some() {
-        warn(&text);
-        return Ok(database);
-    }
-    Err(Failure::bad_input(text).hint(match branches.as_slice() {
-        [] => "--destination is for fan-out; select other messages with --event-type".to_owned(),
-        _ => format!("these have one: {}; select other messages with --event-type", branches.join(", ")),
-    }))
+    let lacking = results.into_iter().filter(|(_, names)| !names.contains(destination));
+    Ok(lacking.filter_map(|(outbox, _)| outbox).collect())
 }
 
 /// The time limit of a search.

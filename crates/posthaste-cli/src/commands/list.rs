@@ -15,7 +15,7 @@ use super::message::{self, InfoJson};
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
-use crate::outboxes::batch::{self, Labelled, Missing};
+use crate::outboxes::batch::Labelled;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, timestamp};
 
@@ -71,28 +71,26 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     Box::pin(async move {
         let Args { limit, newest_first, after, group_by, json, timeout, filter } = args;
         let (filter, limit) = (Filter::from(filter), limit.get());
-        let open = async |outbox: &Outbox| {
-            Ok::<_, Failure>(timeout.operations(&filter::open(outbox, &filter).await?))
-        };
         if group_by.is_some() {
-            let work = async |outbox: &Outbox| {
-                let groups = open(outbox).await?.dead_letters(&filter, limit).await?;
+            let work = async |_: &Outbox, database| {
+                let groups = timeout.operations(&database).dead_letters(&filter, limit).await?;
                 groups.timed_out.then(|| warn_incomplete(None));
                 Ok(groups)
             };
-            let (groups, checked) = batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+            let (groups, checked) =
+                filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
             return checked.and(print_groups(&groups, limit, json));
         }
         let after = After::for_set(after, outboxes.is_many())?;
-        let work = async |outbox: &Outbox| {
+        let work = async |outbox: &Outbox, database| {
             let Some(cursor) = after.cursor(&outbox.name) else { return Ok(None) };
             let mut search = Search::new(filter.clone());
             (search.limit, search.newest_first, search.after) = (limit, newest_first, cursor.cloned());
-            let page = open(outbox).await?.search(&search).await?;
+            let page = timeout.operations(&database).search(&search).await?;
             page.timed_out.then(|| warn_incomplete(page.suggested_index));
             Ok(Some(page))
         };
-        let (pages, checked) = batch::run(outboxes, config, Missing::Report, work).await?.finish(config);
+        let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
         let pages: Vec<_> = pages.into_iter().filter_map(|(name, page)| Some((name, page?))).collect();
         checked.and(print_page(&after.merge(&pages, limit, newest_first), json))
     })

@@ -266,7 +266,11 @@ async fn check(target: &Target, additions: &[String], branches: Option<&Wanted>)
 async fn dry_run(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
     let mut lines = plan::preview(target, additions).await?;
     if let Some(branches) = branches {
+        if let Ok(database) = target.open_unchecked() {
+            branches::check_leftovers(&database).await?;
+        }
         lines.extend(branches.pending(target, "would create").await?);
+        lines.extend(branches.inherited(target).await?);
     }
     if lines.is_empty() {
         report(&lines)?;
@@ -279,6 +283,7 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
     if !schema.inbox_only {
+        branches::check_leftovers(&database).await?;
         print_adoption_changes(&target.table, &plan::adoption_changes(&database).await?);
     }
     let automatic = if schema.inbox_only { Vec::new() } else { AUTOMATIC.map(str::to_owned).to_vec() };
@@ -289,11 +294,11 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
     };
-    let mut lines =
-        [describe("applied", &applied), add(&*database.admin, additions, &missing).await?].concat();
+    let mut lines = describe("applied", &applied);
     if let Some(branches) = branches {
-        lines.extend(branches.apply(&database, additions).await?);
+        lines.extend(branches.apply(&database).await?);
     }
+    lines.extend(add(&*database.admin, additions, &missing).await?);
     if lines.is_empty() && !schema.inbox_only {
         lines.extend(plan::warn_of_missing_tables(&database).await);
     }

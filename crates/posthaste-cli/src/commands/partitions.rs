@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
+use posthaste::CleanerReport;
 use posthaste_postgres::PartitionReport;
+use serde_json::json;
 
 use super::CommandFuture;
-use super::periodic::{Schedule, Stopped, report};
+use super::periodic::{Pass, Schedule, Stopped};
+use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
 use crate::database::{PartitionRequest, Period, Target};
 use crate::durations::{self, OrForever};
 use crate::failure::{Failure, diagnostic, warn};
 use crate::logging::LogArgs;
 use crate::outboxes::{Outbox, Outboxes};
+use crate::output::messages;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -59,6 +63,11 @@ retried a minute later; --once exits with 1 instead. MySQL drops expired partiti
 TABLES, and keeps them all if any contains a pending message. It also postpones creating partitions while \
 the last one, pmax, holds more than 10,000 rows or 16 MiB, unless --allow-blocking is given.
 
+The copies that an outbox keeps for several destinations are not partitioned. They are deleted after the same retention.
+
+With --json, each line has: created[], dropped[], kept[], postponed[], deleted (copies), dead (how many of those), locked, \
+skipped (the reason, or null) and error. With many outboxes it also has outbox.
+
 Examples:
   posthaste partitions
   posthaste partitions --lookahead 60d --retention 30d --once
@@ -73,9 +82,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     Box::pin(async move {
         args.logs.start();
         // Cancelling is safe, because each change is atomic.
-        let work = async |outbox: &Outbox, stopped: &Stopped| {
+        let work = async |outbox: &Outbox, stopped: &Stopped, pass: &mut Pass| {
             tokio::select! {
-                result = maintain(&outbox.target, &args, outboxes.is_many()) => result,
+                result = maintain(&outbox.target, &args, outboxes.is_many(), pass) => result,
                 () = stopped.wait() => Ok(true),
             }
         };
@@ -83,13 +92,21 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     })
 }
 
-/// Maintains the partitions and prints the changes. Returns whether none was postponed.
-async fn maintain(target: &Target, args: &Args, is_one_of_many: bool) -> Result<bool, Failure> {
-    let skip = |failure: Failure| {
-        is_one_of_many
-            .then(|| diagnostic("note", &format!("skipped: {}", failure.text())))
-            .map(|()| true)
-            .ok_or(failure)
+/// Maintains the partitions. Returns whether no change was postponed.
+async fn maintain(
+    target: &Target,
+    args: &Args,
+    is_one_of_many: bool,
+    pass: &mut Pass,
+) -> Result<bool, Failure> {
+    describe(&PartitionReport::default(), &CleanerReport::default(), pass);
+    let mut skip = |failure: Failure| {
+        if !is_one_of_many {
+            return Err(failure);
+        }
+        diagnostic("note", &format!("skipped: {}", failure.text()));
+        pass.fields["skipped"] = json!(failure.text());
+        Ok(true)
     };
     let Some(extras) = target.open().await?.extras else {
         return skip(Failure::bad_input("this kind of database has no partitions").hint(
@@ -114,8 +131,21 @@ async fn maintain(target: &Target, args: &Args, is_one_of_many: bool) -> Result<
         lock_name: args.lock_name.clone(),
         allow_blocking: args.allow_blocking,
     };
-    let changes = extras.maintain_partitions(&request).await?;
-    print(&changes, args.schedule.once)?;
+    let (mut changes, copies) = extras.maintain_partitions(&request).await?;
+    if copies.report.yielded {
+        changes.postponed.push("deleting expired copies".to_owned());
+    }
+    describe(&changes, &copies.report, pass);
+    if let Some(error) = copies.error {
+        if args.schedule.once {
+            return Err(error.into());
+        }
+        // The command must go on creating partitions.
+        warn(&format!("cannot delete expired copies: {error}"));
+    }
+    if args.schedule.once && pass.lines.is_empty() {
+        pass.lines.push("nothing to do".to_owned());
+    }
     if args.schedule.once && !changes.postponed.is_empty() {
         return Err(postponed(&changes));
     }
@@ -125,7 +155,10 @@ async fn maintain(target: &Target, args: &Args, is_one_of_many: bool) -> Result<
     Ok(changes.postponed.is_empty())
 }
 
-fn print(changes: &PartitionReport, is_once: bool) -> std::io::Result<()> {
+fn describe(changes: &PartitionReport, copies: &CleanerReport, pass: &mut Pass) {
+    let deleted = copies.processed + copies.dead;
+    pass.fields =
+        json!({ "deleted": deleted, "dead": copies.dead, "locked": copies.locked, "skipped": null });
     let parts = [
         ("created", &changes.created, ""),
         ("dropped", &changes.dropped, ""),
@@ -133,12 +166,19 @@ fn print(changes: &PartitionReport, is_once: bool) -> std::io::Result<()> {
         ("postponed", &changes.postponed, ""),
     ];
     for (verb, names, reason) in parts {
-        names.iter().try_for_each(|name| report(format_args!("{verb} {name}{reason}")))?;
+        pass.fields[verb] = json!(names);
+        pass.lines.extend(names.iter().map(|name| format!("{verb} {name}{reason}")));
     }
-    if is_once && *changes == PartitionReport::default() {
-        report("nothing to do")?;
+    if deleted > 0 {
+        pass.lines.push(format!(
+            "deleted {} ({} dead) from tables without partitions",
+            messages(deleted),
+            copies.dead
+        ));
     }
-    Ok(())
+    if copies.locked > 0 {
+        pass.lines.push(skipped_as_locked(copies.locked));
+    }
 }
 
 fn needs_blocking(report: &PartitionReport) -> bool {

@@ -6,6 +6,8 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
+use posthaste_connect::redact;
+use serde_json::{Value, json};
 use tokio::sync::{Mutex, SetOnce};
 use tokio::time::timeout;
 
@@ -16,7 +18,8 @@ use crate::failure::{Failure, outbox_prefix, warn};
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::select::AllOutboxes;
 use crate::outboxes::{Outbox, Outboxes};
-use crate::output::print_line;
+use crate::output::{Output, print_line};
+use crate::scope;
 use crate::shutdown::StopRequests;
 
 /// The longest delay before a run that failed or was postponed is repeated.
@@ -33,6 +36,10 @@ pub(crate) struct Schedule {
     #[arg(allow_hyphen_values = true)]
     check_every: Duration,
 
+    /// Print one JSON object per run and outbox, each on a line
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     pub(crate) outboxes: AllOutboxes,
 }
@@ -41,13 +48,13 @@ pub(crate) struct Schedule {
 pub(super) type Stopped = SetOnce<()>;
 
 impl Schedule {
-    /// `work` returns whether it is done until the next interval. A failure of the first run ends the command, unless it
-    /// is that of one outbox among many. Each run searches for outboxes again.
+    /// `work` fills in the result, and returns whether it is done until the next interval. A failure of the first run
+    /// ends the command, unless it is that of one outbox among many. Each run searches for outboxes again.
     pub(super) async fn run(
         &self,
         outboxes: &Outboxes,
         config: &Configuration,
-        work: impl AsyncFn(&Outbox, &Stopped) -> Result<bool, Failure>,
+        work: impl AsyncFn(&Outbox, &Stopped, &mut Pass) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
         let (mut requests, stopped) = (StopRequests::listen()?, Stopped::new());
         let locks = RefCell::new(BTreeMap::<String, Rc<Mutex<()>>>::new());
@@ -61,7 +68,13 @@ impl Schedule {
                 is_mysql.then(|| locks.borrow_mut().entry(outbox.target.table.clone()).or_default().clone());
             let lock = shared.unwrap_or_default();
             let _guard = lock.lock().await;
-            if stopped.initialized() { Ok(true) } else { work(outbox, &stopped).await }
+            if stopped.initialized() {
+                return Ok(true);
+            }
+            let mut pass = Pass { lines: Vec::new(), fields: json!({}) };
+            let result = work(outbox, &stopped, &mut pass).await;
+            pass.print(self.json, result.as_ref().err())?;
+            result
         };
         let runs = async {
             let mut is_first = true;
@@ -97,7 +110,24 @@ impl Schedule {
     }
 }
 
-/// Prints a line about the current outbox.
-pub(super) fn report(text: impl std::fmt::Display) -> std::io::Result<()> {
-    print_line(format_args!("{}{text}", outbox_prefix()))
+/// The result of one run on one outbox, in both of its forms.
+pub(super) struct Pass {
+    pub(super) lines: Vec<String>,
+    /// A JSON object.
+    pub(super) fields: Value,
+}
+
+impl Pass {
+    fn print(mut self, json: bool, failure: Option<&Failure>) -> std::io::Result<()> {
+        if !json {
+            return self
+                .lines
+                .iter()
+                .try_for_each(|line| print_line(format_args!("{}{line}", outbox_prefix())));
+        }
+        self.fields["error"] = json!(failure.map(|failure| redact(&failure.text())));
+        let mut output = Output::new();
+        output.json_of(scope::name().as_deref(), &self.fields)?;
+        output.finish()
+    }
 }

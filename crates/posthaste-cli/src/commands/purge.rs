@@ -25,7 +25,7 @@ pub(crate) struct Args {
     #[arg(long)]
     include_dead: bool,
 
-    /// Maximum number of messages to delete in each outbox
+    /// Maximum number of messages to delete in each outbox, the oldest that match. Each copy of a message counts
     #[arg(long, value_name = "N", default_value = "10000", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     limit: NonZeroUsize,
@@ -50,8 +50,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     Box::pin(async move {
         let Args { older_than, include_dead, limit, options, filter } = args;
         let mut repair = Repair::new(Action::Purge, filter.into());
-        (repair.older_than, repair.include_dead, repair.limit) =
-            (older_than, include_dead, Some(limit.get()));
+        repair.older_than = older_than;
+        repair.include_dead = include_dead;
+        repair.total_limit = Some(limit.get());
         repair::execute(outboxes, &repair, &options, config).await
     })
 }

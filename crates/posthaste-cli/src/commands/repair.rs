@@ -23,7 +23,7 @@ use crate::confirm;
 use crate::database::Database;
 use crate::failure::{Failure, note, warn};
 use crate::numbers::at_least_one;
-use crate::outboxes::batch::{self, Batch, Missing};
+use crate::outboxes::batch::Batch;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Style, Table, messages, outbox_count};
 use crate::scope;
@@ -88,10 +88,9 @@ pub(super) async fn execute(
     options: &Options,
     config: &Configuration,
 ) -> Result<(), Failure> {
-    let work =
-        async |outbox: &Outbox| prepare(filter::open(outbox, &repair.filter).await?, repair, options).await;
-    let (mut jobs, is_many) =
-        (batch::run(outboxes, config, Missing::Report, work).await?, outboxes.is_many());
+    let work = async |_: &Outbox, database| prepare(database, repair, options).await;
+    let mut jobs = filter::in_each_outbox(outboxes, config, &repair.filter, work).await?;
+    let is_many = outboxes.is_many();
     jobs.print_failures("error", config);
     let mut unknown = Vec::new();
     if is_many {
@@ -125,7 +124,8 @@ pub(super) async fn execute(
 }
 
 async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) -> Result<Job<'a>, Failure> {
-    if let (Action::Purge, Some(older_than), Some(limit)) = (repair.action, repair.older_than, repair.limit)
+    if let (Action::Purge, Some(older_than), Some(limit)) =
+        (repair.action, repair.older_than, repair.total_limit)
         && repair.filter.is_empty()
         && !options.needs_count()
     {

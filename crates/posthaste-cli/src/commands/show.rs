@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use posthaste::fan_out::Transfer;
 use posthaste::ops::{Entry, Search};
 use posthaste::{MessageDetails, State};
 use serde::Serialize;
@@ -13,7 +12,6 @@ use super::message::{InfoJson, key_text, remark, state_style};
 use crate::config::Configuration;
 use crate::database::Database;
 use crate::failure::Failure;
-use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, PayloadFields, Style, Table, name_list, timestamp};
 
@@ -53,10 +51,11 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         }
         // A recent message is the most likely to be wanted, and a scan may time out.
         search.newest_first = true;
-        let work = async |outbox: &Outbox| {
-            let (database, mut search) = (filter::open(outbox, &search.filter).await?, search.clone());
+        let work = async |_: &Outbox, database: Database| {
+            let mut search = search.clone();
+            let tables = database.tables().readable().await?;
             // This suffices to find a second message.
-            search.limit = database.branches.list().await?.len() + 2;
+            search.limit = tables.len() + 1;
             let page = args.timeout.operations(&database).search(&search).await?;
             page.timed_out.then(|| warn_incomplete(page.suggested_index));
             let mut copies = BTreeMap::<_, Vec<_>>::new();
@@ -67,7 +66,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             }
             Ok(messages)
         };
-        let batch = batch::run(outboxes, config, Missing::Report, work).await?;
+        let batch = filter::in_each_outbox(outboxes, config, &search.filter, work).await?;
         batch.print_failures("warning", config);
         let (checked, mut results) = (batch.check(), batch.into_results());
         let is_searched = !results.is_empty();
@@ -120,12 +119,14 @@ impl Message {
             State::Processed => 3,
         };
         let Some(Entry { info, destination, .. }) = copies.iter().min_by_key(rank) else { return Ok(None) };
-        let admin = match destination {
-            Some(name) => database.branches.open(name)?.admin,
-            None => database.admin.clone(),
+        let tables = database.tables().readable().await?;
+        // A message can have moved out of the outbox's own table meanwhile.
+        let details = match tables.iter().skip(1).find(|table| table.destination() == destination.as_deref())
+        {
+            Some(table) => table.show(info.id).await?,
+            None => database.admin.show(info.id).await?,
         };
-        let Some(mut details) = admin.show(info.id).await? else { return Ok(None) };
-        details.headers.remove(Transfer::POSITION_HEADER);
+        let Some(details) = details else { return Ok(None) };
         copies.retain(|entry| entry.destination.is_some());
         Ok(Some(Self { details, copies }))
     }

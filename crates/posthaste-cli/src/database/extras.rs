@@ -1,8 +1,10 @@
 //! Operations that only PostgreSQL and MySQL support.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use posthaste::dialect::ExpiredCopies;
 use posthaste::dialect::checks::Routine;
 use posthaste::{Error, ErrorKind, Migration};
 use posthaste_mysql::{self as mysql, MySqlStore};
@@ -45,7 +47,7 @@ impl Extras {
     pub(crate) async fn maintain_partitions(
         &self,
         request: &PartitionRequest,
-    ) -> Result<PartitionReport, Error> {
+    ) -> Result<(PartitionReport, ExpiredCopies), Error> {
         match self {
             Self::Postgres(store) => maintain_postgres(store, request).await,
             Self::MySql(store) => maintain_mysql(store, request).await,
@@ -93,7 +95,7 @@ pub(crate) struct PartitionRequest {
 async fn maintain_postgres(
     store: &PostgresStore,
     request: &PartitionRequest,
-) -> Result<PartitionReport, Error> {
+) -> Result<(PartitionReport, ExpiredCopies), Error> {
     if request.lock_name.is_some() {
         let text = "--lock-name is for MySQL; on PostgreSQL the lock is derived from the table name";
         return Err(Error::new(ErrorKind::InvalidInput, text));
@@ -104,10 +106,13 @@ async fn maintain_postgres(
     let mut plan = postgres::PartitionPlan::new(request.period.postgres()).include_dead(request.include_dead);
     plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
     plan.retention = request.retention.map_or(plan.retention, |retention| retention.0);
-    store.maintain_partitions(&plan).await
+    store.maintain_tables(&plan, &AtomicBool::new(false)).await
 }
 
-async fn maintain_mysql(store: &MySqlStore, request: &PartitionRequest) -> Result<PartitionReport, Error> {
+async fn maintain_mysql(
+    store: &MySqlStore,
+    request: &PartitionRequest,
+) -> Result<(PartitionReport, ExpiredCopies), Error> {
     let mut plan = mysql::PartitionPlan::new(request.period.mysql());
     plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
     plan.retention = request.retention.map_or(plan.retention, |retention| retention.0);
@@ -115,14 +120,14 @@ async fn maintain_mysql(store: &MySqlStore, request: &PartitionRequest) -> Resul
     plan.allow_blocking = request.allow_blocking;
     // Wait for another maintainer: its plan may differ from this one.
     let deadline = Instant::now() + Duration::from_mins(1);
-    let mut report = store.maintain_partitions(&plan).await?;
+    let (mut report, mut copies) = store.maintain_tables(&plan).await?;
     while !report.ours && Instant::now() < deadline {
         sleep(Duration::from_millis(200)).await;
-        report = store.maintain_partitions(&plan).await?;
+        (report, copies) = store.maintain_tables(&plan).await?;
     }
     let mysql::PartitionReport { ours: lock_acquired, created, dropped, kept, mut postponed } = report;
     if !lock_acquired {
         postponed.push("everything".to_owned());
     }
-    Ok(PartitionReport { created, dropped, kept, postponed })
+    Ok((PartitionReport { created, dropped, kept, postponed }, copies))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::fan_out::Branches;
+use posthaste::fan_out::{Branches, Tables};
 use posthaste::{
     Admin, Diagnose, DueRecords, Error, ErrorKind, Keys, Lane, ReadRequest, RelayId, Scan, Store,
 };
@@ -39,6 +39,11 @@ impl Database {
             store,
             extras,
         }
+    }
+
+    /// The tables that make up the outbox.
+    pub(crate) fn tables(&self) -> &Tables {
+        self.branches.tables()
     }
 
     /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.

@@ -51,6 +51,10 @@ impl Cleanup {
         self
     }
 
+    pub(crate) fn effective_limit(&self) -> usize {
+        if self.limit == 0 { DEFAULT_LIMIT } else { self.limit }
+    }
+
     /// Sets whether to delete dead letters too.
     pub fn include_dead(mut self, on: bool) -> Self {
         self.include_dead = on;
@@ -95,7 +99,7 @@ pub(crate) async fn run(
     let is_locked = take_lock(&mut session, &name).await.map_err(error)?;
     let (mut processed, mut dead) = (Deleted::default(), Deleted::default());
     if is_locked {
-        let limit = if cleanup.limit == 0 { DEFAULT_LIMIT } else { cleanup.limit };
+        let limit = cleanup.effective_limit();
         if !only_dead {
             processed = deleter.purge_all(PROCESSED, cleanup.retention, limit).await?;
         }

@@ -1,5 +1,6 @@
 //! The interface for fan-out.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -24,7 +25,11 @@ impl Branching for MySqlStore {
             jobs.table.connections.start_sharing();
             Ok(Self::in_pool(options, &jobs.pool)?.0)
         })?);
-        Ok(Branch::new(destination, table, Arc::new(store.clone()), store.waker().clone()))
+        Ok(Branch::with_diagnostics(destination, table, Arc::new(store.clone()), store.waker().clone()))
+    }
+
+    async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
+        fan_out::existing(&self.0.table).await.map(Some)
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use posthaste::dialect::ExpiredCopies;
 use posthaste::dialect::checks::Routine;
 use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
 use posthaste::internal::schema::INBOX;
-use posthaste::{Error, Inbox, Migration, Outbox, Waker};
+use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 
 use crate::maintenance::cleanup::{self, Cleanup, CleanupReport};
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
@@ -184,7 +186,8 @@ impl MySqlStore {
     /// deletes pending messages or dead letters that park a key. Only one instance runs at a time. Locked rows are
     /// skipped, with a warning in the log.
     ///
-    /// Requires SELECT and DELETE on the outbox.
+    /// Requires SELECT and DELETE on the outbox and its branches, and SELECT on its table of destinations to find them all.
+    /// A failure in a branch is only logged.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the retention is zero or the lock name is not
@@ -193,9 +196,18 @@ impl MySqlStore {
     /// # Cancel safety
     /// Completed deletions are not rolled back.
     pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
-        let (report, locked) =
+        let (mut report, locked) =
             cleanup::run(&self.0.table, &self.0.maintenance.retention, cleanup, false).await?;
         warn_about_locked_rows(locked, 0, 0);
+        if report.ours {
+            let deleted = usize::try_from(report.processed + report.dead).unwrap_or(usize::MAX);
+            let cleaner = Cleaner::new(Arc::new(self.clone()), cleanup.retention)
+                .include_dead(cleanup.include_dead)
+                .limit(cleanup.effective_limit().saturating_sub(deleted));
+            let copies = cleaner.expire_copies(&AtomicBool::new(false)).await.logged();
+            report.processed += copies.processed;
+            report.dead += copies.dead;
+        }
         Ok(report)
     }
 
@@ -225,6 +237,9 @@ impl MySqlStore {
     ///
     /// Requires SELECT, ALTER, CREATE and INSERT on the outbox. Retention also requires DROP and LOCK TABLES.
     ///
+    /// Branches have no partitions, so it deletes their expired messages. That requires the privileges of
+    /// [`clean_up`](Self::clean_up), and a failure is only logged.
+    ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid or the outbox is not
     /// partitioned by `RANGE (created_ts)` with a `MAXVALUE` partition, or a database error.
@@ -232,7 +247,24 @@ impl MySqlStore {
     /// # Cancel safety
     /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
-        partitions::maintain(&self.0.table, &self.0.catalog, plan).await
+        let (report, copies) = self.maintain_tables(plan).await?;
+        copies.logged();
+        Ok(report)
+    }
+
+    /// As [`maintain_partitions`](Self::maintain_partitions), and also returns the result for the tables without partitions.
+    #[doc(hidden)]
+    pub async fn maintain_tables(
+        &self,
+        plan: &PartitionPlan,
+    ) -> Result<(PartitionReport, ExpiredCopies), Error> {
+        let report = partitions::maintain(&self.0.table, &self.0.catalog, plan).await?;
+        let Some(retention) = plan.retention.filter(|_| report.ours) else {
+            return Ok((report, ExpiredCopies::default()));
+        };
+        // A plan accepts a retention of zero, and a cleaner does not.
+        let cleaner = Cleaner::new(Arc::new(self.clone()), retention.max(Duration::from_millis(1)));
+        Ok((report, cleaner.include_dead(true).expire_copies(&AtomicBool::new(false)).await))
     }
 
     /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.

@@ -1,22 +1,38 @@
-//! Moves messages into branches, with one statement.
+//! Finds the branches of an outbox, and moves messages into them with one statement.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
 use posthaste::dialect::PostgresTable;
-use posthaste::fan_out::{Transfer, branch_table};
+use posthaste::fan_out::{Transfer, branch_pattern, branch_table, destinations_of};
 use posthaste::{Error, Record};
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
-use crate::connection::Purpose;
+use crate::connection::{Params, Purpose};
 use crate::table::Table;
 use crate::table::sql::fill;
-use crate::table::value::count;
+use crate::table::value::{count, text};
 
 /// The table of a destination's branch, in the outbox's schema.
 pub(crate) fn table_of(outbox: &PostgresTable, destination: &str) -> Result<PostgresTable, Error> {
     PostgresTable::new(outbox.schema(), &branch_table(&outbox.derived(""), destination))
+}
+
+/// The destinations whose branch exists.
+pub(crate) async fn existing(table: &Table) -> Result<BTreeSet<String>, Error> {
+    let outbox = table.name().derived("");
+    let params: Params<'_> = &[(&table.name().schema(), Type::TEXT), (&branch_pattern(&outbox), Type::TEXT)];
+    let tables = names(table, include_str!("tables.sql"), params).await?;
+    destinations_of(&outbox, &tables, names(table, include_str!("registered.sql"), &[])).await
+}
+
+async fn names(table: &Table, template: &str, params: Params<'_>) -> Result<Vec<String>, Error> {
+    let rows = table
+        .query(Purpose::Other, "finding the branches", &fill(table.name(), template, &[]), params)
+        .await?;
+    Ok(rows.iter().map(|row| text(row.get(0))).collect())
 }
 
 pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize, Error> {

@@ -1,5 +1,6 @@
 //! The interface for fan-out.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -16,7 +17,11 @@ impl Branching for PostgresStore {
     fn branch(&self, destination: &str) -> Result<Branch, Error> {
         let table = fan_out::table_of(&self.offline_name(), destination)?.to_string();
         let store = self.open_branch(&table)?;
-        Ok(Branch::new(destination, table, Arc::new(store.clone()), store.waker().clone()))
+        Ok(Branch::with_diagnostics(destination, table, Arc::new(store.clone()), store.waker().clone()))
+    }
+
+    async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
+        fan_out::existing(self.table().await?).await.map(Some)
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

@@ -6,12 +6,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use posthaste::dialect::PostgresTable;
 use posthaste::dialect::checks::Routine;
+use posthaste::dialect::{ExpiredCopies, PostgresTable};
 use posthaste::fan_out::OpenBranches;
 use posthaste::internal::maintenance::Retention;
 use posthaste::internal::schema::INBOX;
-use posthaste::{Error, Inbox, Migration, Outbox, Waker};
+use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 
 use super::jobs::Jobs;
 use crate::connection::Purpose;
@@ -211,19 +211,41 @@ impl PostgresStore {
     /// Concurrent runs wait for each other, up to the migration timeout. A partition is dropped only if all of its
     /// messages are processed (or dead, if the plan includes dead letters).
     ///
+    /// Branches have no partitions, so it deletes their expired messages. A failure there is only logged.
+    ///
     /// # Errors
     /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if the outbox is not partitioned, or a database error.
     ///
     /// # Cancel safety
     /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
-        partitions::maintain(
-            self.table().await?,
-            plan,
-            self.options().migration_timeout,
-            &AtomicBool::new(false),
-        )
-        .await
+        self.maintain_and_log(plan, &AtomicBool::new(false)).await
+    }
+
+    async fn maintain_and_log(
+        &self,
+        plan: &PartitionPlan,
+        stopping: &AtomicBool,
+    ) -> Result<PartitionReport, Error> {
+        let (report, copies) = self.maintain_tables(plan, stopping).await?;
+        copies.logged();
+        Ok(report)
+    }
+
+    /// As [`maintain_partitions`](Self::maintain_partitions), and also returns the result for the tables without partitions.
+    #[doc(hidden)]
+    pub async fn maintain_tables(
+        &self,
+        plan: &PartitionPlan,
+        stopping: &AtomicBool,
+    ) -> Result<(PartitionReport, ExpiredCopies), Error> {
+        let report =
+            partitions::maintain(self.table().await?, plan, self.options().migration_timeout, stopping)
+                .await?;
+        let Some(retention) = plan.retention else { return Ok((report, ExpiredCopies::default())) };
+        // A plan accepts a retention of zero, and a cleaner does not.
+        let cleaner = Cleaner::new(Arc::new(self.clone()), retention.max(Duration::from_millis(1)));
+        Ok((report, cleaner.include_dead(plan.include_dead).expire_copies(stopping).await))
     }
 
     /// Runs [`maintain_partitions`](Self::maintain_partitions) now and every
@@ -264,8 +286,8 @@ impl PostgresStore {
         stop: impl Future<Output = ()>,
         on_result: impl FnMut(Result<&PartitionReport, &Error>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        let (timeout, stopping) = (self.options().migration_timeout, AtomicBool::new(false));
-        let run = || async { partitions::maintain(self.table().await?, plan, timeout, &stopping).await };
+        let stopping = AtomicBool::new(false);
+        let run = || self.maintain_and_log(plan, &stopping);
         run_periodically(plan.check_every, stop, &stopping, run, on_result).await
     }
 

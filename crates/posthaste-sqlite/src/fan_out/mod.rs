@@ -4,15 +4,27 @@ use std::collections::HashSet;
 
 use posthaste::Error;
 use posthaste::dialect::SqliteTable;
-use posthaste::fan_out::{Transfer, branch_table};
+use posthaste::fan_out::{Transfer, branch_pattern, branch_table};
 use rusqlite::{ErrorCode, params};
 
 use crate::connection::Session;
+use crate::error;
 use crate::table::value::message_id;
 use crate::table::{Catalog, Table, Transaction};
 
 pub(crate) fn table_of(outbox: &SqliteTable, destination: &str) -> Result<SqliteTable, Error> {
     SqliteTable::new(&branch_table(outbox.as_str(), destination))
+}
+
+/// The tables that may be branches of the outbox, in lower case. The outbox need not exist.
+pub(crate) fn tables(table: &Table, session: &mut Session) -> Result<Vec<String>, Error> {
+    let operation = "finding the branches";
+    let pattern = branch_pattern(table.name().as_str());
+    session.read(operation, |connection| {
+        let statement = connection.prepare(include_str!("tables.sql"));
+        let names = statement.and_then(|mut it| it.query_map([&pattern], |row| row.get(0))?.collect());
+        names.map_err(|source| error::map(operation, source))
+    })
 }
 
 pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer) -> Result<usize, Error> {

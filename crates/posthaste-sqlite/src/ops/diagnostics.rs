@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use posthaste::dialect::checks::{self, Schema};
-use posthaste::{Admin, Error, ErrorKind, Finding};
+use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use rusqlite::Connection;
 use rusqlite::types::FromSql;
 
@@ -17,7 +17,7 @@ const INDEXES: [&str; 5] = ["id", "ready", "waiting", "held", "dead"];
 const MAX_FREE_MIB: i64 = 64;
 
 /// Checks the file, and runs the checks that all stores share through `store`.
-pub(crate) async fn run(table: &Arc<Table>, store: &dyn Admin) -> Vec<Finding> {
+pub(crate) async fn run(table: &Arc<Table>, store: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
     let connections = table.connections();
     let inspect =
         connections.run(Purpose::General, table, |table, session| File::inspect(table, session.connection()));
@@ -31,10 +31,12 @@ pub(crate) async fn run(table: &Arc<Table>, store: &dyn Admin) -> Vec<Finding> {
     let mut findings = vec![Finding::ok("connection", name), schema.version()];
     if schema.may_be_current() {
         findings.extend([schema.side_tables(&file.missing_tables), checks::indexes(&file.missing_indexes)]);
-        findings.extend(write_access(table).await);
+        if !options.is_further_table {
+            findings.extend(write_access(table).await);
+        }
         findings.extend([file.journal(), file.vacuum()]);
         findings.push(checks::relay_health(store).await);
-        findings.extend(checks::delivery(store).await);
+        findings = checks::whole_outbox(store, options, findings).await;
     }
     findings
 }

@@ -122,7 +122,7 @@ impl Admin for SqliteStore {
 
 #[async_trait]
 impl Diagnose for SqliteStore {
-    async fn diagnose(&self, _: &DiagnoseOptions) -> Vec<Finding> {
-        diagnostics::run(&self.jobs.table, self).await
+    async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
+        diagnostics::run(&self.jobs.table, self, options).await
     }
 }

@@ -70,7 +70,7 @@ pub(super) async fn submit(cx: Context) -> Response {
         Ok(proposal) => proposal,
         Err(refusal) => return refusal.respond(&cx),
     };
-    if matches!(&proposal.change, Change::Repair(repair) if repair.limit.is_none()) {
+    if matches!(&proposal.change, Change::Repair(repair) if repair.total_limit.is_none()) {
         return respond(&cx, Err(invalid_input("confirmed: expected the number of messages to change")));
     }
     let subject = proposal.subject(&cx);
@@ -185,6 +185,6 @@ fn repair(cx: &Context, action: Action) -> Result<Change, Error> {
         return Err(invalid_input("select messages by id, state or another filter"));
     }
     // A confirmation page that was left open must not change more messages than it announced.
-    repair.limit = cx.query.parse("confirmed")?;
+    repair.total_limit = cx.query.parse("confirmed")?;
     Ok(Change::Repair(Box::new(repair)))
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::addition::Addition;
 use crate::admin::{Admin, Migration, Stats};
-use crate::diagnostics::Finding;
+use crate::diagnostics::{DiagnoseOptions, Finding};
 use crate::error::{Error, ErrorKind};
-use crate::fan_out::Branches;
+use crate::fan_out::{Branches, Tables, diagnose_branches};
 use crate::ops::{Health, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
@@ -264,6 +264,25 @@ pub fn partitions(ahead: Option<Duration>) -> Finding {
     };
     let fix = "run `posthaste partitions --once --retention forever` (with `--partition day` or `month` if there is none yet), and schedule `posthaste partitions`";
     Finding::warning(check, message, fix)
+}
+
+/// Completes the findings about a store's own table with those about the outbox's other tables, and about its delivery.
+#[doc(hidden)]
+pub async fn whole_outbox(
+    admin: &dyn Admin,
+    options: &DiagnoseOptions,
+    mut findings: Vec<Finding>,
+) -> Vec<Finding> {
+    if options.is_further_table {
+        return findings;
+    }
+    if let Some(support) = admin.branching()
+        && let Err(error) = diagnose_branches(&Tables::new(support.store()), options, &mut findings).await
+    {
+        findings.push(incomplete("branches", &error));
+    }
+    findings.extend(delivery(admin).await);
+    findings
 }
 
 /// Checks that relays are running, and reports their outages, and the messages and destinations that wait for an operator.

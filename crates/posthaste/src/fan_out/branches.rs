@@ -1,51 +1,73 @@
 //! Creates, lists and removes the branches of an outbox.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::Arc;
 
 use super::directory::{Directory, Identity};
-use super::names::{marked, marker};
+use super::names::marker;
+use super::table::{Table, has_relay, has_unpublished};
+use super::tables::Tables;
 use crate::admin::{Admin, Migration, Stats, unsupported};
 use crate::branching::{Branch, Branching, Transfer};
 use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
 use crate::record::{Lane, Position};
 use crate::store::{Outcome, RecordRef, RelayId, SettleRequest, Settlement};
-use crate::support::FanOutSupport;
 
 /// An outbox together with its branches.
 ///
-/// It is also an [`Admin`] whose statistics, reports and purges cover all of them. The store's own cover only the messages
+/// It is also an [`Admin`] whose statistics, reports, additions and purges cover all of them. The store's own cover only the messages
 /// that have not been moved to a branch, and list the records of fan-out as destinations whose names begin with `branch:`.
 #[non_exhaustive]
 pub struct Branches {
-    pub(super) source: Arc<dyn Admin>,
-    pub(super) branching: Option<Arc<dyn Branching>>,
-    /// The branches that the last statistics named. The calls that usually follow them then need no query of their own.
-    pub(super) known: Mutex<Option<Vec<String>>>,
-    warning: Once,
+    tables: Tables,
 }
 
 impl Branches {
     /// The branches of a store's outbox.
     pub fn new(admin: Arc<dyn Admin>) -> Self {
-        let branching = admin.branching().map(FanOutSupport::store);
-        let source = branching.clone().map_or(admin, |store| store as Arc<dyn Admin>);
-        Self { source, branching, known: Mutex::default(), warning: Once::new() }
+        Self { tables: Tables::new(admin) }
     }
 
     /// The outbox without its branches.
     pub fn outbox(&self) -> &dyn Admin {
-        &*self.source
+        self.tables.outbox()
     }
 
-    /// Creates or upgrades the tables of a destination's branch. The first relay that needs the branch puts it into use.
+    /// The tables that make up the outbox.
+    #[doc(hidden)]
+    pub fn tables(&self) -> &Tables {
+        &self.tables
+    }
+
+    /// Creates or upgrades the tables of a destination's branch, and gives it the outbox's search indexes. The first relay that
+    /// needs the branch puts it into use.
     ///
     /// # Errors
-    /// As [`Admin::migrate`], or [`ErrorKind::NotMigrated`] if the outbox does not exist.
+    /// As [`Admin::migrate`] and [`Admin::apply_addition`], or [`ErrorKind::NotMigrated`] if the outbox does not exist.
     pub async fn create(&self, destination: &str) -> Result<Vec<Migration>, Error> {
-        self.list().await?;
-        self.open(destination)?.admin.migrate().await
+        let outbox = self.support()?;
+        // This fails if the outbox does not exist.
+        outbox.paused().await?;
+        let branch = outbox.branch(destination)?;
+        let applied = branch.admin.migrate().await?;
+        if creates_table(&applied) {
+            // The name of a table does not always reveal its destination.
+            match outbox.register(&[marker(destination)]).await {
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
+                result => result?,
+            }
+        }
+        for addition in self.missing_indexes(destination).await? {
+            branch.admin.apply_addition(&addition).await?;
+        }
+        Ok(applied)
+    }
+
+    /// The outbox's indexes that [`create`](Self::create) would apply to a destination's branch.
+    #[doc(hidden)]
+    pub async fn missing_indexes(&self, destination: &str) -> Result<Vec<String>, Error> {
+        Table::of_branch(self.open(destination)?, false).missing_indexes(self.outbox()).await
     }
 
     /// The destinations whose branch is in use, sorted by name.
@@ -53,8 +75,17 @@ impl Branches {
     /// # Errors
     /// The store's error.
     pub async fn list(&self) -> Result<Vec<String>, Error> {
-        let Some(branching) = &self.branching else { return Ok(Vec::new()) };
-        Ok(marked(&branching.paused().await?).into_iter().collect())
+        if let Some(outbox) = self.tables.branching() {
+            // This fails if the outbox does not exist, or its record of the branches cannot be read.
+            outbox.paused().await?;
+        }
+        let tables = self.tables.readable().await?;
+        Ok(tables
+            .iter()
+            .filter(|table| table.is_in_use())
+            .filter_map(Table::destination)
+            .map(str::to_owned)
+            .collect())
     }
 
     /// The branch of a destination. Its tables need not exist.
@@ -66,7 +97,7 @@ impl Branches {
     }
 
     fn support(&self) -> Result<&dyn Branching, Error> {
-        self.branching.as_deref().ok_or_else(|| unsupported("fan-out"))
+        self.tables.branching().ok_or_else(|| unsupported("fan-out"))
     }
 
     /// Checks that a relay of this user could fill and publish a destination's branch. It changes nothing.
@@ -97,15 +128,16 @@ impl Branches {
     /// The store's error.
     pub async fn stats_by_branch(&self, cap: Option<u64>) -> Result<Vec<(String, Stats)>, Error> {
         let mut all = Vec::new();
-        for branch in self.recent().await? {
-            let stats = branch.admin.stats(cap).await.map_err(|error| branch.explain(&error))?;
-            all.push((branch.destination, stats));
+        for table in self.tables.recent().await?.iter().filter(|table| table.is_in_use()) {
+            if let Some(destination) = table.destination() {
+                all.push((destination.to_owned(), table.named(table.admin.stats(cap).await)?));
+            }
         }
         Ok(all)
     }
 
-    /// Takes a branch out of use, so that relays publish to its destination directly again. Its tables stay, and retention no longer
-    /// covers them. Returns `false` if it was not in use.
+    /// Takes a branch out of use, so that relays publish to its destination directly again. Its tables stay, and their published
+    /// messages expire as before. Returns `false` if it was not in use.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if a relay is running, or the branch has pending or dead messages.
@@ -115,25 +147,24 @@ impl Branches {
         }
         let refuse =
             |why: String| Error::invalid_input(format!("the branch of {destination} stays in use: {why}"));
-        let relays = self.source.stats(Some(0)).await?.relays;
-        if let Some(relay) = relays.iter().find(|relay| relay.lease_left.is_some()) {
+        let branch = self.open(destination)?;
+        // If its table is gone, nothing is left to lose.
+        let is_gone = creates_table(&branch.admin.pending_migrations().await?);
+        let relays = self.outbox().stats(Some(0)).await?.relays;
+        let stats = if is_gone { Stats::default() } else { branch.admin.stats(Some(1)).await? };
+        if let Some(relay) = relays.iter().chain(&stats.relays).find(|relay| relay.lease_left.is_some()) {
             return Err(refuse(format!(
                 "the relay {} is running; stop the relays of this outbox first",
                 relay.name
             )));
         }
-        let branch = self.open(destination)?;
-        // If its table is gone, nothing is left to lose.
-        if !branch.admin.pending_migrations().await?.iter().any(|migration| migration.version == 1) {
-            let Stats { ready, waiting, dead, .. } = branch.admin.stats(Some(1)).await?;
-            if ready.count + waiting.count + dead.count > 0 {
-                return Err(refuse(format!(
-                    "it has pending or dead messages; deliver them, or run `posthaste cancel --destination {destination}` \
-                     and `posthaste discard --destination {destination}`"
-                )));
-            }
+        if has_unpublished(&stats) {
+            return Err(refuse(format!(
+                "it has pending or dead messages; deliver them, or run `posthaste cancel --destination {destination}` \
+                 and `posthaste discard --destination {destination}`"
+            )));
         }
-        self.source.set_paused(&marker(destination), false).await
+        self.outbox().set_paused(&marker(destination), false).await
     }
 
     /// Finds the destination of a relay without routes, as that relay does from its publisher's address and name.
@@ -143,55 +174,24 @@ impl Branches {
         address: Option<&str>,
         name: Option<&str>,
     ) -> Result<Identity, Error> {
-        Directory::new(&self.source.stats(Some(0)).await?).identify(address, name)
+        Directory::new(&self.outbox().stats(Some(0)).await?).identify(address, name)
     }
 
     /// Describes each branch with pending messages that the running relays leave alone.
-    pub(super) async fn stranded(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn stranded(&self) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::new();
         for (name, stats) in self.stats_by_branch(Some(1)).await? {
-            if stranded_count(&stats) > 0 && has_relay(&self.source.stats(Some(0)).await?) {
+            if stranded_count(&stats) > 0 && has_relay(&self.outbox().stats(Some(0)).await?) {
                 let fix = stranded_fix(&name);
                 warnings.push(format!("messages wait in the branch of {name}, which no relay serves; {fix}"));
             }
         }
         Ok(warnings)
     }
-
-    /// The branches that are in use.
-    pub(crate) async fn all(&self) -> Result<Vec<Branch>, Error> {
-        self.list().await?.iter().map(|name| self.open(name)).collect()
-    }
-
-    /// The branches that were in use at the last statistics, or else those that are now.
-    pub(crate) async fn recent(&self) -> Result<Vec<Branch>, Error> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        match known {
-            Some(names) => names.iter().map(|name| self.open(name)).collect(),
-            None => self.all().await,
-        }
-    }
-
-    /// The branches to clean. A user that may only clean the outbox cannot list them.
-    pub(super) async fn cleanable(&self) -> Result<Vec<Branch>, Error> {
-        match self.all().await {
-            Err(error) if error.kind() == ErrorKind::NotMigrated => Ok(Vec::new()),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                self.warning.call_once(|| {
-                    tracing::warn!(
-                        "if the outbox has branches, they are not cleaned; grant this user SELECT on the outbox's table of \
-                         destinations, such as outbox_destination"
-                    );
-                });
-                Ok(Vec::new())
-            }
-            result => result,
-        }
-    }
 }
 
-fn has_relay(stats: &Stats) -> bool {
-    stats.relays.iter().any(|relay| relay.lease_left.is_some())
+fn creates_table(migrations: &[Migration]) -> bool {
+    migrations.iter().any(|migration| migration.version == 1)
 }
 
 /// The pending messages of a branch, unless a relay serves it.

@@ -33,21 +33,35 @@
 //! ```
 
 mod branches;
+mod catalog;
+mod diagnosis;
 mod directory;
 mod mover;
 mod names;
-mod totals;
+mod table;
+mod tables;
 
 pub use self::branches::Branches;
 pub(crate) use self::branches::stranded_count;
 #[doc(hidden)]
 pub use self::branches::stranded_fix;
+#[doc(hidden)]
+pub use self::catalog::{branch_pattern, destinations_of};
+#[doc(hidden)]
+pub use self::diagnosis::branch_problems;
+pub(crate) use self::diagnosis::diagnose_branches;
 pub(crate) use self::directory::Directory;
 #[doc(hidden)]
 pub use self::directory::Identity;
 pub(crate) use self::mover::{is_mover, is_mover_into, mover_id};
-pub(crate) use self::names::{AddressHash, COPIER, marked, marker};
+pub(crate) use self::names::{AddressHash, COPIER, MARKER_PREFIX, marked, marker};
 #[doc(hidden)]
 pub use self::names::{branch_table, is_branch_table};
+#[doc(hidden)]
+pub use self::table::Table;
+pub(crate) use self::table::has_relay;
+#[doc(hidden)]
+pub use self::tables::Tables;
+pub(crate) use self::tables::record;
 pub use crate::branching::{Branch, Branching, OpenBranches, Transfer};
 pub use crate::support::FanOutSupport;

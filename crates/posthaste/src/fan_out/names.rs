@@ -6,11 +6,11 @@ use crate::outbox::name::fnv1a;
 
 /// The destination under which relays move messages into branches. No user can choose this name.
 pub(crate) const COPIER: &str = "(fan-out)";
-pub(super) const MARKER_PREFIX: &str = "branch:";
+pub(crate) const MARKER_PREFIX: &str = "branch:";
 
-const TABLE_SUFFIX: &str = "__branch";
+pub(super) const TABLE_SUFFIX: &str = "__branch";
 /// The shortest limit of the three databases.
-const MAX_TABLE_BYTES: usize = 63;
+pub(super) const MAX_TABLE_BYTES: usize = 63;
 
 /// The pseudo-destination that is paused while a destination has a branch. Relays poll the pauses anyway, so they learn of
 /// a branch without a further query.
@@ -22,6 +22,12 @@ pub(crate) fn marker(destination: &str) -> String {
 pub(crate) fn marked(paused: &[String]) -> BTreeSet<String> {
     let names = paused.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX));
     names.filter(|name| !name.contains('@')).map(str::to_owned).collect()
+}
+
+/// The destination that a registered name stands for or describes.
+pub(super) fn recorded_destination(name: &str) -> &str {
+    let name = name.trim_start_matches(MARKER_PREFIX);
+    name.split_once('@').map_or(name, |(destination, _)| destination)
 }
 
 /// What an outbox stores of a [destination's address](crate::Publisher::posthaste_address). It is too short to reveal a token

@@ -72,7 +72,9 @@ impl<'a> Context<'a> {
             stats.destinations.retain(|destination| is_default(destination) == takes_all);
         }
         let routes = if takes_all { &[] } else { routes };
-        let branches = admin.recent().await?.into_iter().map(|branch| branch.destination).collect();
+        let tables = admin.tables().recent().await?;
+        let in_use = tables.iter().filter(|table| table.is_in_use());
+        let branches = in_use.filter_map(|table| table.destination().map(str::to_owned)).collect();
         Ok(Self {
             health: Health::load(admin, &stats).await,
             stats,

@@ -38,6 +38,11 @@ pub struct Filter {
 }
 
 impl Filter {
+    /// Whether it can match messages in the table of this destination, or with `None` in the outbox's own.
+    pub(super) fn covers(&self, destination: Option<&str>) -> bool {
+        self.destination.is_none() || self.destination.as_deref() == destination
+    }
+
     /// Selects messages by id. Without any id it selects nothing, unlike an empty [`ids`](Self::ids) field.
     pub fn by_ids(ids: impl IntoIterator<Item = MessageId>) -> Self {
         let ids = Vec::from_iter(ids);

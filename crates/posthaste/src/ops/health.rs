@@ -7,7 +7,7 @@ use super::command::shell_quote;
 use super::finding::{Cause, Finding};
 use super::lag::lag;
 use super::time::clamp_time;
-use crate::fan_out::{COPIER, FanOutSupport, marked};
+use crate::fan_out::{COPIER, FanOutSupport, Tables};
 use crate::{
     Admin, Clock, DEFAULT_DESTINATION, DestinationInfo, DestinationReport, Error, Outage, RelayInfo,
     RelayReport, Stats, StoredReport, SystemClock, UnsettledMessage,
@@ -130,12 +130,11 @@ async fn unneeded(admin: &dyn Admin, stats: &Stats) -> Result<Vec<String>, Error
     let Some(outbox) = admin.branching().filter(|_| applies).map(FanOutSupport::store) else {
         return Ok(names);
     };
-    for DestinationInfo { name, .. } in stats.destinations.iter().filter(|it| it.relays == 0) {
-        let own = if marked(&outbox.paused().await?).contains(name) {
-            outbox.branch(name)?.admin.stats(Some(1)).await?
-        } else {
-            outbox.stats(Some(1)).await?
-        };
+    let unserved: Vec<_> = stats.destinations.iter().filter(|it| it.relays == 0).collect();
+    let tables = if unserved.is_empty() { Vec::new() } else { Tables::new(outbox).stats(Some(1)).await? };
+    for DestinationInfo { name, .. } in unserved {
+        let (_, own) =
+            tables.iter().find(|(table, _)| table.destination() == Some(name)).unwrap_or(&tables[0]);
         // No route leads to `default`. Its relays have given way, or publish under the name of their branch.
         if own.ready.count == 0 || name == DEFAULT_DESTINATION {
             names.push(name.clone());

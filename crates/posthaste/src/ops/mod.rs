@@ -34,6 +34,7 @@ mod filter;
 mod finding;
 mod health;
 mod lag;
+mod merge;
 mod operations;
 mod plan;
 mod problems;
@@ -41,8 +42,10 @@ mod ranking;
 mod repair;
 mod scanner;
 mod search;
+mod shares;
 pub mod store;
 mod time;
+mod totals;
 
 pub use self::command::{format_aggregate, parse_aggregate, shell_quote};
 pub use self::counter::EnqueueCounter;

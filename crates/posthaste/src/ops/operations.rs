@@ -12,9 +12,9 @@ use super::finding::Finding;
 use super::plan::Plan;
 use super::ranking::{self, BlockingKey, ErrorGroup, Ranking};
 use super::repair::Repair;
-use super::scanner::{Limits, Part};
+use super::scanner::{Limits, Reader};
 use super::search::{self, Search, SearchPage};
-use crate::fan_out::Branches;
+use crate::fan_out::{Branches, Table, Tables};
 use crate::{Admin, Error, Key, MessageId, Route};
 
 /// Search, explanation and repair for one outbox. Cheap to clone.
@@ -61,7 +61,7 @@ impl Operations {
     /// [`InvalidInput`](crate::ErrorKind::InvalidInput) for a zero limit, a NUL character in the filter or a reversed
     /// time range. Otherwise the store's error.
     pub async fn search(&self, search: &Search) -> Result<SearchPage, Error> {
-        search::run_all(&self.parts(&search.filter).await?, self.limits, search).await
+        search::run_all(&self.tables(&search.filter).await?, self.limits, search).await
     }
 
     /// Groups the matching dead letters by error and returns the `limit` largest groups.
@@ -70,8 +70,8 @@ impl Operations {
     /// As [`search`](Self::search). A state other than dead or cancelled is invalid.
     pub async fn dead_letters(&self, filter: &Filter, limit: usize) -> Result<Ranking<ErrorGroup>, Error> {
         let mut rankings = Vec::new();
-        for part in self.parts(filter).await? {
-            rankings.push(ranking::dead_letters(part.reader(self.limits), filter, limit).await?);
+        for table in self.tables(filter).await? {
+            rankings.push(ranking::dead_letters(Reader::of(&table, self.limits), filter, limit).await?);
         }
         Ok(Ranking::merge(rankings, limit, |group| group.count))
     }
@@ -82,8 +82,8 @@ impl Operations {
     /// The store's error.
     pub async fn blocking_keys(&self, limit: usize) -> Result<Ranking<BlockingKey>, Error> {
         let (context, mut rankings) = (self.context().await?, Vec::new());
-        for part in self.parts(&Filter::default()).await? {
-            rankings.push(ranking::blocking_keys(part.reader(self.limits), &context, limit).await?);
+        for table in self.tables(&Filter::default()).await? {
+            rankings.push(ranking::blocking_keys(Reader::of(&table, self.limits), &context, limit).await?);
         }
         Ok(Ranking::merge(rankings, limit, |key| key.blocked))
     }
@@ -94,8 +94,8 @@ impl Operations {
     /// The store's error.
     pub async fn explain(&self, id: MessageId) -> Result<Option<Explanation>, Error> {
         let (mut context, mut all) = (None, Vec::new());
-        for part in self.parts(&Filter::default()).await? {
-            let reader = part.reader(self.limits);
+        for table in self.tables(&Filter::default()).await? {
+            let reader = Reader::of(&table, self.limits);
             let Some(entry) = reader.find(Some(id)).await? else { continue };
             let context = match &mut context {
                 Some(context) => context,
@@ -112,10 +112,10 @@ impl Operations {
     /// As [`search`](Self::search).
     pub async fn explain_key(&self, key: &Key) -> Result<Explanation, Error> {
         let (mut context, mut all) = (self.context().await?, Vec::new());
-        for part in self.parts(&Filter::default()).await? {
-            all.push(explain::key(part.reader(self.limits), &mut context, key).await?);
+        for table in self.tables(&Filter::default()).await? {
+            all.push(explain::key(Reader::of(&table, self.limits), &mut context, key).await?);
         }
-        Explanation::merge(all).ok_or_else(|| unreachable!("the outbox itself is always a part"))
+        Explanation::merge(all).ok_or_else(|| unreachable!("the outbox itself is always a table"))
     }
 
     /// Lists what delays messages regardless of their key: pauses, missing relays and routes, and the failures that relays
@@ -133,14 +133,8 @@ impl Operations {
     /// As [`search`](Self::search). A state to which the action does not apply is invalid, and so is a filter that selects
     /// more than [`Plan::MAX_MESSAGES`].
     pub async fn plan(&self, repair: &Repair, progress: impl FnMut(u64) + Send) -> Result<Plan, Error> {
-        let mut plan = Plan::new(self.parts(&repair.filter).await?, self.limits, repair, progress).await?;
-        if repair.filter.destination.is_some() {
-            let filter = Filter { destination: None, ..repair.filter.clone() };
-            let any = Repair { filter, limit: Some(1), ..repair.clone() };
-            let outbox = Part { admin: self.admin.clone(), destination: None };
-            plan.omits_outbox = Plan::new(vec![outbox], self.limits, &any, |_| ()).await?.total() > 0;
-        }
-        Ok(plan)
+        repair.filter.check()?;
+        Plan::new(self.tables(&Filter::default()).await?, self.limits, repair, progress).await
     }
 
     /// Creates a counter for estimating the enqueue rate.
@@ -152,17 +146,14 @@ impl Operations {
         Context::load(&Branches::new(self.admin.clone()), &self.routes).await
     }
 
-    /// The outbox and then its branches, as far as the filter allows. A message moves in that direction, so reading them in
-    /// this order misses none.
-    async fn parts(&self, filter: &Filter) -> Result<Vec<Part>, Error> {
+    /// The tables that the filter covers.
+    async fn tables(&self, filter: &Filter) -> Result<Vec<Table>, Error> {
         filter.check()?;
-        let branches = Branches::new(self.admin.clone()).all().await?.into_iter();
-        let branches =
-            branches.map(|branch| Part { admin: branch.admin, destination: Some(branch.destination) });
-        let parts = [Part { admin: self.admin.clone(), destination: None }].into_iter().chain(branches);
-        Ok(parts
-            .filter(|part| filter.destination.is_none() || part.destination == filter.destination)
-            .collect())
+        let mut tables = Tables::new(self.admin.clone()).readable().await?;
+        // The caller may have wrapped the store.
+        tables[0].admin = self.admin.clone();
+        tables.retain(|table| filter.covers(table.destination()));
+        Ok(tables)
     }
 }
 

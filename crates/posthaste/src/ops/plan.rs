@@ -6,8 +6,10 @@ use std::ops::Range;
 
 use super::filter::Filter;
 use super::repair::Repair;
-use super::scanner::{Limits, Part, Reader};
+use super::scanner::{Limits, Reader};
+use super::shares::shares;
 use crate::admin::{Action, Entry, Target};
+use crate::fan_out::Table;
 use crate::{Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;
@@ -30,9 +32,8 @@ pub struct Skipped {
 /// The list is fixed, so each message is changed at most once, and messages that match only later are not changed.
 #[non_exhaustive]
 pub struct Plan {
-    /// The outbox and its branches.
-    parts: Vec<Part>,
-    /// The index of a part and its range of `targets`, in ascending order of the ranges.
+    tables: Vec<Table>,
+    /// The index of a table and its range of `targets`, in ascending order of the ranges.
     segments: Vec<(usize, Range<usize>)>,
     action: Action,
     /// In the order of application. The dead messages come last.
@@ -42,8 +43,8 @@ pub struct Plan {
     skipped: Vec<Skipped>,
     in_flight: u64,
     still_blocked: u64,
-    /// Whether the filter's destination excludes matching messages that are in no branch.
-    pub(super) omits_outbox: bool,
+    /// The tables that the repair leaves out although they have matching messages.
+    omitted: Vec<Table>,
     done: usize,
     changed: u64,
 }
@@ -53,16 +54,40 @@ type Blocked = HashMap<MessageId, u64>;
 
 impl Plan {
     /// The maximum number of messages in one repair. Each takes 32 bytes of memory.
-    pub const MAX_MESSAGES: usize = 20_000_000;
+    pub const MAX_MESSAGES: usize = Repair::MAX_MESSAGES;
 
     pub(super) async fn new(
-        parts: Vec<Part>,
+        tables: Vec<Table>,
+        limits: Limits,
+        repair: &Repair,
+        progress: impl FnMut(u64) + Send,
+    ) -> Result<Self, Error> {
+        // No relay would publish a replayed message from an unused table.
+        let (included, others): (Vec<_>, Vec<_>) = tables.into_iter().partition(|table| {
+            repair.filter.covers(table.destination())
+                && (table.is_in_use() || repair.action != Action::Replay)
+        });
+        let mut plan = Self::select(included, limits, repair, progress).await?;
+
+        let filter = Filter { destination: None, ..repair.filter.clone() };
+        let any = Repair { filter, limit: Some(1), ..repair.clone() };
+        for table in others {
+            let is_expected = table.destination().is_none() || repair.filter.covers(table.destination());
+            if is_expected && Self::select(vec![table.clone()], limits, &any, |_| ()).await?.total() > 0 {
+                plan.omitted.push(table);
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn select(
+        tables: Vec<Table>,
         limits: Limits,
         repair: &Repair,
         mut progress: impl FnMut(u64) + Send,
     ) -> Result<Self, Error> {
         let mut plan = Self {
-            parts: parts.clone(),
+            tables: tables.clone(),
             segments: Vec::new(),
             action: repair.action,
             targets: Vec::new(),
@@ -71,29 +96,28 @@ impl Plan {
             skipped: Vec::new(),
             in_flight: 0,
             still_blocked: 0,
-            omits_outbox: false,
+            omitted: Vec::new(),
             done: 0,
             changed: 0,
         };
-        let mut limits_left = vec![repair.limit.unwrap_or(usize::MAX); parts.len()];
+        let mut limits_left = shares(&tables, limits, repair).await?;
         for state in repair.states()? {
             let filter = Filter { state: Some(state), ..repair.filter.clone() };
-            for (index, (part, left)) in parts.iter().zip(&mut limits_left).enumerate() {
-                let (reader, first, mut blocked) = (part.reader(limits), plan.targets.len(), Blocked::new());
-                let (mut scanner, in_flight) = (reader.scan(&filter).await?, plan.in_flight);
-                scanner.request.older_than = repair.older_than;
+            for (index, (table, left)) in tables.iter().zip(&mut limits_left).enumerate() {
+                let reader = Reader::of(table, limits);
+                let first = plan.targets.len();
+                let in_flight = plan.in_flight;
+                let mut blocked = Blocked::new();
+                let mut scanner = reader.scan(&filter).await?;
                 while !scanner.is_finished && *left > 0 {
-                    let mut rows = scanner.step().await?;
-                    rows.retain(|(_, entry)| repair.applies_to(entry));
-                    rows.sort_unstable_by_key(|(_, entry)| entry.order());
-                    rows.truncate(*left);
-                    *left -= rows.len();
-                    rows.into_iter().try_for_each(|(_, entry)| plan.add(entry, &mut blocked))?;
+                    let entries = scanner.step_for(repair, *left).await?;
+                    *left -= entries.len();
+                    entries.into_iter().try_for_each(|entry| plan.add(entry, &mut blocked))?;
                     progress(plan.total());
                 }
                 plan.targets[first..].sort_unstable();
                 plan.assess(reader, first, blocked).await?;
-                if plan.in_flight > in_flight && part.admin.stats(Some(0)).await?.lanes_leased == 0 {
+                if plan.in_flight > in_flight && table.admin.stats(Some(0)).await?.lanes_leased == 0 {
                     plan.in_flight = in_flight;
                 }
                 if plan.action == Action::Cancel {
@@ -150,8 +174,8 @@ impl Plan {
         let mut seen: HashSet<_> = self.targets.iter().map(|target| target.id).collect();
         let ids: Vec<_> = repair.filter.ids.iter().copied().filter(|id| seen.insert(*id)).collect();
         let mut entries = HashMap::new();
-        for part in &self.parts {
-            let found = part.reader(limits).lookup(&ids, None).await?;
+        for table in &self.tables {
+            let found = Reader::of(table, limits).lookup(&ids, None).await?;
             entries.extend(found.into_iter().map(|entry| (entry.info.id, entry)));
         }
         self.skipped.extend(ids.into_iter().map(|id| match entries.get(&id) {
@@ -200,13 +224,14 @@ impl Plan {
                 "{count} will stay blocked by an earlier message of the same key; see `posthaste explain`"
             ));
         }
-        if self.omits_outbox {
-            let text = "matching messages that are in no branch are left out, because they belong to no single destination";
-            warnings.push(text.to_owned());
-        }
-        let in_outbox = self.segments.iter().filter(|(index, _)| self.parts[*index].destination.is_none());
+        warnings.extend(self.omitted.iter().map(|table| match table.destination() {
+            None => "matching messages that are in no branch are left out, because they belong to no single destination".to_owned(),
+            Some(name) => format!("matching messages in the branch of {name} are left out, because it is not in use"),
+        }));
+        let fans_out = self.tables.iter().skip(1).any(Table::is_in_use);
+        let in_outbox = self.segments.iter().filter(|(index, _)| self.tables[*index].destination().is_none());
         let in_outbox = in_outbox.map(|(_, range)| range.len() as u64).sum::<u64>();
-        if matches!(self.action, Action::Replay | Action::Redrive) && self.parts.len() > 1 && in_outbox > 0 {
+        if matches!(self.action, Action::Replay | Action::Redrive) && fans_out && in_outbox > 0 {
             warnings.push(format!(
                 "{} in no branch will follow the current routes to each listed destination, behind the messages in its branch",
                 messages(in_outbox)
@@ -251,9 +276,9 @@ impl Plan {
         let is_dead = self.done >= self.targets.len() - self.dead;
         let action = if self.action == Action::Purge && is_dead { Action::Discard } else { self.action };
         let end = segment.end.min(self.done + max_rows.clamp(1, MAX_BATCH));
-        let (part, targets) = (&self.parts[*index], &self.targets[self.done..end]);
-        let mut changed = part.admin.repair_messages(action, targets).await?;
-        if action == Action::Cancel && part.destination.is_none() && changed < targets.len() as u64 {
+        let (table, targets) = (&self.tables[*index], &self.targets[self.done..end]);
+        let mut changed = table.named(table.admin.repair_messages(action, targets).await)?;
+        if action == Action::Cancel && table.destination().is_none() && changed < targets.len() as u64 {
             changed += self.cancel_moved(targets).await?;
         }
         self.done = end;
@@ -264,8 +289,8 @@ impl Plan {
     /// Cancels the copies of messages that have moved into branches since they were selected.
     async fn cancel_moved(&self, targets: &[Target]) -> Result<u64, Error> {
         let (ids, mut changed): (Vec<_>, _) = (targets.iter().map(|target| target.id).collect(), 0);
-        for branch in self.parts.iter().filter(|part| part.destination.is_some()) {
-            let copies = branch.reader(Limits::UNTIMED).lookup(&ids, None).await?;
+        for branch in self.tables.iter().filter(|table| table.destination().is_some()) {
+            let copies = Reader::of(branch, Limits::UNTIMED).lookup(&ids, None).await?;
             let pending: Vec<_> = copies.iter().filter(|entry| entry.is_pending()).map(target).collect();
             if !pending.is_empty() {
                 changed += branch.admin.repair_messages(Action::Cancel, &pending).await?;

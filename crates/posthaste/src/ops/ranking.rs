@@ -87,7 +87,7 @@ pub(super) async fn dead_letters(
             first_at: at,
             last_at: at,
             example: info.id,
-            destination: reader.destination.map(str::to_owned),
+            destination: reader.destination(),
         };
         let group = groups.entry(info.last_error.unwrap_or_default()).or_insert_with_key(new);
         group.count += 1;

@@ -16,6 +16,8 @@ pub struct Repair {
     pub filter: Filter,
     /// The maximum number of messages in the outbox, and in each of its branches. The oldest are selected.
     pub limit: Option<usize>,
+    /// The maximum number of messages in all of them together. The oldest are selected.
+    pub total_limit: Option<usize>,
     /// Only messages that were settled longer ago than this. Must not be zero.
     pub older_than: Option<Duration>,
     /// Whether a purge also deletes dead messages.
@@ -23,9 +25,11 @@ pub struct Repair {
 }
 
 impl Repair {
+    pub(super) const MAX_MESSAGES: usize = 20_000_000;
+
     /// A repair of every matching message.
     pub fn new(action: Action, filter: Filter) -> Self {
-        Self { action, filter, limit: None, older_than: None, include_dead: false }
+        Self { action, filter, limit: None, total_limit: None, older_than: None, include_dead: false }
     }
 
     /// The states to scan.

@@ -1,14 +1,15 @@
 //! Reads the rows that match a filter, in bounded steps.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::filter::{Filter, StateFilter};
+use super::repair::Repair;
 use super::time::clamp_time;
 use crate::admin::{Entry, ScanPage, ScanRequest, Source};
+use crate::fan_out::{FanOutSupport, Table};
 use crate::record::Key;
 use crate::{Addition, Admin, Error, MessageId, Position};
 
@@ -25,41 +26,45 @@ impl Limits {
     pub(super) const UNTIMED: Self = Self { time: Duration::MAX, rows: 32_000 };
 }
 
-/// The outbox or one of its branches.
-#[derive(Clone)]
-pub(super) struct Part {
-    pub(super) admin: Arc<dyn Admin>,
-    /// Set for a branch.
-    pub(super) destination: Option<String>,
-}
-
-impl Part {
-    pub(super) fn reader(&self, limits: Limits) -> Reader<'_> {
-        Reader { destination: self.destination.as_deref(), ..Reader::new(&*self.admin, limits) }
-    }
-}
-
 /// The store and the time budget of one operation.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a> {
     pub(super) admin: &'a dyn Admin,
-    /// Set if the store is that of a branch.
-    pub(super) destination: Option<&'a str>,
+    table: Option<&'a Table>,
     limits: Limits,
     started: Instant,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(admin: &'a dyn Admin, limits: Limits) -> Self {
-        Self { admin, destination: None, limits, started: Instant::now() }
+        Self { admin, table: None, limits, started: Instant::now() }
+    }
+
+    pub(super) fn of(table: &'a Table, limits: Limits) -> Self {
+        Self { table: Some(table), ..Self::new(&*table.admin, limits) }
+    }
+
+    /// The destination whose copies it reads.
+    pub(super) fn destination(self) -> Option<String> {
+        self.table.and_then(Table::destination).map(str::to_owned)
     }
 
     async fn scan_messages(self, request: &ScanRequest) -> Result<ScanPage, Error> {
-        let mut page = self.admin.scan_messages(request).await?;
+        let result = self.admin.scan_messages(request).await;
+        let Some(table) = self.table else { return result };
+        let mut page = table.named(result)?;
         for (_, entry) in &mut page.rows {
-            entry.destination = self.destination.map(str::to_owned);
+            entry.destination = self.destination();
         }
         Ok(page)
+    }
+
+    /// The additions of this table alone. The caller's interface may report those of the whole outbox.
+    async fn additions(self) -> Result<Vec<Addition>, Error> {
+        match self.admin.branching().map(FanOutSupport::store) {
+            Some(store) => store.additions().await,
+            None => self.admin.additions().await,
+        }
     }
 
     /// The messages with these ids, each once, in no particular order.
@@ -95,7 +100,7 @@ impl<'a> Reader<'a> {
         {
             request.source = Source::Ids(vec![entry.info.id]);
         } else if let Some((name, source)) = useful_index(&request) {
-            match self.admin.additions().await?.iter().find(|addition| addition.name == name) {
+            match self.additions().await?.iter().find(|addition| addition.name == name) {
                 Some(addition) if addition.applied => request.source = source,
                 Some(_) => missing_index = Some(name),
                 None => {}
@@ -149,6 +154,16 @@ impl Scanner<'_> {
     /// Moves the scan back to just after a row.
     pub(super) fn rewind(&mut self, after: Position) {
         (self.request.after, self.is_finished) = (Some(after), false);
+    }
+
+    /// Returns up to `limit` of the next matches to which a repair applies, oldest first.
+    pub(super) async fn step_for(&mut self, repair: &Repair, limit: usize) -> Result<Vec<Entry>, Error> {
+        self.request.older_than = repair.older_than;
+        let matches = self.step().await?.into_iter().map(|(_, entry)| entry);
+        let mut entries: Vec<_> = matches.filter(|entry| repair.applies_to(entry)).collect();
+        entries.sort_unstable_by_key(Entry::order);
+        entries.truncate(limit);
+        Ok(entries)
     }
 
     /// Returns the next matches with their scan keys. There may be none although the scan is not finished.

@@ -5,8 +5,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::filter::Filter;
-use super::scanner::{Limits, Part, Reader, Scanner};
+use super::merge;
+use super::scanner::{Limits, Reader, Scanner};
 use crate::admin::Entry;
+use crate::fan_out::Table;
 use crate::{Error, Position};
 
 /// Steps start small, because the first one usually fills the page.
@@ -112,35 +114,38 @@ impl FromStr for Cursor {
     }
 }
 
-/// Searches the parts one after another, and merges their matches by time without changing the order within a part.
-pub(super) async fn run_all(parts: &[Part], limits: Limits, search: &Search) -> Result<SearchPage, Error> {
-    if let [only] = parts {
-        return run(only.reader(limits), search).await;
+/// Searches the tables one after another, and merges their matches.
+pub(super) async fn run_all(tables: &[Table], limits: Limits, search: &Search) -> Result<SearchPage, Error> {
+    if let [only] = tables {
+        return run(Reader::of(only, limits), search).await;
     }
-    let mut positions = search.after.clone().map(|cursor| cursor.parts).unwrap_or_default();
+    let mut positions = match search.after.clone() {
+        // The outbox had only its own table at the previous page.
+        Some(cursor) if cursor.parts.is_empty() => [(String::new(), Some(cursor))].into(),
+        after => after.map(|cursor| cursor.parts).unwrap_or_default(),
+    };
     let mut pages = Vec::new();
-    for part in parts {
-        let name = part.destination.clone().unwrap_or_default();
+    let mut ages = Vec::new();
+    for table in tables {
+        let name = table.destination().unwrap_or_default().to_owned();
         if positions.get(&name).is_none_or(Option::is_some) {
             let own = Search { after: positions.get(&name).cloned().flatten(), ..search.clone() };
-            pages.push((name, run(part.reader(limits), &own).await?, 0));
+            let page = run(Reader::of(table, limits), &own).await?;
+            ages.push(page.messages.iter().map(|entry| merge::age(&entry.info)).collect());
+            pages.push((name, page, 0));
         }
     }
-    let (mut messages, mut cursors) = (Vec::new(), Vec::new());
-    while messages.len() < search.limit {
-        let heads = pages.iter_mut().filter(|(_, page, taken)| *taken < page.messages.len());
-        let Some((name, page, taken)) = heads.min_by(|(_, a, from_a), (_, b, from_b)| {
-            let [a, b] =
-                [&a.messages[*from_a].info, &b.messages[*from_b].info].map(|it| (it.enqueued_at, it.id));
-            if search.newest_first { b.cmp(&a) } else { a.cmp(&b) }
-        }) else {
-            break;
-        };
-        messages.push(page.messages[*taken].clone());
-        positions.insert(name.clone(), Some(page.cursors[*taken].clone()));
+
+    let mut messages = Vec::new();
+    let mut cursors = Vec::new();
+    for (list, index) in merge::by_age(&ages, search.newest_first).take(search.limit) {
+        let (name, page, taken) = &mut pages[list];
+        messages.push(page.messages[index].clone());
+        positions.insert(name.clone(), Some(page.cursors[index].clone()));
         cursors.push(Cursor::of_parts(positions.clone()));
         *taken += 1;
     }
+
     let mut has_more = false;
     for (name, page, taken) in &pages {
         has_more |= *taken < page.messages.len() || page.next.is_some();

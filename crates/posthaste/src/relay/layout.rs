@@ -12,8 +12,8 @@ use super::single::{Mode, Single};
 use super::snapshot::Wait;
 use crate::admin::Stats;
 use crate::branching::{Branch, Branching};
-use crate::error::{Error, ErrorKind};
-use crate::fan_out::{AddressHash, Branches, Directory, marked, marker};
+use crate::error::Error;
+use crate::fan_out::{AddressHash, Branches, Directory, marked, marker, record};
 use crate::support::FanOutSupport;
 
 /// What a relay does next.
@@ -58,7 +58,7 @@ async fn with_routes(
     record_addresses(blueprint, &*source, &mut directory).await?;
     // This comes last, because running relays then switch to the branches.
     for name in in_use.difference(&marked) {
-        register(&*source, name, &marker(name), true).await?;
+        record(&*source, name, &marker(name), true).await?;
     }
     Ok(blueprint.fanned_out(source, &branches, &directory, Premise::new(in_use, None)))
 }
@@ -125,25 +125,8 @@ async fn record_addresses(
     for destination in blueprint.served() {
         let Some(hash) = destination.address().as_deref().map(AddressHash::of) else { continue };
         if directory.insert(&destination.name, hash) {
-            register(source, &destination.name, &hash.entry(&destination.name), false).await?;
+            record(source, &destination.name, &hash.entry(&destination.name), false).await?;
         }
     }
     Ok(())
-}
-
-/// Registers a destination and a pseudo-destination that describes it.
-async fn register(
-    source: &dyn Branching,
-    destination: &str,
-    entry: &str,
-    is_paused: bool,
-) -> Result<(), Error> {
-    source.register(&[destination.to_owned(), entry.to_owned()]).await?;
-    match source.set_paused(entry, is_paused).await {
-        // A name stays unknown if another relay has taken its number at the same moment.
-        Err(error) if error.kind() == ErrorKind::InvalidInput => {
-            Err(Error::new(ErrorKind::Conflict, "another relay is registering a destination"))
-        }
-        result => result.map(drop),
-    }
 }

@@ -25,6 +25,7 @@ mod settings;
 mod single;
 mod snapshot;
 mod stranded;
+mod unserved;
 
 pub use self::builder::{Relay, RelayBuilder};
 pub use self::destination::Destination;

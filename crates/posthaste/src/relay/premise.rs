@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::single::{Mode, Single, Verdict};
-use crate::error::Error;
-use crate::fan_out::{marked, mover_id};
-use crate::store::RelayId;
+use crate::error::{Error, ErrorKind};
+use crate::fan_out::{Tables, marked, mover_id};
+use crate::store::{RelayId, Store};
 
 /// The state of the outbox for which a relay's parts were built. They are built again when it no longer holds.
 #[derive(Default)]
@@ -15,6 +15,7 @@ pub(super) struct Premise {
     marked: BTreeSet<String>,
     single: Option<(Single, Mode)>,
     is_outdated: AtomicBool,
+    has_restored_markers: AtomicBool,
     /// How often the relay has got a lease after it had none. Other relays do not wait for it in such a gap.
     gaps: AtomicU64,
     /// How many of the gaps a later check has covered.
@@ -60,13 +61,28 @@ impl Premise {
         self.verified_gaps.load(Ordering::SeqCst) < self.gaps.load(Ordering::SeqCst)
     }
 
+    /// Makes sure, once, that no branch with messages lacks its marker. The relay would overtake those messages.
+    async fn restore_markers(&self, outbox: &dyn Store) -> Result<(), Error> {
+        if self.has_restored_markers.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        if let Some(support) = outbox.fan_out()
+            && let Err(error) = Tables::new(support.store()).restore_markers().await
+        {
+            if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::ReadOnly) {
+                return Err(error);
+            }
+            tracing::warn!(%error, "cannot look for the outbox's branches");
+        }
+        self.has_restored_markers.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
     /// Reads and returns the paused destinations, and checks the premise.
-    pub(super) async fn verify(
-        &self,
-        read_paused: impl Future<Output = Result<Vec<String>, Error>>,
-    ) -> Result<Vec<String>, Error> {
+    pub(super) async fn verify(&self, outbox: &dyn Store) -> Result<Vec<String>, Error> {
         let gaps = self.gaps.load(Ordering::SeqCst);
-        let paused = read_paused.await?;
+        self.restore_markers(outbox).await?;
+        let paused = outbox.paused().await?;
         let verdict = match &self.single {
             _ if marked(&paused) != self.marked => Verdict::Outdated,
             Some((single, mode)) => single.verify(*mode, self.is_in_doubt()).await?,

@@ -14,6 +14,7 @@ use super::layout::{self, Layout};
 use super::premise::Premise;
 use super::snapshot::{Summary, Wait};
 use super::stranded::StrandedWatch;
+use super::unserved::expire_copies;
 use crate::error::Error;
 
 /// The longest time between two attempts to build the parts.
@@ -47,6 +48,7 @@ pub(super) fn run(
                 biased;
                 result = run_parts(&parts, goal) => result?,
                 never = watch.run().instrument(span.clone()) => match never {},
+                never = expire_copies(&*blueprint.store, &parts).instrument(span.clone()) => match never {},
             }
             if handle.is_stopping() {
                 return Ok(handle.summary());

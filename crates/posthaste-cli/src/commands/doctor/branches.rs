@@ -1,6 +1,7 @@
-//! Checks the branches of an outbox.
+//! Compares the branches of an outbox with a relay's settings. The store checks their tables.
 
-use posthaste::fan_out::{Identity, stranded_fix};
+use posthaste::dialect::checks::incomplete;
+use posthaste::fan_out::{Identity, branch_problems, stranded_fix};
 use posthaste::{DiagnoseOptions, ErrorKind, Finding, Severity};
 
 use crate::commands::relay::{Plan, RelayArgs};
@@ -43,7 +44,7 @@ pub(super) async fn diagnose(
                     fix,
                 )
             }
-            Err(error) => Finding::error(CHECK, error.to_string(), grants(outbox, name, database).await),
+            Err(error) => Finding::error(CHECK, error.to_string(), grants(name, database).await),
         });
     }
     findings
@@ -56,8 +57,15 @@ async fn backlog(
     identity: Option<&Identity>,
     config: &Configuration,
 ) -> Finding {
-    let stats = async { database.branches.open(name)?.admin.stats(Some(1)).await }.await.unwrap_or_default();
-    let ready = Finding::ok(CHECK, format!("the branch of {name} is ready"));
+    let read = async {
+        let branch = database.branches.open(name)?;
+        Ok((branch.admin.stats(Some(1)).await?, branch.table))
+    };
+    let (stats, table) = match read.await {
+        Ok(read) => read,
+        Err(error) => return incomplete(CHECK, &error),
+    };
+    let ready = Finding::ok(CHECK, format!("the branch of {name} is ready in {table}"));
     if stats.ready.count + stats.waiting.count == 0 {
         return ready;
     }
@@ -78,14 +86,11 @@ async fn backlog(
 }
 
 /// The statements that give a relay what it lacks on a branch, as far as the store's own checks know them.
-async fn grants(outbox: &Outbox, name: &str, database: &Database) -> String {
-    let table = database.branches.open(name).map(|branch| branch.table).unwrap_or_default();
+async fn grants(name: &str, database: &Database) -> String {
     let mut fixes = Vec::new();
-    let mut target = outbox.target.clone();
-    target.table.clone_from(&table);
-    if let Ok(branch) = target.open_unchecked() {
-        let findings = branch.diagnostics.diagnose(&DiagnoseOptions::default()).await.into_iter();
-        fixes.extend(findings.filter(|it| it.severity == Severity::Error).filter_map(|it| it.fix));
+    if let Ok(branch) = database.branches.open(name) {
+        let problems = branch_problems(&branch, &DiagnoseOptions::default()).await.into_iter();
+        fixes.extend(problems.filter(|it| it.severity == Severity::Error).filter_map(|it| it.fix));
     }
-    if fixes.is_empty() { format!("give this user the relay's grants on {table}") } else { fixes.join("; ") }
+    if fixes.is_empty() { "give this user the relay's grants on it".to_owned() } else { fixes.join("; ") }
 }

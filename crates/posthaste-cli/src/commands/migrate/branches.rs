@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use posthaste::ErrorKind;
 use posthaste::internal::schema::OUTBOX;
 use posthaste::ops::shell_quote;
-use posthaste::{Addition, ErrorKind};
 
+use super::plan::creates_outbox;
 use crate::config::{Configuration, check_destination_name, parse_routes};
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic};
-
-/// The additions that a branch gets together with its outbox.
-const INDEXES: [&str; 2] = [Addition::AGGREGATE_INDEX, Addition::IDEMPOTENCY_KEY_INDEX];
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Fan-out (see docs/fan-out.md)")]
@@ -58,14 +56,26 @@ impl BranchArgs {
 }
 
 impl Wanted {
-    /// The wanted branches and those that are in use.
+    /// The wanted branches and those that the outbox has.
     async fn all(&self, database: &Database) -> Result<BTreeSet<String>, Failure> {
-        let in_use = match database.branches.list().await {
+        let tables = match database.tables().readable().await {
             // The migration of the outbox itself reports these.
             Err(error) if error.kind() != ErrorKind::Unavailable => Vec::new(),
             result => result?,
         };
-        Ok(self.names.iter().cloned().chain(in_use).collect())
+        let existing = tables.iter().filter_map(|table| table.destination().map(str::to_owned));
+        Ok(self.names.iter().cloned().chain(existing).collect())
+    }
+
+    /// A line for each addition that a branch would get because the outbox has it.
+    pub(super) async fn inherited(&self, target: &Target) -> Result<Vec<String>, Failure> {
+        let Ok(database) = target.open_unchecked() else { return Ok(Vec::new()) };
+        let mut lines = Vec::new();
+        for name in self.all(&database).await? {
+            let indexes = missing_indexes(&database, &name).await;
+            lines.extend(indexes.iter().map(|index| format!("would add {index} to the branch of {name}")));
+        }
+        Ok(lines)
     }
 
     /// A line for each branch that has pending migrations.
@@ -82,11 +92,7 @@ impl Wanted {
     }
 
     /// Removes and migrates the branches, and returns a line for each change.
-    pub(super) async fn apply(
-        &self,
-        database: &Database,
-        additions: &[String],
-    ) -> Result<Vec<String>, Failure> {
+    pub(super) async fn apply(&self, database: &Database) -> Result<Vec<String>, Failure> {
         let (branches, mut lines) = (&database.branches, Vec::new());
         for name in &self.removed {
             if branches.remove(name).await? {
@@ -96,24 +102,44 @@ impl Wanted {
                 diagnostic(
                     "note",
                     &format!(
-                        "its tables keep the published messages; `{command}` prints the SQL that drops them"
+                        "its tables keep the published messages until they expire; `{command}` prints the SQL that drops them"
                     ),
                 );
             }
         }
         for name in self.all(database).await? {
             let failed = |error| Failure::from(error).at(format_args!("the branch of {name}"));
-            let (applied, branch) = (branches.create(&name).await.map_err(failed)?, branches.open(&name)?);
+            let indexes = missing_indexes(database, &name).await;
+            let applied = branches.create(&name).await.map_err(failed)?;
+            let branch = branches.open(&name)?;
             if let Some(first) = applied.first() {
                 let verb = if first.version == OUTBOX { "created" } else { "upgraded" };
                 lines.push(format!("{verb} the branch of {name} in {}", branch.table));
             }
-            for index in additions.iter().filter(|it| INDEXES.contains(&it.as_str())) {
-                if branch.admin.apply_addition(index).await.map_err(failed)? {
-                    lines.push(format!("added {index} to the branch of {name}"));
-                }
-            }
+            lines.extend(indexes.iter().map(|index| format!("added {index} to the branch of {name}")));
         }
         Ok(lines)
     }
+}
+
+/// The migration reports why they cannot be listed.
+async fn missing_indexes(database: &Database, destination: &str) -> Vec<String> {
+    database.branches.missing_indexes(destination).await.unwrap_or_default()
+}
+
+/// Refuses to create an outbox beside the branches of an earlier one, whose messages its relays would publish.
+pub(super) async fn check_leftovers(database: &Database) -> Result<(), Failure> {
+    if !database.admin.pending_migrations().await.is_ok_and(|pending| creates_outbox(&pending)) {
+        return Ok(());
+    }
+    let tables = database.tables().readable().await.unwrap_or_default();
+    let Some(branch) = tables.iter().filter(|table| table.is_in_use()).find_map(|table| table.branch())
+    else {
+        return Ok(());
+    };
+    let table = shell_quote(&branch.table);
+    Err(Failure::failed(format!("{} is left from an earlier outbox of this name, and has pending or dead messages", branch.table)).hint(format!(
+        "deliver them with `posthaste relay --drain --table {table} --to URL`, or drop them with the SQL from \
+         `posthaste migrate --print --uninstall --table {table}`"
+    )))
 }

@@ -102,7 +102,7 @@ impl Source for Configured<'_> {
         if is_final {
             target.open_unchecked()?.check_readable().await?;
         }
-        let warnings = database.branches.outbox().warnings().await.unwrap_or_default();
+        let warnings = database.tables().warnings().await.unwrap_or_default();
         let must_be_reachable = is_final && self.settings.limits.fail_fast;
         let mut opened = self.served.open(name, database, self.settings, must_be_reachable).await?;
         opened.relay = opened.relay.idle_poll(self.settings.idle_poll(outboxes));

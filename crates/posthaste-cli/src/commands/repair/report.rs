@@ -108,7 +108,8 @@ impl<'a> Report<'a> {
     }
 
     fn is_limit_reached(&self) -> bool {
-        self.limit_reached.unwrap_or(self.repair.limit.is_some_and(|limit| self.matched() >= limit as u64))
+        let limit = self.repair.total_limit.or(self.repair.limit);
+        self.limit_reached.unwrap_or(limit.is_some_and(|limit| self.matched() >= limit as u64))
     }
 
     pub(super) fn action(&self) -> Action {

@@ -122,8 +122,7 @@ impl Diagnostics<'_> {
         findings.push(or_incomplete("ordering", self.ordering().await));
         findings.push(or_incomplete("payload", self.payload().await));
         findings.push(checks::relay_health(admin).await);
-        findings.extend(checks::delivery(admin).await);
-        findings
+        checks::whole_outbox(admin, options, findings).await
     }
 
     async fn rows(&self, sql: &str) -> Result<Vec<Row>, Failure> {

@@ -68,14 +68,13 @@ impl Diagnostics<'_> {
         findings.extend(routines.unwrap_or_else(|error| vec![incomplete("enqueue_function", &error)]));
         findings.push(or_incomplete("sequence", self.sequence(role).await));
         findings.push(or_incomplete("row_security", self.row_security().await));
-        findings.push(or_incomplete("wake_up", Box::pin(self.wake_up()).await));
+        findings.push(or_incomplete("wake_up", Box::pin(self.wake_up(options)).await));
         findings.push(or_incomplete("transactions", self.transactions(options, role).await));
         findings.push(or_incomplete("vacuum", self.vacuum().await));
         let time_covered = partitions::time_covered(self.table).await;
         findings.push(or_incomplete("partitions", time_covered.map(checks::partitions)));
         findings.push(checks::relay_health(admin).await);
-        findings.extend(checks::delivery(admin).await);
-        findings
+        checks::whole_outbox(admin, options, findings).await
     }
 
     async fn rows(&self, template: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
@@ -217,13 +216,16 @@ impl Diagnostics<'_> {
         }
     }
 
-    async fn wake_up(&self) -> Result<Finding, Error> {
+    async fn wake_up(&self, options: &DiagnoseOptions) -> Result<Finding, Error> {
         let check = "wake_up";
         if !self.notifier.is_enabled() {
             return Ok(Finding::ok(check, "disabled; relays poll"));
         }
         if let Some(message) = missing_wake_row(self.table, OPERATION).await? {
             return Ok(Finding::warning(check, message, "run `posthaste migrate`"));
+        }
+        if options.is_further_table {
+            return Ok(Finding::ok(check, "the wake row exists"));
         }
         let problem = match self.notifier.probe().await {
             Ok(true) => return Ok(Finding::ok(check, "LISTEN receives notifications")),

@@ -9,6 +9,13 @@ use crate::table::{Table, statements};
 
 statements! { names, set_paused }
 
+/// Every registered name.
+pub(crate) fn names(table: &Table, session: &mut Session) -> Result<Vec<String>, Error> {
+    table.read(session, "listing the destinations", |tx| {
+        tx.all(&Sql::new(table.name()).names, [], |row| row.get(0))
+    })
+}
+
 /// Pauses or resumes a destination. Returns `false` if it was already in that state.
 pub(crate) fn set_paused(
     table: &Table,

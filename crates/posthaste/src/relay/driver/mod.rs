@@ -23,6 +23,7 @@ use tracing::Instrument;
 
 use self::event_loop::EventLoop;
 use self::heartbeat::Heartbeat;
+pub(super) use self::maintenance::clean;
 pub(super) use self::role::Role;
 pub(super) use self::shared::{Shared, Stop};
 pub(super) use self::tasks::store_call;

@@ -21,7 +21,7 @@ pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
     let to_verify = shared.role.is_first().then(|| premise.clone());
     let call = async move {
         match to_verify {
-            Some(premise) => premise.verify(store.paused()).await,
+            Some(premise) => premise.verify(&*store).await,
             None => store.paused().await,
         }
     };

@@ -1,0 +1,130 @@
+//! One message table of an outbox.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::addition::Addition;
+use crate::admin::{Admin, Expiry, MessageDetails, PurgeReport, Stats};
+use crate::branching::{Branch, Transfer};
+use crate::error::{Error, ErrorKind};
+use crate::id::MessageId;
+
+/// The outbox's own table or a branch, with its side tables.
+///
+/// **Audience:** Posthaste's own crates.
+#[derive(Clone)]
+pub struct Table {
+    /// The interface of this table alone.
+    pub admin: Arc<dyn Admin>,
+    branch: Option<Branch>,
+    is_in_use: bool,
+}
+
+impl Table {
+    pub(super) fn of_outbox(admin: Arc<dyn Admin>) -> Self {
+        Self { admin, branch: None, is_in_use: true }
+    }
+
+    pub(super) fn of_branch(branch: Branch, is_marked: bool) -> Self {
+        Self { admin: branch.admin.clone(), branch: Some(branch), is_in_use: is_marked }
+    }
+
+    /// The branch, or `None` for the outbox's own table.
+    pub fn branch(&self) -> Option<&Branch> {
+        self.branch.as_ref()
+    }
+
+    /// The destination whose copies it holds, or `None` for the outbox's own table.
+    pub fn destination(&self) -> Option<&str> {
+        self.branch.as_ref().map(|branch| branch.destination.as_str())
+    }
+
+    /// Whether messages pass through it. A new or removed branch is unused, and holds at most published messages.
+    pub fn is_in_use(&self) -> bool {
+        self.is_in_use
+    }
+
+    /// Whether an addition of the outbox belongs on this table. Producers write only to the outbox's own table.
+    pub(crate) fn takes(&self, addition: &str) -> bool {
+        self.branch.is_none() || ![Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE].contains(&addition)
+    }
+
+    /// The optional indexes that the outbox has and this table lacks.
+    pub(crate) async fn missing_indexes(&self, outbox: &dyn Admin) -> Result<Vec<String>, Error> {
+        let mut missing = self.missing_additions(outbox).await?;
+        missing.retain(|name| name != Addition::RELAY_HEALTH);
+        Ok(missing)
+    }
+
+    /// The additions that are applied to the outbox, belong on this table, and are missing from it.
+    pub(crate) async fn missing_additions(&self, outbox: &dyn Admin) -> Result<Vec<String>, Error> {
+        let of_outbox = outbox.additions().await?;
+        let missing = self.admin.additions().await?.into_iter().filter(|it| !it.applied).map(|it| it.name);
+        Ok(missing
+            .filter(|name| self.takes(name) && of_outbox.contains(&Addition::new(name, true)))
+            .collect())
+    }
+
+    /// Returns a message with the headers that its producer gave it.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
+        let mut message = self.named(self.admin.show(id).await)?;
+        if let Some(copy) = message.as_mut().filter(|_| self.branch.is_some()) {
+            copy.headers.remove(Transfer::POSITION_HEADER);
+        }
+        Ok(message)
+    }
+
+    /// Calls [`Admin::purge_expired`]. It only warns if an unused branch cannot be cleaned.
+    pub(crate) async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
+        match self.named(self.admin.purge_expired(expiry).await) {
+            Err(error) if self.may_skip(&error) => {
+                tracing::warn!("cannot delete expired messages from {error}");
+                Ok(Some(PurgeReport::default()))
+            }
+            result => result,
+        }
+    }
+
+    /// Names a branch in the error of a call.
+    pub(crate) fn named<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+        match &self.branch {
+            Some(branch) => result.map_err(|error| branch.explain(&error)),
+            None => result,
+        }
+    }
+
+    /// Whether an action goes on without this table after an error. An unused branch must lock nobody out while it is being
+    /// created or dropped, or lacks grants.
+    fn may_skip(&self, error: &Error) -> bool {
+        !self.is_in_use && !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict)
+    }
+
+    /// Finds out whether a branch without a marker is in use all the same. Returns `None` if it cannot be read.
+    pub(crate) async fn inspected(self) -> Result<Option<Self>, Error> {
+        if self.is_in_use {
+            return Ok(Some(self));
+        }
+        match self.named(self.admin.stats(Some(1)).await) {
+            Ok(stats) => Ok(Some(Self { is_in_use: has_unpublished(&stats) || has_relay(&stats), ..self })),
+            Err(error) if self.may_skip(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+pub(super) fn has_unpublished(stats: &Stats) -> bool {
+    stats.ready.count + stats.waiting.count + stats.dead.count > 0
+}
+
+pub(crate) fn has_relay(stats: &Stats) -> bool {
+    stats.relays.iter().any(|relay| relay.lease_left.is_some())
+}
+
+impl fmt::Debug for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table").field("branch", &self.branch).finish_non_exhaustive()
+    }
+}

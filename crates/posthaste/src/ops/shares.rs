@@ -1,0 +1,38 @@
+//! Divides a limit among the tables of an outbox.
+
+use super::filter::Filter;
+use super::merge;
+use super::repair::Repair;
+use super::scanner::{Limits, Reader};
+use crate::error::Error;
+use crate::fan_out::Table;
+
+/// How many messages a repair may select in each table. Under a total limit, these are together the oldest that match.
+pub(super) async fn shares(tables: &[Table], limits: Limits, repair: &Repair) -> Result<Vec<usize>, Error> {
+    let per_table = repair.limit.unwrap_or(usize::MAX);
+    let mut left = repair.total_limit.unwrap_or(usize::MAX);
+    if repair.total_limit.is_none() || tables.len() == 1 {
+        return Ok(vec![per_table.min(left); tables.len()]);
+    }
+
+    let mut shares = vec![0; tables.len()];
+    for state in repair.states()? {
+        let filter = Filter { state: Some(state), ..repair.filter.clone() };
+        let mut lists = Vec::new();
+        for (table, share) in tables.iter().zip(&shares) {
+            let limit = left.min(per_table - share).min(Repair::MAX_MESSAGES + 1);
+            let mut scanner = Reader::of(table, limits).scan(&filter).await?;
+            let mut ages = Vec::new();
+            while !scanner.is_finished && ages.len() < limit {
+                let entries = scanner.step_for(repair, limit - ages.len()).await?;
+                ages.extend(entries.iter().map(|entry| merge::age(&entry.info)));
+            }
+            lists.push(ages);
+        }
+        for (table, _) in merge::by_age(&lists, false).take(left) {
+            shares[table] += 1;
+            left -= 1;
+        }
+    }
+    Ok(shares)
+}

@@ -1,0 +1,48 @@
+//! Retention in the branches that no relay serves, as after a destination has left the routes.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::driver::{Shared, clean, store_call};
+use super::settings::Retain;
+use crate::error::Error;
+use crate::fan_out::{Table, Tables, has_relay};
+use crate::store::{RelayId, Store};
+
+/// Cleans them at the relay's interval until it is dropped.
+pub(super) async fn expire_copies(outbox: &dyn Store, parts: &[Arc<Shared>]) -> Infallible {
+    let settings = &parts[0].config.settings;
+    if let (Some(support), Retain::For(_)) = (outbox.fan_out(), settings.retain) {
+        let tables = Arc::new(Tables::new(support.store()));
+        loop {
+            tokio::time::sleep(settings.upkeep_every).await;
+            match pass(tables.clone(), parts).await {
+                // The parts are built again before another branch is filled.
+                Ok(0) => break,
+                Ok(_) => {}
+                Err(error) => parts[0].store_failed("upkeep", &error),
+            }
+        }
+    }
+    std::future::pending().await
+}
+
+/// Returns the number of branches that this relay does not serve.
+async fn pass(tables: Arc<Tables>, parts: &[Arc<Shared>]) -> Result<usize, Error> {
+    let tables = store_call(async move { tables.all().await }).await?;
+    let is_served = |name: &str| parts.iter().any(|part| part.branch_name() == Some(name));
+    let others: Vec<_> =
+        tables.iter().filter_map(Table::branch).filter(|it| !is_served(&it.destination)).collect();
+    for branch in &others {
+        let admin = branch.admin.clone();
+        match store_call(async move { admin.stats(Some(0)).await }).await {
+            // That relay applies its own retention.
+            Ok(stats) if has_relay(&stats) => {}
+            // The lease expires at once, so that it never delays a relay that starts to serve the branch.
+            Ok(_) => clean(&parts[0], &branch.store, RelayId::random(), Duration::ZERO).await,
+            Err(error) => tracing::warn!("cannot delete expired messages from {}", branch.explain(&error)),
+        }
+    }
+    Ok(others.len())
+}
