@@ -73,7 +73,8 @@ fn enqueue_blocking(store: &SqliteStore, submission: &mut Submission) -> Result<
 /// Classifies a driver error by its result code.
 fn failed(error: rusqlite::Error) -> Failure {
     let kind = match error.sqlite_error_code() {
-        Some(ErrorCode::ReadOnly) => ErrorKind::ReadOnly,
+        // The store has just read the file, so only its -wal or -shm file can be impossible to create.
+        Some(ErrorCode::ReadOnly | ErrorCode::CannotOpen) => ErrorKind::ReadOnly,
         Some(ErrorCode::PermissionDenied | ErrorCode::AuthorizationForStatementDenied) => {
             ErrorKind::PermissionDenied
         }
