@@ -5,6 +5,7 @@ mod delivery;
 mod operating;
 mod routes;
 mod setup;
+mod tables;
 mod transitions;
 
 use serde_json::{Value, json};
@@ -36,6 +37,11 @@ on_every_database! {
     operating::dead_letters_and_replays_belong_to_one_destination,
     operating::cancel_and_discard_by_key_reach_every_copy,
     setup::a_missing_branch_is_reported_with_its_fix,
+    tables::a_purge_deletes_what_its_preview_counted,
+    tables::a_relay_without_routes_does_not_overtake_a_branch_whose_marker_is_gone,
+    tables::an_index_reaches_branches_that_no_relay_has_used,
+    tables::copies_are_found_however_the_pauses_were_cleared,
+    tables::tables_that_only_look_like_branches_are_left_alone,
     transitions::the_first_destination_gets_everything_through_a_rollout_and_its_rollback,
 }
 

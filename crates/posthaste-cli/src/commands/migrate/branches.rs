@@ -6,7 +6,6 @@ use posthaste::ErrorKind;
 use posthaste::internal::schema::OUTBOX;
 use posthaste::ops::shell_quote;
 
-use super::plan::creates_outbox;
 use crate::config::{Configuration, check_destination_name, parse_routes};
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic};
@@ -129,7 +128,9 @@ async fn missing_indexes(database: &Database, destination: &str) -> Vec<String> 
 
 /// Refuses to create an outbox beside the branches of an earlier one, whose messages its relays would publish.
 pub(super) async fn check_leftovers(database: &Database) -> Result<(), Failure> {
-    if !database.admin.pending_migrations().await.is_ok_and(|pending| creates_outbox(&pending)) {
+    let pending = database.admin.pending_migrations().await.unwrap_or_default();
+    // An outbox that has lost only its migration history still has its destinations.
+    if pending.iter().all(|migration| migration.version != OUTBOX) || database.store.paused().await.is_ok() {
         return Ok(());
     }
     let tables = database.tables().readable().await.unwrap_or_default();

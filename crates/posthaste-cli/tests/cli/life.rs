@@ -1,0 +1,87 @@
+//! The life of an outbox, from its installation to its removal. Each command runs as a role that has only the printed grants.
+
+mod accounts;
+mod ledger;
+mod stages;
+mod team;
+
+use std::collections::BTreeSet;
+
+use self::accounts::Engine;
+use self::team::{Shape, Team};
+use crate::mysql_server::Kind;
+use crate::support::{bare_command, run};
+
+type Stage = fn(&mut Team);
+
+const STAGES: [(&str, Stage); 10] = [
+    ("install", stages::install),
+    ("develop", stages::develop),
+    ("deliver", stages::deliver),
+    ("change", stages::change),
+    ("roll back", stages::roll_back),
+    ("move", stages::restore_elsewhere),
+    ("repair", stages::repair),
+    ("upgrade", stages::upgrade),
+    ("age", stages::age),
+    ("leave", stages::leave),
+];
+
+/// The commands that need no stage, each with the reason.
+const EXEMPT: [(&str, &str); 5] = [
+    ("adopt", "it needs the owner of the user's table; the tests in `adopt` forward through branches"),
+    ("bench", "it uses tables of its own"),
+    ("completions", "it takes no outbox"),
+    ("demo", "it uses a database of its own"),
+    ("help", "it takes no outbox"),
+];
+
+/// Every command of the binary.
+fn commands() -> BTreeSet<String> {
+    let help = run(bare_command(&["--help"]), b"").succeeded();
+    let listed =
+        help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let first_lines = listed.filter(|line| !line.starts_with("   "));
+    first_lines.map(|line| line.split_whitespace().next().unwrap().to_owned()).collect()
+}
+
+fn live(engine: Engine, shape: Shape) {
+    let mut team = Team::new(engine, shape);
+    for (name, stage) in STAGES {
+        eprintln!("stage: {name}");
+        stage(&mut team);
+        team.audit();
+    }
+
+    let mut covered = team.commands.take();
+    covered.extend(EXEMPT.map(|(name, _)| name.to_owned()));
+    assert_eq!(covered, commands(), "give each command a stage, or list it as exempt");
+}
+
+macro_rules! on_database {
+    ($module:ident, $engine:expr) => {
+        mod $module {
+            use super::*;
+
+            #[test]
+            fn a_plain_outbox() {
+                live($engine, Shape::Plain);
+            }
+
+            #[test]
+            fn a_fanned_out_outbox() {
+                live($engine, Shape::FannedOut);
+            }
+
+            #[test]
+            fn tenants_that_fan_out() {
+                live($engine, Shape::Tenants);
+            }
+        }
+    };
+}
+
+on_database!(sqlite, Engine::Sqlite);
+on_database!(postgres, Engine::Postgres);
+on_database!(mysql, Engine::MySql(Kind::MySql));
+on_database!(mariadb, Engine::MySql(Kind::MariaDb));
