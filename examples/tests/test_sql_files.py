@@ -91,6 +91,17 @@ def test_another_name_by_substitution(db):
         db.sql("CREATE SCHEMA billing")
     db.sql(*paragraphs(run("sed", command, ROOT / f"sql/{db.kind}/install.sql").stdout))
     assert_works(db)
+    if db.dialect != "sqlite":
+        db.cli("migrate", "--add-branch", "audit," + "X" * 64)
+    db.sql(*paragraphs(run("sed", command, ROOT / f"sql/{db.kind}/uninstall.sql").stdout))
+    assert inspect(db.engine).get_table_names("billing" if db.dialect == "postgres" else None) == []
+
+
+@on(*SERVERS)
+def test_the_file_drops_branches_that_printed_sql_created(db):
+    db.sql(*paragraphs(db.migrate("--print", "--portable", "--add-branch", "audit,Audit-log").stdout))
+    db.sql(*paragraphs(script(db.kind, "uninstall")))
+    assert_empty(db)
 
 
 @on(*SERVERS, "sqlite")
@@ -98,6 +109,7 @@ def test_a_name_that_looks_like_syntax(db):
     db.table = "It's $uninstall$ -- ~;?\\ {outbox}"
     scheme = "mariadb" if db.kind == "mariadb" else db.url.drivername
     printing = ["migrate", "--print", "--portable", "--database-url", db.plain_url.replace(db.url.drivername, scheme, 1)]
+    printing += ["--add-branch", "Audit"]
     db.sql(*paragraphs(db.cli(*printing).stdout))
     db.cli("migrate", "--check", *([] if db.dialect == "sqlite" else ["--add", "enqueue-function"]))
     db.sql(*paragraphs(db.cli(*printing, "--uninstall").stdout))

@@ -30,6 +30,144 @@ SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') U
     AND (COLUMN_COMMENT = 'posthaste' OR IF(COLUMN_NAME = 'seq', @posthaste_has_sequence, ORDINAL_POSITION >= @posthaste_first))
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
+SET @posthaste_claims = NULL, @posthaste_records = NULL, @posthaste_branches = NULL, @posthaste_objects = NULL,
+    @posthaste_undelivered = NULL, @posthaste_change = NULL, @posthaste_drop_branches = NULL,
+    @posthaste_concat_limit = @@SESSION.group_concat_max_len, SESSION group_concat_max_len = 16777216;
+
+SET @posthaste_name = CONVERT(IF(@@lower_case_table_names = 1, LOWER('outbox'), 'outbox') USING utf8mb4) COLLATE utf8mb4_bin,
+    @posthaste_qualifier = CONCAT('`', REPLACE(CONVERT(DATABASE() USING utf8mb4), '`', '``'), '`.') COLLATE utf8mb4_bin,
+    @posthaste_named = CONVERT(JSON_ARRAY() USING utf8mb4) COLLATE utf8mb4_bin;
+
+SET @posthaste_claims = (
+    WITH listed AS (
+        SELECT DISTINCT CONVERT(TABLE_NAME USING utf8mb4) COLLATE utf8mb4_bin AS name, COLUMN_NAME = 'held_key' AS has_messages
+        FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE() AND COLUMN_NAME IN ('held_key', 'token')
+    ), branches AS (
+        SELECT name AS branch FROM listed WHERE has_messages AND RIGHT(name, 8) = '__branch'
+        UNION SELECT LEFT(name, CHAR_LENGTH(name) - 5) FROM listed WHERE RIGHT(name, 13) = '__branch_lane'
+    ), claimants AS (
+        SELECT name AS claimant FROM listed WHERE has_messages UNION SELECT @posthaste_name
+    ), pairs AS (
+        SELECT branch, claimant, CONCAT(claimant, '_to_') AS prefix, LEFT(branch, CHAR_LENGTH(branch) - 17) AS kept
+        FROM branches, claimants WHERE RIGHT(claimant, 8) <> '__branch'
+    ), claims AS (
+        SELECT branch, claimant, CHAR_LENGTH(IF(LOCATE(prefix, branch) = 1, prefix, kept)) AS matched,
+            MAX(@posthaste_name IN (branch, claimant)) OVER (PARTITION BY branch) AS is_relevant
+        FROM pairs
+        WHERE LOCATE(prefix, branch) = 1 OR (LOCATE(kept, prefix) = 1 AND OCTET_LENGTH(LEFT(prefix, CHAR_LENGTH(kept) + 1)) > 46)
+    )
+    SELECT CONCAT('[', COALESCE(GROUP_CONCAT(JSON_ARRAY(branch, claimant, matched)), ''), ']') FROM claims WHERE is_relevant);
+
+SET @posthaste_change = (
+    SELECT CONCAT('SELECT CONCAT(''['', CONCAT_WS('','', ', COALESCE(GROUP_CONCAT(DISTINCT CONCAT(
+        '(SELECT GROUP_CONCAT(JSON_ARRAY(_utf8mb4 X''', HEX(claimant), ''', CONVERT(name USING utf8mb4))) FROM ',
+        @posthaste_qualifier, '`', REPLACE(TABLE_NAME, '`', '``'), '`)')), 'NULL'), '), '']'') INTO @posthaste_records')
+    FROM JSON_TABLE(@posthaste_claims, '$[*]' COLUMNS (claimant VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[1]')) AS claims
+    JOIN information_schema.COLUMNS ON TABLE_SCHEMA = DATABASE() AND COLUMN_NAME = 'paused_at'
+        AND CONVERT(TABLE_NAME USING utf8mb4) IN (CONCAT(claimant, '_destination'), IF(claimant = @posthaste_name, 'outbox_destination', claimant)));
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;
+
+SET @posthaste_branches = (
+    WITH RECURSIVE recorded AS (
+        SELECT DISTINCT claimant, SUBSTRING_INDEX(REPLACE(name, 'branch:', ''), '@', 1) AS destination
+        FROM JSON_TABLE(@posthaste_records, '$[*]' COLUMNS (
+            claimant VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[0]',
+            name VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[1]')) AS records
+    ), hashed (claimant, destination, rest, hash) AS (
+        SELECT claimant, destination, CAST(CONCAT(claimant, CHAR(0 USING utf8mb4), destination) AS BINARY), 2166136261 | 0 FROM recorded
+        UNION ALL
+        SELECT claimant, destination, SUBSTRING(rest, 2),
+            ((hash ^ (ASCII(rest) + IF(LOCATE(X'00', rest) AND ASCII(rest) BETWEEN 65 AND 90, 32, 0))) * 16777619) & 4294967295
+        FROM hashed WHERE LENGTH(rest) > 0
+    ), ranked AS (
+        SELECT branch, claims.claimant = @posthaste_name AS is_own, matched + IF(hash IS NULL, 0, 100) AS strength
+        FROM JSON_TABLE(@posthaste_claims, '$[*]' COLUMNS (
+            branch VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[0]',
+            claimant VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[1]',
+            matched INT PATH '$[2]')) AS claims
+        LEFT JOIN hashed ON hashed.claimant = claims.claimant AND LENGTH(rest) = 0
+            AND (branch = CONCAT(hashed.claimant, '_to_', destination, '__branch')
+                OR RIGHT(branch, 16) = CONCAT(LOWER(LPAD(HEX(hash), 8, '0')), '__branch'))
+    ), owned AS (
+        SELECT branch FROM ranked GROUP BY branch HAVING MAX(IF(is_own, strength, 0)) > MAX(IF(is_own, 0, strength))
+        UNION SELECT branch FROM JSON_TABLE(@posthaste_named, '$[*]' COLUMNS (branch VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) AS named
+    )
+    SELECT CONCAT('[', COALESCE(GROUP_CONCAT(JSON_QUOTE(branch)), ''), ']') FROM owned);
+
+SET @posthaste_objects = (
+    WITH RECURSIVE hashed (branch, rest, hash) AS (
+        SELECT branch, CAST(branch AS BINARY), 2166136261 | 0
+        FROM JSON_TABLE(@posthaste_branches, '$[*]' COLUMNS (branch VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) AS branches
+        UNION ALL
+        SELECT branch, SUBSTRING(rest, 2), ((hash ^ ASCII(rest)) * 16777619) & 4294967295 FROM hashed WHERE LENGTH(rest) > 0
+    ), expected AS (
+        SELECT branch, suffix, IF(CHAR_LENGTH(CONCAT(branch, suffix)) <= 64, CONCAT(branch, suffix),
+            CONCAT(LEFT(branch, 55 - CHAR_LENGTH(suffix)), '_', LOWER(LPAD(HEX(hash), 8, '0')), suffix)) AS name
+        FROM hashed, JSON_TABLE(JSON_ARRAY('', '_enqueue', '_relay', '_destination', '_key', '_inbox', '_migrations', '_lane'),
+            '$[*]' COLUMNS (suffix VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) AS suffixes
+        WHERE LENGTH(rest) = 0
+    ), listed AS (
+        SELECT CONVERT(TABLE_NAME USING utf8mb4) COLLATE utf8mb4_bin AS name, FALSE AS is_procedure,
+            MAX(COLUMN_NAME = 'held_key') AS has_messages
+        FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE() GROUP BY 1
+        UNION ALL
+        SELECT CONVERT(ROUTINE_NAME USING utf8mb4) COLLATE utf8mb4_bin, TRUE, FALSE FROM information_schema.ROUTINES
+        WHERE ROUTINE_SCHEMA = DATABASE() AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT = 'posthaste'
+    ), objects AS (
+        SELECT branch, suffix, listed.name,
+            MIN(suffix <> '' OR has_messages) OVER (PARTITION BY branch) AS has_columns,
+            MAX(suffix IN ('_lane', '_migrations')) OVER (PARTITION BY branch) AS has_side_tables
+        FROM expected JOIN listed ON listed.name = expected.name AND is_procedure = (suffix = '_enqueue')
+    )
+    SELECT CONCAT('[', COALESCE(GROUP_CONCAT(
+        JSON_ARRAY(branch, suffix, name, CONCAT(@posthaste_qualifier, '`', REPLACE(name, '`', '``'), '`'))), ''), ']')
+    FROM objects WHERE has_columns AND has_side_tables);
+
+SELECT
+    COALESCE(CONCAT('DROP TABLE IF EXISTS ',
+        GROUP_CONCAT(IF(suffix = '_enqueue', NULL, quoted) ORDER BY suffix = '_lane', suffix = '')), 'DO 0'),
+    COALESCE(CONCAT('BEGIN NOT ATOMIC ', GROUP_CONCAT(IF(suffix = '_enqueue' AND LOCATE('MariaDB', VERSION()),
+        CONCAT('EXECUTE IMMEDIATE _utf8mb4 X''', HEX(CONCAT('DROP PROCEDURE ', quoted)), '''', CHAR(59 USING utf8mb4)),
+        NULL) SEPARATOR ' '), ' END'), 'DO 0'),
+    MIN(IF(suffix = '_enqueue' AND NOT LOCATE('MariaDB', VERSION()) AND NOT JSON_CONTAINS(@posthaste_named, JSON_QUOTE(branch)), name, NULL)),
+    GROUP_CONCAT(IF(suffix = '_enqueue', SUBSTRING(LEFT(branch, CHAR_LENGTH(branch) - 8), CHAR_LENGTH(@posthaste_name) + 5), NULL) ORDER BY branch)
+INTO @posthaste_drop_branches, @posthaste_drop_procedures, @posthaste_unnamed_procedure, @posthaste_destinations
+FROM JSON_TABLE(@posthaste_objects, '$[*]' COLUMNS (
+    branch VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[0]',
+    suffix VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[1]',
+    name VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[2]',
+    quoted VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[3]')) AS objects;
+
+SET @posthaste_change = (
+    WITH guarded AS (
+        SELECT name FROM JSON_TABLE(@posthaste_objects, '$[*]' COLUMNS (name VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[2]')) AS objects
+        WHERE @posthaste_table = 'adopted' AND RIGHT(name, 8) = '__branch'
+        UNION
+        SELECT name FROM JSON_TABLE(@posthaste_claims, '$[*]' COLUMNS (name VARCHAR(300) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[0]')) AS claims
+        WHERE @posthaste_table = 'created' AND name = @posthaste_name
+    )
+    SELECT CONCAT('SELECT COALESCE(', COALESCE(GROUP_CONCAT(CONCAT(
+        '(SELECT CONCAT(IF(status = 0, ''cancel'', ''discard''), _utf8mb4 X''', HEX(CONCAT(' -', '-all -', '-table ', name)), ''') FROM ',
+        @posthaste_qualifier, '`', REPLACE(name, '`', '``'),
+        '` WHERE status = 0 OR (status = -1 AND NOT (last_error <=> ', QUOTE('cancelled by an operator'), ')) LIMIT 1)') ORDER BY name), 'NULL'),
+        ', '''') INTO @posthaste_undelivered')
+    FROM guarded);
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;
+
+SET SESSION group_concat_max_len = @posthaste_concat_limit;
+
+SET @posthaste_refusal = 'DO `nothing was dropped because of the previous error`';
+
 SET @posthaste_refusal = CONVERT(CASE
     WHEN @posthaste_table = 'foreign'
     THEN 'DO `a table has the name of the outbox, but is not a Posthaste outbox`'
@@ -50,9 +188,40 @@ SET @posthaste_refusal = CONVERT(CASE
             REGEXP CONCAT('(NEW|OLD)[.](', REPLACE(@posthaste_added, ',', '|'), ')([^a-z0-9_]|$)'))
     THEN 'DO `a trigger of yours uses a column that Posthaste added, so change or drop that trigger first`'
     WHEN EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = DATABASE()
-        AND ROUTINE_NAME = 'outbox_enqueue' AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
+        AND ROUTINE_NAME IN ('outbox_enqueue') AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
     THEN 'DO `a procedure of yours has the name of the enqueue procedure, so rename it first`'
+    WHEN @posthaste_claims IS NULL OR @posthaste_records IS NULL OR @posthaste_branches IS NULL OR @posthaste_objects IS NULL
+        OR @posthaste_drop_branches IS NULL OR @posthaste_undelivered IS NULL
+    THEN 'DO `nothing was dropped because the branches could not be read`'
+    WHEN EXISTS (SELECT 1 FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = DATABASE() AND REFERENCED_TABLE_SCHEMA = DATABASE()
+        AND ((@posthaste_table = 'created' AND REFERENCED_TABLE_NAME = 'outbox') OR REFERENCED_TABLE_NAME IN ('outbox_relay', 'outbox_destination', 'outbox_key', 'outbox_inbox', 'outbox_migrations', 'outbox_lane')
+            OR JSON_CONTAINS(JSON_EXTRACT(@posthaste_objects, '$[*][2]'), JSON_QUOTE(REFERENCED_TABLE_NAME))))
+    THEN 'DO `a foreign key of yours refers to a table of the outbox, so drop that key first`'
+    WHEN @posthaste_undelivered <> ''
+    THEN CONCAT('DO `a branch has undelivered messages (pending or dead), so deliver them, or give them up with posthaste ',
+        REPLACE(@posthaste_undelivered, '`', '``'), '`')
+    WHEN @posthaste_unnamed_procedure IS NOT NULL AND OCTET_LENGTH(@posthaste_name) <= 42 AND LENGTH(@posthaste_destinations) <= 70
+    THEN CONCAT('DO `this script does not name every branch, so print it again with posthaste migrate -', '-print -', '-uninstall -', '-add-branch ',
+        REPLACE(@posthaste_destinations, '`', '``'), '`')
+    WHEN @posthaste_unnamed_procedure IS NOT NULL
+    THEN CONCAT('DO `this script does not name every branch, so first run DROP PROCEDURE ', REPLACE(@posthaste_unnamed_procedure, '`', '``'), '`')
     END USING utf8mb4);
+
+SET @posthaste_change = COALESCE(@posthaste_refusal, @posthaste_drop_procedures);
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;
+
+SET @posthaste_change = COALESCE(@posthaste_refusal, @posthaste_drop_branches);
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;
 
 SET @posthaste_change = COALESCE(@posthaste_refusal, IF(@posthaste_table = 'created', CONCAT('DROP TABLE ', '`outbox`'),
     (SELECT CONCAT('ALTER TABLE ', '`outbox`', ' ', CONVERT(GROUP_CONCAT(DISTINCT 'DROP INDEX ', INDEX_NAME) USING utf8mb4))
@@ -97,4 +266,23 @@ EXECUTE posthaste_change;
 
 DEALLOCATE PREPARE posthaste_change;
 
+SET @posthaste_change = IF(@posthaste_refusal IS NULL, 'DO 0', 'SET SESSION TRANSACTION READ ONLY');
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;
+
+/*!80029 CREATE PROCEDURE IF NOT EXISTS `outbox_enqueue`() COMMENT 'posthaste' */
+/*M! CREATE PROCEDURE IF NOT EXISTS `outbox_enqueue`() COMMENT 'posthaste' */ DO 0;
+
 DROP PROCEDURE IF EXISTS `outbox_enqueue`;
+
+SET @posthaste_change = IF(@posthaste_refusal IS NULL, 'DO 0', 'SET SESSION TRANSACTION READ WRITE');
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;

@@ -119,8 +119,8 @@ impl Target {
     }
 
     /// The script that drops the outbox from SQLite. It opens no file.
-    pub(crate) fn sqlite_uninstall_script(&self) -> Result<String, Failure> {
-        Ok(sqlite::unopened(&self.table)?.uninstall_sql())
+    pub(crate) fn sqlite_uninstall_script(&self, destinations: &[String]) -> Result<String, Failure> {
+        Ok(sqlite::unopened(&self.table)?.uninstall_sql_for(destinations))
     }
 
     pub(crate) fn require_url(&self) -> Result<&str, Failure> {

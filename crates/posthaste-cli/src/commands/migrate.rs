@@ -4,6 +4,7 @@ mod branches;
 mod plan;
 mod script;
 
+use posthaste::fan_out::is_branch_table;
 use posthaste::{Addition, Admin};
 
 use self::branches::{BranchArgs, Wanted};
@@ -34,8 +35,8 @@ pub(crate) struct Args {
     #[arg(long, requires = "print")]
     portable: bool,
 
-    /// With --print, print the SQL that drops the outbox and all its messages. An adopted velmie/outbox table keeps its
-    /// rows, and loses only Posthaste's additions
+    /// With --print, print the SQL that drops the outbox, its branches and all their messages. An adopted velmie/outbox
+    /// table keeps its rows, and loses only Posthaste's additions
     #[arg(long, requires = "print", conflicts_with_all = ["add", "no_enqueue_function", "inbox_only"])]
     uninstall: bool,
 
@@ -152,9 +153,19 @@ async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Res
             .hint("remove it; PostgreSQL and SQLite outboxes always have a sequence"));
     }
     if args.print {
-        print(target, url.as_ref(), args)?;
-        let mut names = branches.into_iter().flat_map(|branches| &branches.names);
-        names.try_for_each(|name| print(&target.branch(name)?, url.as_ref(), args))
+        let destinations: Vec<_> =
+            branches.into_iter().flat_map(|branches| &branches.names).cloned().collect();
+        print(target, url.as_ref(), args, &destinations)?;
+        // One script drops all tables, so that a refusal covers them all.
+        if args.uninstall {
+            return Ok(());
+        }
+        for name in &destinations {
+            // Tools split a portable script at empty lines.
+            print_line("")?;
+            print(&target.branch(name)?, url.as_ref(), args, &[])?;
+        }
+        Ok(())
     } else if args.check {
         check(target, &args.add, branches).await
     } else if args.dry_run {
@@ -164,7 +175,12 @@ async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Res
     }
 }
 
-fn print(target: &Target, url: Option<&DatabaseUrl>, args: &Args) -> Result<(), Failure> {
+fn print(
+    target: &Target,
+    url: Option<&DatabaseUrl>,
+    args: &Args,
+    destinations: &[String],
+) -> Result<(), Failure> {
     let additions = &args.add;
     if let Some(index) = additions.iter().find(|name| !AUTOMATIC.contains(&name.as_str())) {
         return Err(Failure::bad_input(format!("--print cannot be used with --add {index}"))
@@ -176,10 +192,10 @@ fn print(target: &Target, url: Option<&DatabaseUrl>, args: &Args) -> Result<(), 
     }
     let extras = if is_sqlite { None } else { target.open_unchecked()?.extras };
     let sql = match &extras {
-        None if args.uninstall => target.sqlite_uninstall_script()?,
+        None if args.uninstall => target.sqlite_uninstall_script(destinations)?,
         None => format!("-- The outbox for SQLite.\n\n{}", target.sqlite_script()?),
-        Some(Extras::Postgres(store)) if args.uninstall => store.uninstall_sql(),
-        Some(Extras::MySql(store)) if args.uninstall => store.uninstall_sql(),
+        Some(Extras::Postgres(store)) if args.uninstall => store.uninstall_sql_for(destinations),
+        Some(Extras::MySql(store)) if args.uninstall => store.uninstall_sql_for(destinations),
         Some(extras) if additions.is_empty() => install_script(target, extras, args)?,
         Some(extras) => {
             let scripts = additions.iter().map(|name| match name.as_str() {
@@ -231,13 +247,17 @@ fn install_script(target: &Target, extras: &Extras, args: &Args) -> Result<Strin
         return Ok(scripts.join("\n"));
     }
     scripts.push(format!("-- {}\n{}", Addition::RELAY_HEALTH, extras.relay_health_script()));
-    if !args.no_enqueue_function {
+    // On MySQL, the uninstall script could not drop the procedure of a branch without knowing its name.
+    let is_mysql_branch =
+        matches!(extras, Extras::MySql(_)) && is_branch_table(target.table.trim_end_matches('`'));
+    let has_routine = !args.no_enqueue_function && !is_mysql_branch;
+    if has_routine {
         scripts.push(extras.enqueue_function_script());
     }
     if let Extras::MySql(store) = extras {
         if args.portable {
             scripts.insert(0, store.foreign_table_check_sql());
-        } else if !args.no_enqueue_function {
+        } else if has_routine {
             diagnostic(
                 "note",
                 "if your migration tool does not support DELIMITER, add --portable or --no-enqueue-function",

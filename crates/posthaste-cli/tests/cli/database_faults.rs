@@ -107,7 +107,7 @@ fn mysql_client(fixture: &Fixture, script: &str) -> String {
     run_mysql_client(fixture, &[], script).succeeded()
 }
 
-fn run_mysql_client(fixture: &Fixture, options: &[&str], script: &str) -> RunResult {
+pub(crate) fn run_mysql_client(fixture: &Fixture, options: &[&str], script: &str) -> RunResult {
     let opts = mysql_async::Opts::from_url(&fixture.url()).unwrap();
     let (host, port) = (format!("-h{}", opts.ip_or_hostname()), format!("-P{}", opts.tcp_port()));
     let user = format!("-u{}", opts.user().unwrap());

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod delivery;
+mod leaving;
 mod operating;
 mod routes;
 mod setup;

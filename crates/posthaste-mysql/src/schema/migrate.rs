@@ -121,7 +121,9 @@ impl Schema {
             missing.push(repair);
         }
         // Never an error: the caller must learn which migrations were applied, to create the first partitions.
+        // A branch has no producers, and the uninstall script could not drop its procedure without knowing the name.
         if wanted.contains(&OUTBOX)
+            && !self.table.is_branch
             && let Err(error) = enqueue_procedure::add_in(&self.table, session).await
         {
             tracing::warn!(%error, "installing the enqueue procedure failed; only SQL producers use it");

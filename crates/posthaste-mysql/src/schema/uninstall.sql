@@ -32,8 +32,12 @@ SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') U
     AND (COLUMN_COMMENT = 'posthaste' OR IF(COLUMN_NAME = 'seq', @posthaste_has_sequence, ORDINAL_POSITION >= @posthaste_first))
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
+{find_branches}
+SET @posthaste_refusal = 'DO `nothing was dropped because of the previous error`';
+
 -- MySQL cannot prepare SIGNAL. The error about an unknown column shows the text. Each step runs the refusal in place of
--- its change, so a client that continues after an error loses no data.
+-- its change, so a client that continues after an error loses no data. The error shows 192 characters. Some tools take
+-- two hyphens for a comment, even in a string.
 SET @posthaste_refusal = CONVERT(CASE
     WHEN @posthaste_table = 'foreign'
     THEN 'DO `a table has the name of the outbox, but is not a Posthaste outbox`'
@@ -54,12 +58,34 @@ SET @posthaste_refusal = CONVERT(CASE
             REGEXP CONCAT('(NEW|OLD)[.](', REPLACE(@posthaste_added, ',', '|'), ')([^a-z0-9_]|$)'))
     THEN 'DO `a trigger of yours uses a column that Posthaste added, so change or drop that trigger first`'
     WHEN EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
-        AND ROUTINE_NAME = {name:outbox_enqueue} AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
+        AND ROUTINE_NAME IN ({procedures}) AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
     THEN 'DO `a procedure of yours has the name of the enqueue procedure, so rename it first`'
+    WHEN @posthaste_claims IS NULL OR @posthaste_records IS NULL OR @posthaste_branches IS NULL OR @posthaste_objects IS NULL
+        OR @posthaste_drop_branches IS NULL OR @posthaste_undelivered IS NULL
+    THEN 'DO `nothing was dropped because the branches could not be read`'
+    WHEN EXISTS (SELECT 1 FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = {database} AND REFERENCED_TABLE_SCHEMA = {database}
+        AND ((@posthaste_table = 'created' AND REFERENCED_TABLE_NAME = {name:outbox}) OR REFERENCED_TABLE_NAME IN ({side_names})
+            OR JSON_CONTAINS(JSON_EXTRACT(@posthaste_objects, '$[*][2]'), JSON_QUOTE(REFERENCED_TABLE_NAME))))
+    THEN 'DO `a foreign key of yours refers to a table of the outbox, so drop that key first`'
+    WHEN @posthaste_undelivered <> ''
+    THEN CONCAT('DO `a branch has undelivered messages (pending or dead), so deliver them, or give them up with posthaste ',
+        REPLACE(@posthaste_undelivered, '`', '``'), '`')
+    WHEN @posthaste_unnamed_procedure IS NOT NULL AND OCTET_LENGTH(@posthaste_name) <= 42 AND LENGTH(@posthaste_destinations) <= 70
+    THEN CONCAT('DO `this script does not name every branch, so print it again with posthaste migrate -', '-print -', '-uninstall -', '-add-branch ',
+        REPLACE(@posthaste_destinations, '`', '``'), '`')
+    WHEN @posthaste_unnamed_procedure IS NOT NULL
+    THEN CONCAT('DO `this script does not name every branch, so first run DROP PROCEDURE ', REPLACE(@posthaste_unnamed_procedure, '`', '``'), '`')
     END USING utf8mb4);
 
--- The table goes first: if a foreign key of the user's prevents that, producers keep their procedure. An adopted table
--- loses its indexes, its virtual columns and its other columns in separate statements, which the server can run online.
+-- The branches go before the records that identify them.
+SET @posthaste_change = COALESCE(@posthaste_refusal, @posthaste_drop_procedures);
+{run}
+
+SET @posthaste_change = COALESCE(@posthaste_refusal, @posthaste_drop_branches);
+{run}
+
+-- An adopted table loses its indexes, its virtual columns and its other columns in separate statements, which the server
+-- can run online.
 SET @posthaste_change = COALESCE(@posthaste_refusal, IF(@posthaste_table = 'created', CONCAT('DROP TABLE ', {text:outbox}),
     (SELECT CONCAT('ALTER TABLE ', {text:outbox}, ' ', CONVERT(GROUP_CONCAT(DISTINCT 'DROP INDEX ', INDEX_NAME) USING utf8mb4))
     FROM information_schema.STATISTICS WHERE {is:outbox}
@@ -84,5 +110,12 @@ SET @posthaste_change = COALESCE(@posthaste_refusal,
 SET @posthaste_change = COALESCE(@posthaste_refusal, {drop_side_tables});
 {run}
 
--- MySQL cannot prepare this statement. If it runs after a refusal, `posthaste migrate` restores the procedure.
-DROP PROCEDURE IF EXISTS {outbox_enqueue};
+-- MySQL cannot prepare DROP PROCEDURE. After a refusal, a read-only session makes it fail.
+SET @posthaste_change = IF(@posthaste_refusal IS NULL, 'DO 0', 'SET SESSION TRANSACTION READ ONLY');
+{run}
+
+-- A user without ALTER ROUTINE may drop only the procedures that it has created, even with IF EXISTS.
+{drop_procedures}
+
+SET @posthaste_change = IF(@posthaste_refusal IS NULL, 'DO 0', 'SET SESSION TRANSACTION READ WRITE');
+{run}

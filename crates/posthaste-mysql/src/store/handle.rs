@@ -167,7 +167,13 @@ impl MySqlStore {
     /// and loses only what was added to it.
     #[doc(hidden)]
     pub fn uninstall_sql(&self) -> String {
-        uninstall::script(&self.0.table.name)
+        self.uninstall_sql_for(&[])
+    }
+
+    /// As [`uninstall_sql`](Self::uninstall_sql), for an outbox that is known to have tables for these destinations.
+    #[doc(hidden)]
+    pub fn uninstall_sql_for(&self, destinations: &[String]) -> String {
+        uninstall::script(&self.0.table.name, destinations)
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries

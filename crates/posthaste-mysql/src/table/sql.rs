@@ -125,7 +125,8 @@ mod tests {
         let table = MySqlTable::parse("app.events").unwrap();
         let mut files = sql_files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
         // The procedure and the uninstall script are not `Statement`s.
-        files.retain(|path| !path.ends_with("enqueue_procedure.sql") && !path.ends_with("uninstall.sql"));
+        let scripts = ["enqueue_procedure.sql", "uninstall.sql", "uninstall_branches.sql"];
+        files.retain(|path| !scripts.iter().any(|script| path.ends_with(script)));
         assert!(files.len() > 100, "{files:?}");
         for path in files {
             let (name, template) = (path.display(), std::fs::read_to_string(&path).unwrap());

@@ -1,7 +1,9 @@
 //! The SQL of the migrations. Nothing here needs a connection.
 
 use posthaste::dialect::{PostgresTable, literal};
+use posthaste::fan_out::branch_table;
 use posthaste::internal::schema::{self, DESTINATIONS, INBOX, OUTBOX};
+use posthaste::ops::CANCELLED;
 use posthaste::{Error, ErrorKind, Migration};
 
 use super::wake_trigger;
@@ -55,10 +57,17 @@ pub(crate) fn repeatable(table: &PostgresTable, Migration { version, sql, .. }: 
     format!("DO {delimiter}\n{body}\n{delimiter};\n")
 }
 
-/// The script that drops the tables and functions.
-pub(crate) fn uninstall(table: &PostgresTable) -> String {
+/// The script that drops the tables and functions. It finds the branches when it runs, besides those of `destinations`.
+pub(crate) fn uninstall(table: &PostgresTable, destinations: &[String]) -> String {
     let delimiter = dollar_quote("uninstall", &table.to_string());
-    table.fill(&include_str!("uninstall.sql").replace("$uninstall$", &delimiter), 0)
+    let template = include_str!("uninstall.sql")
+        .replace("$uninstall$", &delimiter)
+        .replace("{cancelled}", &literal(CANCELLED));
+    let branches: Vec<_> =
+        destinations.iter().map(|name| literal(&branch_table(&table.derived(""), name))).collect();
+    // The names are inserted last, because they can look like placeholders.
+    let parts: Vec<_> = template.split("{branches}").map(|part| table.fill_names(part, 0)).collect();
+    parts.join(&branches.join(", "))
 }
 
 /// Checks that this program supports the newest applied migration.

@@ -202,7 +202,13 @@ impl PostgresStore {
     /// A script that drops the outbox with its messages, side tables and functions.
     #[doc(hidden)]
     pub fn uninstall_sql(&self) -> String {
-        scripts::uninstall(&self.offline_name())
+        self.uninstall_sql_for(&[])
+    }
+
+    /// As [`uninstall_sql`](Self::uninstall_sql), for an outbox that is known to have tables for these destinations.
+    #[doc(hidden)]
+    pub fn uninstall_sql_for(&self, destinations: &[String]) -> String {
+        scripts::uninstall(&self.offline_name(), destinations)
     }
 
     /// Creates future partitions and drops expired ones, each in its own transaction.

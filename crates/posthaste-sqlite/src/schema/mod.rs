@@ -6,6 +6,7 @@
 pub(crate) mod additions;
 mod migrations;
 mod script;
+pub(crate) mod uninstall;
 
 use posthaste::dialect::{RESTORE_MIGRATION, SQLITE_SCHEMA};
 use posthaste::{Error, Migration};

@@ -116,22 +116,13 @@ impl SqliteStore {
     /// A script that drops the outbox with its messages and side tables.
     #[doc(hidden)]
     pub fn uninstall_sql(&self) -> String {
-        let table = self.jobs.table.name();
-        let exists = |name: &str| {
-            format!(
-                "EXISTS (SELECT 1 FROM main.sqlite_master WHERE name = '{}' COLLATE NOCASE)",
-                name.replace('\'', "''")
-            )
-        };
-        let [outbox, lanes, adopted] =
-            [table.as_str(), &table.derived("lane"), &table.derived("adopted")].map(exists);
-        // Only a trigger can raise an error, but the one about an invalid JSON path shows its text.
-        format!(
-            "SELECT json_extract('0', CASE\n    \
-             WHEN {outbox}\n    AND NOT {lanes}\n    THEN 'a table has the name of the outbox, but is not a Posthaste outbox'\n    \
-             WHEN {adopted}\n    THEN 'a table is adopted, so run posthaste adopt with the undo option first'\n    END);\n{}",
-            table.fill(include_str!("../schema/uninstall.sql"))
-        )
+        self.uninstall_sql_for(&[])
+    }
+
+    /// As [`uninstall_sql`](Self::uninstall_sql), for an outbox that is known to have tables for these destinations.
+    #[doc(hidden)]
+    pub fn uninstall_sql_for(&self, destinations: &[String]) -> String {
+        schema::uninstall::script(self.jobs.table.name(), destinations)
     }
 
     /// The store of a branch, on this store's connections.

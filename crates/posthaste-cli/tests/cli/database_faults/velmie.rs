@@ -120,8 +120,10 @@ fn an_interrupted_uninstall_is_completed_on_mysql_and_mariadb() {
     for kind in KINDS {
         let fixture = velmie(kind, "");
         let (before, script) = (snapshot(&fixture), script(&fixture));
-        for (end, _) in script.match_indices("DEALLOCATE") {
-            fixture.ok(&["migrate"]);
+        // The other steps change no table.
+        let changes = script.rfind("@posthaste_drop_branches").unwrap()..script.find("READ ONLY").unwrap();
+        for (end, _) in script.match_indices("DEALLOCATE").filter(|(end, _)| changes.contains(end)) {
+            fixture.ok(&["migrate", "--add-branch=a"]);
             mysql_client(&fixture, &script[..end]);
             mysql_client(&fixture, &script);
             assert_eq!(snapshot(&fixture), before, "{kind:?} {}", &script[..end]);
@@ -158,10 +160,35 @@ fn a_refused_uninstall_changes_no_table_even_with_force_on_mysql_and_mariadb() {
             let error = refused.stderr.lines().last().unwrap_or_default();
             assert!(refused.code == 1 && error.contains(reason), "{kind:?} {reason}: {refused:?}");
             assert_eq!(snapshot(&fixture), before, "{kind:?} {reason}");
-            let before = tables(&fixture);
             run_mysql_client(&fixture, &["--force"], &script(&fixture));
-            assert_eq!(tables(&fixture), before, "{kind:?} {reason}");
+            assert_eq!(snapshot(&fixture), before, "{kind:?} {reason}");
         }
+    }
+}
+
+#[test]
+fn undelivered_copies_prevent_going_back_on_mysql_and_mariadb() {
+    let copies = "INSERT INTO outbox_to_a__branch (event_type, payload, status) VALUES ('published', '1', 1), ('dead', '1', -1);
+        INSERT INTO outbox_to_b__branch (event_type, payload) VALUES ('pending', '1');
+        DELETE FROM outbox_destination;";
+    for kind in KINDS {
+        let fixture = velmie(kind, "");
+        let original = snapshot(&fixture);
+        fixture.ok(&["migrate", "--add-branch=a,b"]);
+        mysql_client(&fixture, copies);
+        let adopted = snapshot(&fixture);
+        let named = fixture.ok(&["migrate", "--print", "--uninstall", "--add-branch=a,b"]);
+
+        for fix in ["discard --all --table outbox_to_a__branch", "cancel --all --table outbox_to_b__branch"] {
+            for script in [&script(&fixture), &named] {
+                let refused = run_mysql_client(&fixture, &["--force"], script);
+                assert!(refused.stderr.contains(&format!("posthaste {fix}")), "{kind:?} {refused:?}");
+                assert_eq!(snapshot(&fixture), adopted, "{kind:?}");
+            }
+            fixture.ok(&fix.split(' ').collect::<Vec<_>>());
+        }
+        uninstall(&fixture);
+        assert_eq!(snapshot(&fixture), original, "{kind:?}");
     }
 }
 
@@ -178,7 +205,7 @@ fn uninstalling_works_under_any_name_and_session_settings_on_mysql_and_mariadb()
             let before = snapshot(&fixture);
             let table = format!("--table={}.{name}", fixture.mysql().name);
             fixture.mysql().sql(&format!("RENAME TABLE {{}}.outbox TO {{}}.`{name}`"));
-            fixture.ok(&["migrate", &table]);
+            fixture.ok(&["migrate", &table, "--add-branch=a,B"]);
             let script = fixture.ok(&["migrate", "--print", "--uninstall", &table]);
             fixture.mysql().raw_sql(&format!("{session} {script}"));
             fixture.mysql().sql(&format!("RENAME TABLE {{}}.`{name}` TO {{}}.outbox"));
