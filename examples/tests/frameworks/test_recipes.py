@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,9 @@ PYTHON = PACKAGES / "bin/python"
 DRIZZLE_KIT = "node_modules/.bin/drizzle-kit"
 NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
 JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ["junit4", "hamcrest", "postgresql", "mariadb-java-client"])
+# Their tables have plain names, a hash, shortened side tables, and shortened names.
+DESTINATIONS = ["audit", "Audit-log", "x" * 40, "x" * 45, "x" * 46, "x" * 64]
+USER_TABLES = ["bank__branch", "outbox_notes", "outbox_to_audit__branch_notes", "outbox_to_do", "outbox_to_do_key"]
 
 
 class Project:
@@ -37,13 +41,29 @@ class Project:
         file.write_text(original.replace(cure, ""), "utf-8")
 
 
+def add_branches(db):
+    db.cli("migrate", "--add-branch", ",".join(DESTINATIONS))
+
+
+def outbox_tables(db):
+    return {name for name in inspect(db.engine).get_table_names() if name.startswith("outbox")}
+
+
+@contextmanager
+def user_tables(db):
+    """Tables without a model, whose names resemble ours."""
+    db.sql(*(f"CREATE TABLE {name} (id int)" for name in USER_TABLES))
+    yield
+    db.sql(*(f"DROP TABLE {name}" for name in USER_TABLES))
+
+
 def assert_installed(db):
     migrated = db.cli("migrate", "--check", "--add", "enqueue-function", "--add", "relay-health")
     assert migrated.stdout == "up to date\n"
 
 
 def assert_uninstalled(db):
-    assert [name for name in inspect(db.engine).get_table_names() if name.startswith("outbox")] == []
+    assert outbox_tables(db) == set()
 
 
 def assert_publishes_the_note(db):
@@ -67,6 +87,7 @@ def test_django(db, tmp_path):
         project.run(*django, "shell", "-c", f"from shop.services import create_order; create_order({NOTE!r}, 'k')")
     assert_one_order_with_its_event(db, "shop_order")
     assert_publishes_the_note(db)
+    add_branches(db)
     project.run(*django, "migrate", "shop", "0001")
     assert_uninstalled(db)
     assert "Ran 5 tests" in project.run(*django, "test", "--noinput")
@@ -92,11 +113,16 @@ def test_alembic(db, tmp_path):
     project.run(PYTHON, "-c", REPEAT_ORDER)
     assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
+    add_branches(db)
     assert "No new upgrade operations detected" in project.run(*alembic, "check")
 
+    def proposed_drops():
+        return set(re.findall(r"'remove_table', Table\('(\w+)", project.run(*alembic, "check", code=255)))
+
+    with user_tables(db):
+        assert proposed_drops() == set(USER_TABLES)
     project.without("migrations/env.py", ", include_name=include_name")
-    proposed = project.run(*alembic, "check", code=255)
-    assert len(set(re.findall(r"'remove_table', Table\('(\w+)", proposed))) == (8 if db.dialect == "postgres" else 7)
+    assert proposed_drops() == outbox_tables(db)
     project.run(*alembic, "downgrade", "-1")
     assert_uninstalled(db)
 
@@ -161,6 +187,11 @@ def test_rails(db, tmp_path):
     project.run(*CREATE_ORDER)
     assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
+    add_branches(db)
+    with user_tables(db):
+        project.run("rake", "db:schema:dump")
+    dumped = re.findall(r'create_table "(\w+)', (project.directory / "db/schema.rb").read_text("utf-8"))
+    assert set(dumped) == {"orders", *USER_TABLES}
     project.run("rake", "db:rollback")
     assert_uninstalled(db)
     assert "utbox" not in (project.directory / "db/schema.rb").read_text("utf-8")
@@ -200,6 +231,7 @@ def test_knex(db, tmp_path):
     assert_installed(db)
     assert "# pass 4" in project.run("node", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
     assert_publishes_the_note(db)
+    add_branches(db)
     project.run(*knex, "migrate:down")
     assert_uninstalled(db)
     if db.dialect == "mysql":
@@ -234,9 +266,10 @@ def test_drizzle_push_keeps_the_outbox(db, tmp_path):
     # --strict asks before it applies anything. Without a terminal, the question ends the command.
     preview = ["sh", "-c", f"{DRIZZLE_KIT} push --verbose --strict </dev/null"]
     assert "No changes detected" in project.run(DRIZZLE_KIT, "push")
-    db.sql("CREATE TABLE outbox_notes (id int)")
-    assert re.findall(r"DROP \w+ \W(\w+)", project.run(*preview)) == ["outbox_notes"]
-    db.sql("DROP TABLE outbox_notes")
+    add_branches(db)
+    assert "No changes detected" in project.run(DRIZZLE_KIT, "push")
+    with user_tables(db):
+        assert sorted(re.findall(r"DROP \w+ \W(\w+)", project.run(*preview))) == USER_TABLES
 
     if db.dialect == "postgres":
         project.without("drizzle.config.ts", ", ...sequence")
@@ -244,7 +277,7 @@ def test_drizzle_push_keeps_the_outbox(db, tmp_path):
     assert_installed(db)
     config = (project.directory / "drizzle.config.ts").read_text("utf-8")
     project.without("drizzle.config.ts", re.search("tablesFilter.*", config)[0])
-    assert len(re.findall(r"DROP TABLE \Woutbox", project.run(*preview))) == (8 if db.dialect == "postgres" else 7)
+    assert set(re.findall(r"DROP TABLE \W(outbox\w*)", project.run(*preview))) == outbox_tables(db)
 
 
 @pytest.mark.parametrize("name", ["knex", "drizzle"])
@@ -268,6 +301,7 @@ def test_jdbc(db, tmp_path):
     assert_installed(db)
     assert "OK (4 tests)" in project.run(*java, "org.junit.runner.JUnitCore", "OutboxTest")
     assert_publishes_the_note(db)
+    add_branches(db)
     project.run(*java, "Migrate", "uninstall")
     assert_uninstalled(db)
 
@@ -284,5 +318,6 @@ def test_go(db, tmp_path):
     assert_installed(db)
     assert_publishes_the_note(db)
     assert "--- PASS" in project.run("go", "test", "-v", "-run", "TestRepeatedRequest")
+    add_branches(db)
     project.run("go", "test", "-run", "TestUninstall")
     assert_uninstalled(db)

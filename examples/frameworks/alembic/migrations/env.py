@@ -5,7 +5,10 @@ from alembic import context
 from orders import Base
 from sqlalchemy import create_engine
 
-OUTBOX_TABLES = re.compile("outbox(_(lane|relay|destination|key|inbox|wake|migrations|adopted))?")
+SIDE_TABLE = "_(lane|relay|destination|key|inbox|wake|migrations|adopted)"
+# The side tables of a branch with a long name are shortened, and have a hash.
+SHORTENED = r"(?=.{63})outbox_to_\w+_[0-9a-f]{8}"
+OUTBOX_TABLES = re.compile(rf"outbox(_to_\w+__branch)?({SIDE_TABLE})?|{SHORTENED}{SIDE_TABLE}")
 
 
 def include_name(name: str | None, type_: str, parent_names: object) -> bool:

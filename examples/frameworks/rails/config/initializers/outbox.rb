@@ -24,6 +24,9 @@ module Outbox
 end
 
 ActiveSupport.on_load(:active_record) do
-  ActiveRecord::SchemaDumper.ignore_tables |= [/\Aoutbox(_(lane|relay|destination|key|inbox|wake|migrations|adopted))?\z/]
+  side_table = /_(lane|relay|destination|key|inbox|wake|migrations|adopted)/
+  # The side tables of a branch with a long name are shortened, and have a hash.
+  shortened = /\A(?=.{63})outbox_to_\w+_\h{8}#{side_table}\z/
+  ActiveRecord::SchemaDumper.ignore_tables |= [/\Aoutbox(_to_\w+__branch)?#{side_table}?\z/, shortened]
   ActiveRecord::SchemaDumper.prepend(Outbox::SchemaDump)
 end
