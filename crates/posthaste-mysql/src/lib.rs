@@ -8,6 +8,7 @@
 mod connection;
 mod error;
 mod fan_out;
+mod grants;
 mod lease;
 mod maintenance;
 mod ops;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 
-use crate::admin::{Admin, RelayInfo};
+use crate::admin::{Admin, Migration, RelayInfo};
 use crate::diagnostics::Diagnose;
 use crate::error::{Error, ErrorKind};
 use crate::record::{Record, SOURCE_POSITION};
@@ -32,6 +32,17 @@ pub trait Branching: Store + Admin {
     #[doc(hidden)]
     async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
         Ok(None)
+    }
+
+    /// Migrates a destination's branch. A store with privileges gives a new branch those of the outbox, and adds a note about
+    /// each thing that it could not give.
+    #[doc(hidden)]
+    async fn posthaste_migrate_branch(
+        &self,
+        destination: &str,
+        _notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
+        self.branch(destination)?.admin.migrate().await
     }
 
     /// Makes these names known as destinations, as a relay's first lease does. Idempotent.
@@ -114,7 +125,7 @@ impl Branch {
             ),
             ErrorKind::PermissionDenied => format!(
                 "{error}; on {table} and its side tables a user needs the privileges that it has on the outbox, and a relay \
-                 also needs INSERT"
+                 also needs INSERT; `posthaste migrate --print --grant ROLE=NAME` prints the statements"
             ),
             _ => error.to_string(),
         };

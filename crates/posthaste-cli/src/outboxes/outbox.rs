@@ -13,6 +13,14 @@ pub(crate) struct Outbox {
     pub(crate) target: Target,
 }
 
+impl Outbox {
+    /// Whether both URLs spell the same PostgreSQL database, MySQL server or SQLite file.
+    pub(crate) fn shares_database_with(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|outbox| identity(&outbox.target, None).map(|it| it.database));
+        own == other
+    }
+}
+
 /// The URL, if it is valid.
 pub(super) fn url(target: &Target) -> Option<DatabaseUrl> {
     DatabaseUrl::parse(target.url.as_deref()?).ok()

@@ -25,6 +25,7 @@ mod encodings;
 mod enqueue;
 mod everywhere;
 mod fan_out;
+mod grants;
 mod http;
 mod invisible;
 mod life;

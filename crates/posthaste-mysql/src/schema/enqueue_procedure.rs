@@ -14,11 +14,12 @@ use crate::table::{Table, statements};
 
 const TEMPLATE: &str = include_str!("enqueue_procedure.sql");
 const ALREADY_EXISTS: u16 = 1304;
+const NO_SUCH_ROUTINE: u16 = 1305;
 /// MySQL has this clause from 8.0.29 on.
 const IF_NOT_EXISTS: &str = "/*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ ";
 
 /// The state of the procedure, as far as the user can see it.
-pub(crate) enum Procedure {
+enum Procedure {
     Known(Routine),
     /// Posthaste created it, but the user may not read its body.
     Unreadable,
@@ -48,6 +49,29 @@ pub(crate) async fn state(table: &Table) -> Result<Routine, Error> {
     })
 }
 
+/// Whether this user can tell that Posthaste's procedure does not exist.
+pub(crate) async fn is_known_absent(table: &Table) -> Result<bool, Error> {
+    let mut session = table.session(Purpose::Other, LISTING).await?;
+    let state = visible_state(table, &mut session).await;
+    Ok(matches!(table.finish(session, LISTING, state).await?, Some(Routine::Missing | Routine::Foreign)))
+}
+
+/// The state of the procedure, or `None` if it is hidden from this user.
+pub(crate) async fn visible_state(table: &Table, session: &mut Session) -> Result<Option<Routine>, Failure> {
+    match find(table, session).await? {
+        Procedure::Known(state) => Ok(Some(state)),
+        Procedure::Unreadable => Ok(None),
+        // The server checks the privilege first. A procedure that the user could run would have been listed.
+        Procedure::Unlisted => {
+            match session.rows(&format!("CALL {}()", table.name.qualified("enqueue"))).await {
+                Err(failure) if failure.code() == Some(NO_SUCH_ROUTINE) => Ok(Some(Routine::Missing)),
+                Err(failure) if failure.is_fatal() => Err(failure),
+                _ => Ok(None),
+            }
+        }
+    }
+}
+
 /// Installs or repairs the procedure. Returns `false` if it worked already.
 pub(crate) async fn add(table: &Table, timeout: Duration) -> Result<bool, Error> {
     let session = table.connections.dedicated(timeout.saturating_mul(3), timeout).await;
@@ -67,7 +91,7 @@ fn create_sql(table: &Table, condition: &str) -> String {
     format!("{}{condition}{name}{}", unqualified.fill(before), unqualified.fill(after))
 }
 
-pub(crate) async fn find(table: &Table, session: &mut Session) -> Result<Procedure, Failure> {
+async fn find(table: &Table, session: &mut Session) -> Result<Procedure, Failure> {
     let find = Sql::new(&table.name).find_procedure.bind(&catalog_name(table));
     let Some(found) = session.rows(&find).await?.pop() else { return Ok(Procedure::Unlisted) };
     if !get::<bool>(&found, "is_posthaste")? {

@@ -12,6 +12,7 @@ use posthaste::{Error, ErrorKind, Migration};
 
 use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
+use crate::grants::inherit;
 use crate::options::MySqlOptions;
 use crate::schema::catalog::{Catalog, foreign_side_table};
 use crate::schema::enqueue_procedure;
@@ -87,16 +88,32 @@ impl Schema {
     }
 
     pub(crate) async fn migrate(&self, wanted: &[i64]) -> Result<Vec<Migration>, Error> {
+        self.migrate_inheriting(wanted, None, &mut Vec::new()).await
+    }
+
+    /// Like [`migrate`](Self::migrate). New tables get the grants of `origin`, and `notes` gets the exceptions.
+    pub(crate) async fn migrate_inheriting(
+        &self,
+        wanted: &[i64],
+        origin: Option<&Table>,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
         let session = self.table.connections.dedicated(MAX_DURATION, self.options.migration_timeout).await;
         let mut session = session.map_err(|failure| self.migration_error(failure))?;
-        let migrated = self.migrate_in(&mut session, wanted).await;
+        let migrated = self.migrate_in(&mut session, wanted, origin, notes).await;
         self.order.expire();
         // Dropping the session closes the connection, which releases the lock.
         migrated.map_err(|failure| self.migration_error(failure))
     }
 
     /// Migrates under an advisory lock for this outbox, which is held until the connection closes.
-    async fn migrate_in(&self, session: &mut Session, wanted: &[i64]) -> Result<Vec<Migration>, Failure> {
+    async fn migrate_in(
+        &self,
+        session: &mut Session,
+        wanted: &[i64],
+        origin: Option<&Table>,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Failure> {
         let name = format!("{}.{}", self.table.database, self.table.name.derived(""));
         let seconds = self.options.migration_timeout.as_secs().max(1);
         // The name is hashed because lock names are limited in length.
@@ -114,6 +131,11 @@ impl Schema {
         missing.retain(|it| wanted.contains(&it.version) && !state.versions.contains(&it.version));
         for migration in &missing {
             self.apply(session, migration).await?;
+            // This migration creates the last table.
+            if let Some(origin) = origin.filter(|_| migration.version == DESTINATIONS) {
+                notes.extend(inherit::apply(session, origin, &self.table).await?);
+            }
+            session.query(&self.record_sql(migration.version, &migration.name)).await?;
             tracing::info!(version = migration.version, name = migration.name, "migration applied");
         }
         if let Some(repair) = self.repair(session, &state.unrecorded, wanted.contains(&OUTBOX)).await? {
@@ -131,9 +153,10 @@ impl Schema {
         Ok(missing)
     }
 
+    /// Runs all but the last statement of a migration, which records it.
     async fn apply(&self, session: &mut Session, migration: &Migration) -> Result<(), Failure> {
         let mut statements = layout::statements(&migration.sql);
-        let record = statements.pop();
+        statements.pop();
         if migration.version == DESTINATIONS {
             // Without prepared statements, which some proxies refuse.
             statements = layout::statements(&layout::destinations(&self.table.name));
@@ -151,9 +174,6 @@ impl Schema {
         }
         if migration.version == OUTBOX {
             self.adopt(session).await?;
-        }
-        if let Some(record) = record {
-            session.query(&record).await?;
         }
         Ok(())
     }

@@ -46,3 +46,10 @@ pub(crate) async fn add(table: &Table, catalog: &Catalog, timeout: Duration) -> 
         Err(failure) => Err(failure.into_error("adding relay-health", &grants)),
     }
 }
+
+/// Like [`add`], for a migration, which succeeds without it.
+pub(crate) async fn add_or_warn(table: &Table, catalog: &Catalog, timeout: Duration) {
+    if let Err(error) = add(table, catalog, timeout).await {
+        tracing::warn!(%error, "relay-health was not added; relays work without it");
+    }
+}

@@ -30,9 +30,7 @@ impl Admin for MySqlStore {
         if let Some(every) = options.partition.filter(|_| !applied.is_empty()) {
             partitions::create_first(table, catalog, every).await?;
         }
-        if let Err(error) = relay_health::add(table, catalog, options.migration_timeout).await {
-            tracing::warn!(%error, "relay-health was not added; relays work without it");
-        }
+        relay_health::add_or_warn(table, catalog, options.migration_timeout).await;
         Ok(applied)
     }
 

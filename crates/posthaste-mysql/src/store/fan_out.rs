@@ -4,32 +4,37 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use posthaste::Error;
 use posthaste::fan_out::{Branch, Branching, Transfer};
+use posthaste::internal::schema::ALL_VERSIONS;
+use posthaste::{Error, Migration};
 
 use crate::connection::Purpose;
 use crate::fan_out;
 use crate::ops::stats;
-use crate::options::{MySqlOptions, Payload};
+use crate::schema::relay_health;
 use crate::store::handle::MySqlStore;
 
 #[async_trait]
 impl Branching for MySqlStore {
-    /// A branch stores payloads as bytes, so that it changes none. It is in this store's pool.
     fn branch(&self, destination: &str) -> Result<Branch, Error> {
-        let jobs = &self.0;
-        let table = fan_out::table_of(&jobs.table, destination)?.qualified("");
-        let store = Self(jobs.branches.get(&table, || {
-            let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() }
-                .table(&table);
-            jobs.table.connections.start_sharing();
-            Ok(Self::in_pool(options, &jobs.pool)?.0)
-        })?);
+        let table = fan_out::table_of(&self.0.table, destination)?.qualified("");
+        let store = self.open_branch(destination)?;
         Ok(Branch::with_diagnostics(destination, table, Arc::new(store.clone()), store.waker().clone()))
     }
 
     async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
         fan_out::existing(&self.0.table).await.map(Some)
+    }
+
+    async fn posthaste_migrate_branch(
+        &self,
+        destination: &str,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
+        let jobs = self.open_branch(destination)?.0;
+        let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(&self.0.table), notes).await?;
+        relay_health::add_or_warn(&jobs.table, &jobs.catalog, jobs.options.migration_timeout).await;
+        Ok(applied)
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

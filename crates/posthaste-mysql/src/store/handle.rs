@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use posthaste::dialect::ExpiredCopies;
 use posthaste::dialect::checks::Routine;
+use posthaste::internal::grants::GrantRequest;
 use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
 use posthaste::internal::schema::INBOX;
 use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
@@ -14,10 +15,11 @@ use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 use crate::maintenance::cleanup::{self, Cleanup, CleanupReport};
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
-use crate::options::{MySqlOptions, Partition};
+use crate::options::{MySqlOptions, Partition, Payload};
 use crate::pool::MySqlPool;
 use crate::schema::{enqueue_procedure, layout, relay_health, uninstall};
 use crate::store::jobs::Jobs;
+use crate::{fan_out, grants};
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share its connections, and so can the stores of a
 /// [`MySqlPool`].
@@ -290,6 +292,23 @@ impl MySqlStore {
         repeat_until(every, stop, messages, || self.maintain_partitions(plan)).await
     }
 
+    /// The statements that give roles their privileges on the outbox and its branches.
+    #[doc(hidden)]
+    pub async fn grant_statements(&self, request: &GrantRequest) -> Result<Vec<String>, Error> {
+        // A grant on a missing procedure fails. An outbox that is not migrated yet will get one.
+        let is_migrated = request.is_online
+            && self.0.schema.pending_migrations().await.is_ok_and(|pending| pending.is_empty());
+        let lacks_procedure = is_migrated && enqueue_procedure::is_known_absent(&self.0.table).await?;
+        let has_procedure = request.includes_enqueue && !lacks_procedure;
+
+        let mut statements = grants::script::statements(&self.0.table, request, has_procedure).await?;
+        for destination in &request.branches {
+            let branch = self.open_branch(destination)?;
+            statements.extend(grants::script::statements(&branch.0.table, request, false).await?);
+        }
+        Ok(statements)
+    }
+
     /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
     ///
     /// # Errors
@@ -299,6 +318,18 @@ impl MySqlStore {
     /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
         partitions::current_interval(&self.0.table, &self.0.catalog).await
+    }
+
+    /// The store of a branch, in this store's pool. It stores payloads as bytes, so that it changes none.
+    pub(super) fn open_branch(&self, destination: &str) -> Result<Self, Error> {
+        let jobs = &self.0;
+        let table = fan_out::table_of(&jobs.table, destination)?.qualified("");
+        Ok(Self(jobs.branches.get(&table, || {
+            let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() }
+                .table(&table);
+            jobs.table.connections.start_sharing();
+            Ok(Self::in_pool(options, &jobs.pool)?.0)
+        })?))
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use posthaste::dialect::quote;
+use posthaste::dialect::{PostgresTable, quote};
 use posthaste::internal::schema::OUTBOX;
 use posthaste::{Error, ErrorKind, Migration};
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
+use super::additions::enqueue_function;
 use super::lock::MigrationLock;
 use super::restore::{self, Scope};
 use super::row_security::RowSecurity;
@@ -16,6 +17,7 @@ use super::scripts::{self, check_version};
 use super::wake_trigger;
 use crate::connection::Purpose;
 use crate::error::Failure;
+use crate::grants::inherit;
 use crate::options::PostgresOptions;
 use crate::table::{Table, statements};
 
@@ -63,9 +65,19 @@ impl Schema {
 
     /// Applies the pending migrations among `versions`, in one transaction.
     pub(crate) async fn migrate(&self, versions: &[i64]) -> Result<Vec<Migration>, Error> {
+        self.migrate_inheriting(versions, None, &mut Vec::new()).await
+    }
+
+    /// Like [`migrate`](Self::migrate). New tables get the access rules of `origin`, and `notes` gets the exceptions.
+    pub(crate) async fn migrate_inheriting(
+        &self,
+        versions: &[i64],
+        origin: Option<&PostgresTable>,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
         let migrated = async {
             let session = self.table.connections().session(Purpose::Other, self.lock.session_limit()).await?;
-            let applied = session.within(self.apply(session.client(), versions)).await?;
+            let applied = session.within(self.apply(session.client(), versions, origin, notes)).await?;
             session.finish(Ok(applied))
         };
         migrated.await.map_err(|failure| {
@@ -91,7 +103,13 @@ impl Schema {
         if row.get(0) { Err(self.table.error(CHECKING, self.foreign_table())) } else { Ok(()) }
     }
 
-    async fn apply(&self, client: &Client, versions: &[i64]) -> Result<Vec<Migration>, Failure> {
+    async fn apply(
+        &self,
+        client: &Client,
+        versions: &[i64],
+        origin: Option<&PostgresTable>,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Failure> {
         self.lock.begin(client).await?;
         let catalog = self.catalog(client).await?;
         if !catalog.has_schema {
@@ -119,6 +137,11 @@ impl Schema {
         }
         if versions.contains(&OUTBOX) {
             wake_trigger::refresh_function(self.table.name(), client).await?;
+        }
+        if let Some(origin) = origin.filter(|_| !catalog.has_table) {
+            // Created now, the function gets the same owner as the tables.
+            inherit::attempt(client, &enqueue_function::sql(self.table.name())).await?;
+            notes.extend(Box::pin(inherit::apply(client, origin, self.table.name())).await?);
         }
         client.batch_execute("COMMIT").await?;
         Ok(missing)

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use posthaste::fan_out::{Branch, Branching, Transfer};
-use posthaste::{Error, RelayInfo};
+use posthaste::internal::schema::ALL_VERSIONS;
+use posthaste::{Error, Migration, RelayInfo};
 
 use super::handle::PostgresStore;
 use crate::connection::Purpose;
 use crate::fan_out;
 use crate::ops::stats;
+use crate::schema::additions;
 
 #[async_trait]
 impl Branching for PostgresStore {
@@ -22,6 +24,19 @@ impl Branching for PostgresStore {
 
     async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
         fan_out::existing(self.table().await?).await.map(Some)
+    }
+
+    async fn posthaste_migrate_branch(
+        &self,
+        destination: &str,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
+        let outbox = self.table().await?.name();
+        let branch = self.open_branch(&fan_out::table_of(outbox, destination)?.to_string())?;
+        let jobs = branch.jobs().await?;
+        let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(outbox), notes).await?;
+        additions::apply_defaults(&jobs.table, jobs.lock).await?;
+        Ok(applied)
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

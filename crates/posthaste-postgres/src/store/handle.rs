@@ -9,6 +9,7 @@ use std::time::Duration;
 use posthaste::dialect::checks::Routine;
 use posthaste::dialect::{ExpiredCopies, PostgresTable};
 use posthaste::fan_out::OpenBranches;
+use posthaste::internal::grants::GrantRequest;
 use posthaste::internal::maintenance::Retention;
 use posthaste::internal::schema::INBOX;
 use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
@@ -21,6 +22,7 @@ use crate::pool::PostgresPool;
 use crate::schema::additions::{enqueue_function, relay_health};
 use crate::schema::{scripts, search_path};
 use crate::table::Table;
+use crate::{fan_out, grants};
 
 /// An outbox in PostgreSQL 13 or later. Clones share its connections, and so can the stores of a [`PostgresPool`].
 ///
@@ -295,6 +297,19 @@ impl PostgresStore {
         let stopping = AtomicBool::new(false);
         let run = || self.maintain_and_log(plan, &stopping);
         run_periodically(plan.check_every, stop, &stopping, run, on_result).await
+    }
+
+    /// The statements that give roles their privileges on the outbox and its branches.
+    #[doc(hidden)]
+    pub async fn grant_statements(&self, request: &GrantRequest) -> Result<Vec<String>, Error> {
+        let connected = if request.is_online { Some(self.table().await?) } else { None };
+        let outbox = self.offline_name();
+        let mut statements = grants::script::statements(&outbox, connected, request).await?;
+        for destination in &request.branches {
+            let branch = fan_out::table_of(&outbox, destination)?;
+            statements.extend(grants::script::statements(&branch, connected, request).await?);
+        }
+        Ok(statements)
     }
 
     /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.

@@ -43,15 +43,33 @@ impl Branches {
     /// Creates or upgrades the tables of a destination's branch, and gives it the outbox's search indexes. The first relay that
     /// needs the branch puts it into use.
     ///
+    /// A new branch also gets the outbox's grants, except those of producers and consumers. If this user may not give them, it
+    /// logs a warning. The grants of an existing branch never change.
+    ///
     /// # Errors
     /// As [`Admin::migrate`] and [`Admin::apply_addition`], or [`ErrorKind::NotMigrated`] if the outbox does not exist.
     pub async fn create(&self, destination: &str) -> Result<Vec<Migration>, Error> {
+        let mut notes = Vec::new();
+        let applied = self.create_with_notes(destination, &mut notes).await;
+        for note in notes {
+            tracing::warn!(destination, "{note}");
+        }
+        applied
+    }
+
+    /// Like [`create`](Self::create), but adds to `notes` instead of logging.
+    #[doc(hidden)]
+    pub async fn create_with_notes(
+        &self,
+        destination: &str,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
         let outbox = self.support()?;
         // This fails if the outbox does not exist.
         outbox.paused().await?;
         let branch = outbox.branch(destination)?;
-        let applied = branch.admin.migrate().await?;
-        if creates_table(&applied) {
+        let applied = outbox.posthaste_migrate_branch(destination, notes).await?;
+        if !applied.is_empty() {
             // The name of a table does not always reveal its destination.
             match outbox.register(&[marker(destination)]).await {
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {}

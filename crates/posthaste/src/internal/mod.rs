@@ -1,6 +1,7 @@
 //! Code that Posthaste's own crates share. It is not public API, and may change in any release.
 
 pub mod backoff;
+pub mod grants;
 pub mod maintenance;
 pub mod ops;
 mod options;

@@ -106,10 +106,16 @@ impl Wanted {
                 );
             }
         }
+        let mut noted = BTreeSet::new();
         for name in self.all(database).await? {
             let failed = |error| Failure::from(error).at(format_args!("the branch of {name}"));
             let indexes = missing_indexes(database, &name).await;
-            let applied = branches.create(&name).await.map_err(failed)?;
+            let mut notes = Vec::new();
+            let applied = branches.create_with_notes(&name, &mut notes).await;
+            for note in notes.into_iter().filter(|note| noted.insert(note.clone())) {
+                diagnostic("note", &note);
+            }
+            let applied = applied.map_err(failed)?;
             let branch = branches.open(&name)?;
             if let Some(first) = applied.first() {
                 let verb = if first.version == OUTBOX { "created" } else { "upgraded" };

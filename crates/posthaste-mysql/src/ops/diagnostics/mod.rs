@@ -4,36 +4,22 @@ use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
-use posthaste::dialect::checks::{self, Encryption, Routine, Schema};
-use posthaste::fan_out::is_branch_table;
+use posthaste::dialect::checks::{self, Encryption, Schema};
 use posthaste::{Admin, DiagnoseOptions, Finding};
 use posthaste_connect::Verification;
 
 use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
+use crate::grants::ROLES;
 use crate::maintenance::{Warnings, partitions};
-use crate::schema::Catalog;
-use crate::schema::enqueue_procedure::{self, Procedure};
+use crate::schema::{Catalog, enqueue_procedure};
 use crate::table::value::duration;
 use crate::table::{Order, Table};
 
 const OPERATION: &str = "checking the database";
-/// The suffix of each table, one of its columns, and the privileges that a relay needs on it.
-const TABLES: [(&str, &str, &[&str]); 7] = [
-    ("", "status", &["SELECT", "UPDATE", "DELETE"]),
-    ("lane", "token", &["SELECT", "INSERT", "UPDATE"]),
-    ("destination", "number", &["SELECT", "INSERT", "UPDATE"]),
-    ("relay", "unrouted", &["SELECT", "INSERT", "UPDATE", "DELETE"]),
-    ("key", "created_at", &["SELECT", "DELETE"]),
-    ("inbox", "seen_at", &["SELECT", "DELETE"]),
-    ("migrations", "version", &["SELECT"]),
-];
-/// A relay also fills a branch.
-const ON_BRANCH: [&str; 4] = ["SELECT", "INSERT", "UPDATE", "DELETE"];
 /// Access to a database, a table or a column is denied.
 const ACCESS_DENIED: [u16; 3] = [1044, 1142, 1143];
 const NO_SUCH_TABLE: u16 = 1146;
-const NO_SUCH_ROUTINE: u16 = 1305;
 const GLOBAL_PRIVILEGE_NEEDED: u16 = 1227;
 const MAX_HISTORY_LENGTH: i64 = 1_000_000;
 /// The largest `max_allowed_packet` that servers accept.
@@ -158,9 +144,9 @@ impl Diagnostics<'_> {
     /// Tests privileges with `EXPLAIN`, which honours roles and wildcard grants and executes nothing.
     async fn tables(&self, schema: &Schema, account: &str) -> Result<[Finding; 2], Failure> {
         let (mut tables, mut privileges) = (Vec::new(), Vec::new());
-        for (suffix, column, needed) in TABLES {
+        for (suffix, needed) in ROLES.relay_tables(self.table.is_branch) {
             let (name, table) = (self.table.name.derived(suffix), self.table.name.qualified(suffix));
-            let needed = if is_branch_table(&name) && suffix.is_empty() { &ON_BRANCH } else { needed };
+            let column = probed_column(suffix);
             let mut missing = Vec::new();
             for &privilege in needed {
                 let statement = match privilege {
@@ -191,19 +177,8 @@ impl Diagnostics<'_> {
         let check = "enqueue_function";
         let name = format!("the procedure {}", identifier(&self.table.name.derived("enqueue")));
         let mut session = self.table.connections.session(Purpose::Other, self.table.timeout).await?;
-        let found = enqueue_procedure::find(self.table, &mut session).await;
-        let state = match session.finish(found).await? {
-            Procedure::Known(state) => Some(state),
-            Procedure::Unreadable => None,
-            // The server checks the privilege first. A procedure that the user could run would have been listed.
-            Procedure::Unlisted => {
-                match self.rows(&format!("CALL {}()", self.table.name.qualified("enqueue"))).await {
-                    Err(failure) if failure.code() == Some(NO_SUCH_ROUTINE) => Some(Routine::Missing),
-                    Err(failure) if failure.is_fatal() => return Err(failure),
-                    _ => None,
-                }
-            }
-        };
+        let state = enqueue_procedure::visible_state(self.table, &mut session).await;
+        let state = session.finish(state).await?;
         let fix = "run `posthaste doctor` as the user who ran the migration";
         Ok(match state {
             Some(state) => checks::routine(check, &name, state),
@@ -265,6 +240,19 @@ impl Diagnostics<'_> {
             "the JSON payload column rewrites numbers (10.50 becomes 10.5, and long ones lose digits), key order and spacing",
             "send exact numbers as strings, or create the outbox with `posthaste migrate --payload binary`",
         ))
+    }
+}
+
+/// A column of the table with this suffix, for the statements that test privileges.
+fn probed_column(suffix: &str) -> &'static str {
+    match suffix {
+        "lane" => "token",
+        "destination" => "number",
+        "relay" => "unrouted",
+        "key" => "created_at",
+        "inbox" => "seen_at",
+        "migrations" => "version",
+        _ => "status",
     }
 }
 

@@ -10,6 +10,7 @@ use tokio_postgres::types::Type;
 
 use crate::connection::{Params, Purpose, Server, SslMode, is_direct_to_primary};
 use crate::error::Failure;
+use crate::grants::ROLES;
 use crate::maintenance::{Warnings, partitions};
 use crate::schema::additions::enqueue_function;
 use crate::schema::{RowSecurity, Sequence, missing_wake_row, wake_trigger};
@@ -18,19 +19,6 @@ use crate::table::value::duration;
 use crate::wake::Notifier;
 
 const OPERATION: &str = "checking the database";
-/// The suffix of each table, and the privileges that a relay needs on it.
-const TABLES: [(&str, &[&str]); 8] = [
-    ("", &["SELECT", "UPDATE", "DELETE"]),
-    ("lane", &["SELECT", "INSERT", "UPDATE"]),
-    ("destination", &["SELECT", "INSERT", "UPDATE"]),
-    ("wake", &["SELECT", "UPDATE"]),
-    ("relay", &["SELECT", "INSERT", "UPDATE", "DELETE"]),
-    ("key", &["SELECT", "UPDATE", "DELETE"]),
-    ("inbox", &["SELECT", "UPDATE", "DELETE"]),
-    ("migrations", &["SELECT"]),
-];
-/// A relay also fills a branch.
-const ON_BRANCH: [&str; 4] = ["SELECT", "INSERT", "UPDATE", "DELETE"];
 const INDEXES: [&str; 4] = ["ready", "waiting", "held_back", "dead"];
 
 /// The jobs that the checks consult. The checks have no state of their own.
@@ -119,12 +107,7 @@ impl Diagnostics<'_> {
     async fn relations(&self, schema: &checks::Schema, role: &str) -> Result<[Finding; 3], Error> {
         let table = self.table.name();
         let (mut tables, mut indexes, mut privileges) = (Vec::new(), Vec::new(), Vec::new());
-        for (suffix, needed) in TABLES {
-            let needed = if is_branch_table(&table.derived(suffix)) && suffix.is_empty() {
-                &ON_BRANCH
-            } else {
-                needed
-            };
+        for (suffix, needed) in ROLES.relay_tables(is_branch_table(&table.derived(""))) {
             let Some(row) = self.relation(suffix, needed).await? else {
                 tables.push(table.derived(suffix));
                 continue;
@@ -199,7 +182,7 @@ impl Diagnostics<'_> {
     async fn row_security(&self) -> Result<Finding, Error> {
         let session = self.table.session(Purpose::Other, OPERATION).await?;
         let checked = session.within(async {
-            for (suffix, needed) in TABLES {
+            for (suffix, needed) in ROLES.relay_tables(false) {
                 let commands: Vec<_> =
                     ["SELECT", "UPDATE"].into_iter().filter(|it| needed.contains(it)).collect();
                 self.row_security.check(session.client(), &[suffix], &commands).await?;

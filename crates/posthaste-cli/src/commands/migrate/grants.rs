@@ -1,0 +1,209 @@
+//! `migrate --print --grant`: the `GRANT` statements of the documented roles.
+
+use std::collections::BTreeSet;
+
+use posthaste::ErrorKind;
+use posthaste::dialect::RESTORE_MIGRATION;
+use posthaste::internal::grants::{GrantRequest, Role};
+use posthaste::internal::text::is_invisible;
+
+use super::branches::BranchArgs;
+use super::plan::creates_outbox;
+use crate::config::Configuration;
+use crate::database::{Database, DatabaseUrl, Extras, Target};
+use crate::failure::{Failure, diagnostic, warn};
+use crate::outboxes::batch::{self, Missing};
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::{name_list, print_script};
+
+const MAX_LISTED: usize = 5;
+const NO_ROLES: &str = "SQLite has no users or grants";
+const BRANCHES_UNKNOWN: &str =
+    "the grants may miss branches that --config, --route and --add-branch do not name";
+
+/// Parses `ROLE=NAME`.
+pub(super) fn parse(text: &str) -> Result<(Role, String), String> {
+    let roles = Role::NAMED.map(|(name, _)| name).join(", ");
+    let Some((role, grantee)) = text.split_once('=').filter(|(_, grantee)| !grantee.trim().is_empty()) else {
+        return Err(format!("expected ROLE=NAME, such as viewer=support; the roles are {roles}"));
+    };
+    let Some((_, role)) = Role::NAMED.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(role)) else {
+        return Err(format!("unknown role {role:?}; the roles are {roles}"));
+    };
+    if grantee.contains(|character: char| character.is_control() || is_invisible(character)) {
+        return Err("the name contains a control character or an invisible one".to_owned());
+    }
+    Ok((role, grantee.to_owned()))
+}
+
+/// The grants that the command is asked for.
+pub(super) struct Grants<'a> {
+    pub(super) grantees: &'a [(Role, String)],
+    pub(super) branches: &'a BranchArgs,
+    pub(super) includes_enqueue: bool,
+    pub(super) is_portable: bool,
+}
+
+/// The grants on one outbox.
+struct Script {
+    outbox: Outbox,
+    /// How the server identifies itself and a PostgreSQL database, if it was reached.
+    server: Option<String>,
+    statements: Vec<String>,
+}
+
+impl Grants<'_> {
+    /// Prints one script for all outboxes, or nothing if one of them fails.
+    pub(super) async fn print(&self, outboxes: &Outboxes, config: &Configuration) -> Result<(), Failure> {
+        let needs_outbox =
+            self.grantees.iter().any(|(role, _)| !matches!(role, Role::Migrator | Role::Consumer));
+        if needs_outbox && outboxes.target().settings.schema.inbox_only {
+            return Err(Failure::bad_input("with --inbox-only, the roles are migrator and consumer"));
+        }
+
+        let work = async |outbox: &Outbox| self.script(outbox, outboxes, config).await;
+        let (results, checked) = batch::run(outboxes, config, Missing::Include, work).await?.finish(config);
+        checked?;
+        let scripts: Vec<_> = results.into_iter().filter_map(|(_, script)| script).collect();
+        if scripts.is_empty() {
+            return Err(Failure::bad_input(format!("--grant is for PostgreSQL and MySQL; {NO_ROLES}"))
+                .hint("set the permissions of the file and its directory instead"));
+        }
+        check_one_database(&scripts)?;
+
+        let mut printed = BTreeSet::new();
+        let statements = scripts.iter().flat_map(|script| &script.statements);
+        let lines: Vec<_> = statements.filter(|it| printed.insert(*it)).map(|it| format!("{it};")).collect();
+        if lines.is_empty() {
+            return Err(Failure::failed("there is no table on which these roles need a grant"));
+        }
+        Ok(print_script(&lines.join(if self.is_portable { "\n\n" } else { "\n" }))?)
+    }
+
+    /// Returns `None` for SQLite.
+    async fn script(
+        &self,
+        outbox: &Outbox,
+        outboxes: &Outboxes,
+        config: &Configuration,
+    ) -> Result<Option<Script>, Failure> {
+        if matches!(DatabaseUrl::parse(outbox.target.require_url()?)?, DatabaseUrl::Sqlite(_)) {
+            if outboxes.is_many() {
+                diagnostic("note", &format!("skipped: {NO_ROLES}"));
+            }
+            return Ok(None);
+        }
+        let database = outbox.target.open_unchecked()?;
+        let Some(extras) = &database.extras else { return Ok(None) };
+        let branches = self.branches.wanted(&outbox.name, config)?.names;
+
+        let server = locate(extras).await;
+        let mut request = GrantRequest {
+            grantees: self.grantees.to_vec(),
+            branches,
+            is_online: server.is_some(),
+            includes_enqueue: self.includes_enqueue,
+        };
+        if request.is_online {
+            if !is_unmigrated(&database, &outbox.target).await? {
+                add_existing_branches(&database, &mut request.branches).await?;
+            } else if outboxes.named().iter().any(|named| named.name == outbox.name) {
+                warn(
+                    "the outbox is not migrated yet; only the migrator's grants can be given before `posthaste migrate`",
+                );
+            } else {
+                // One empty schema among a pattern's matches must not make the script fail.
+                warn(
+                    "the outbox is not migrated yet, so it gets no grants but the migrator's; run `posthaste migrate`",
+                );
+                request.grantees.retain(|(role, _)| *role == Role::Migrator);
+            }
+        }
+
+        let statements = match extras {
+            Extras::Postgres(store) => {
+                self.note_ownership();
+                store.grant_statements(&request).await?
+            }
+            Extras::MySql(store) => store.grant_statements(&request).await?,
+        };
+        Ok(Some(Script { outbox: outbox.clone(), server, statements }))
+    }
+
+    /// PostgreSQL has no privilege for changing a table.
+    fn note_ownership(&self) {
+        for (role, grantee) in self.grantees {
+            let need = match role {
+                Role::Migrator => "a migrator must also own the tables that exist already",
+                Role::Partitioner => "a partitioner must also own the outbox and its partitions",
+                _ => continue,
+            };
+            diagnostic(
+                "note",
+                &format!("{need}; if another role is their owner, make {grantee} a member of it"),
+            );
+        }
+    }
+}
+
+/// Identifies the server, or warns that it cannot be reached.
+async fn locate(extras: &Extras) -> Option<String> {
+    let located = match extras {
+        Extras::Postgres(store) => store.locate().await,
+        Extras::MySql(store) => store.locate().await,
+    };
+    if let Err(error) = &located {
+        warn(&format!("the database cannot be read, so {BRANCHES_UNKNOWN}: {error}"));
+    }
+    located.ok().map(|(server, _)| server)
+}
+
+/// Whether tables are known to be missing.
+async fn is_unmigrated(database: &Database, target: &Target) -> Result<bool, Failure> {
+    let mut pending = match database.branches.outbox().pending_migrations().await {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(false),
+        pending => pending?,
+    };
+    target.settings.schema.retain_selected(&mut pending);
+    Ok(pending.iter().any(|migration| migration.name != RESTORE_MIGRATION))
+}
+
+/// Adds the branches that the database has, and warns about those that it lacks.
+async fn add_existing_branches(database: &Database, names: &mut BTreeSet<String>) -> Result<(), Failure> {
+    if database.store.paused().await.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        warn(&format!("this user cannot read the outbox, so {BRANCHES_UNKNOWN}; connect as the migrator"));
+    }
+    let tables = database.tables().all().await?;
+    names.extend(tables.iter().filter_map(|table| table.destination().map(str::to_owned)));
+
+    for name in &*names {
+        let pending = database.branches.open(name)?.admin.pending_migrations().await;
+        if pending.is_ok_and(|pending| creates_outbox(&pending)) {
+            warn(&format!(
+                "the branch of {name} does not exist yet; run `posthaste migrate --add-branch {name}` before these grants"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses scripts that one connection cannot run.
+fn check_one_database(scripts: &[Script]) -> Result<(), Failure> {
+    let Some(first) = scripts.first() else { return Ok(()) };
+    let is_with_first = |script: &&Script| {
+        script.outbox.shares_database_with(&first.outbox)
+            || (script.server.is_some() && script.server == first.server)
+    };
+    let (together, elsewhere): (Vec<_>, Vec<_>) = scripts.iter().partition(is_with_first);
+    if elsewhere.is_empty() {
+        return Ok(());
+    }
+    let [together, elsewhere] = [together, elsewhere].map(|scripts| {
+        let names: Vec<_> = scripts.iter().map(|script| &script.outbox.name).collect();
+        name_list(&names, MAX_LISTED)
+    });
+    Err(Failure::bad_input(format!(
+        "one script cannot grant in several databases: that of {together} does not hold {elsewhere}"
+    ))
+    .hint("print a script for each with --outbox NAME, or with --database-url and --outboxes PATTERN instead of --config"))
+}

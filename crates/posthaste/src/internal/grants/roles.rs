@@ -1,0 +1,116 @@
+//! The documented roles, and the form in which a store defines their privileges.
+
+use std::collections::BTreeSet;
+
+/// A job that a database user does on an outbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Creates, changes and drops the tables.
+    Migrator,
+    /// Enqueues messages.
+    Producer,
+    /// Publishes messages.
+    Relay,
+    /// Records messages in the inbox.
+    Consumer,
+    /// Reads messages and statistics.
+    Viewer,
+    /// A viewer who also repairs messages and pauses destinations.
+    Operator,
+    /// Deletes expired messages.
+    Cleaner,
+    /// Creates and drops partitions.
+    Partitioner,
+}
+
+impl Role {
+    /// Every role, with its name in the documentation.
+    pub const NAMED: [(&str, Self); 8] = [
+        ("migrator", Self::Migrator),
+        ("producer", Self::Producer),
+        ("relay", Self::Relay),
+        ("consumer", Self::Consumer),
+        ("viewer", Self::Viewer),
+        ("operator", Self::Operator),
+        ("cleaner", Self::Cleaner),
+        ("partitioner", Self::Partitioner),
+    ];
+
+    fn includes(self, other: Self) -> bool {
+        self == other || (self, other) == (Self::Operator, Self::Viewer)
+    }
+}
+
+/// What a privilege is granted on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Object {
+    /// The PostgreSQL schema or MySQL database.
+    Schema,
+    /// The side table with this suffix, or the message table for an empty one.
+    Table(&'static str),
+    /// The sequence that orders the messages.
+    Sequence,
+    /// The function or procedure with this suffix.
+    Routine(&'static str),
+}
+
+/// The message tables for which a role needs a privilege.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Only the outbox's own table.
+    Outbox,
+    /// Only the branches.
+    Branch,
+    /// The outbox's own table and the branches.
+    Both,
+}
+
+type Privileges = &'static [&'static str];
+
+/// The privileges of every role on one kind of database.
+#[derive(Debug, Clone, Copy)]
+pub struct Roles(pub &'static [(Role, Scope, Object, Privileges)]);
+
+impl Roles {
+    /// What a role needs for one message table.
+    pub fn needs(self, role: Role, is_branch: bool) -> Vec<(Object, Privileges)> {
+        let excluded = if is_branch { Scope::Outbox } else { Scope::Branch };
+        let rows = self.0.iter().filter(|(holder, scope, ..)| role.includes(*holder) && *scope != excluded);
+        rows.map(|&(.., object, privileges)| (object, privileges)).collect()
+    }
+
+    /// The suffix of every table, with the privileges that a relay needs on it.
+    pub fn relay_tables(self, is_branch: bool) -> Vec<(&'static str, Privileges)> {
+        let on_table = |(object, privileges)| match object {
+            Object::Table(suffix) => Some((suffix, privileges)),
+            _ => None,
+        };
+        self.needs(Role::Relay, is_branch).into_iter().filter_map(on_table).collect()
+    }
+}
+
+/// The `GRANT` statements that a store is asked to write.
+#[derive(Debug)]
+pub struct GrantRequest {
+    /// Each role with its grantee, as the user has spelled it.
+    pub grantees: Vec<(Role, String)>,
+    /// The destinations whose branches are covered.
+    pub branches: BTreeSet<String>,
+    /// Whether to read the catalog. Otherwise the statements assume a default installation.
+    pub is_online: bool,
+    /// Whether to cover the enqueue routine.
+    pub includes_enqueue: bool,
+}
+
+/// Splits text that starts with `quote` into the unquoted name and the rest. Returns `None` without a closing quote.
+pub fn split_quoted(text: &str, quote: char) -> Option<(String, &str)> {
+    let mut rest = text.strip_prefix(quote)?;
+    let mut name = String::new();
+    loop {
+        let (part, after) = rest.split_once(quote)?;
+        name.push_str(part);
+        let Some(after_doubled) = after.strip_prefix(quote) else { return Some((name, after)) };
+        name.push(quote);
+        rest = after_doubled;
+    }
+}
