@@ -15,14 +15,13 @@ pub(super) fn quote(user: &str, host: Option<&str>) -> String {
     }
 }
 
-/// Parses `user` or `user@host`, whose parts may be quoted, and quotes it for `GRANT`.
-pub(super) fn parse(text: &str) -> Result<String, Error> {
+/// Parses `user` or `user@host`, whose parts may be quoted.
+pub(super) fn parse(text: &str) -> Result<(String, Option<String>), Error> {
     let parts = split(text).filter(|(user, host)| !user.is_empty() && host.as_deref() != Some(""));
-    let (user, host) = parts.ok_or_else(|| {
+    parts.ok_or_else(|| {
         let message = format!("{text:?} is not an account; give USER, USER@HOST or 'USER'@'HOST'");
         Error::new(ErrorKind::InvalidInput, message)
-    })?;
-    Ok(quote(&user, host.as_deref()))
+    })
 }
 
 fn split(text: &str) -> Option<(String, Option<String>)> {

@@ -106,13 +106,13 @@ impl Wanted {
                 );
             }
         }
-        let mut noted = BTreeSet::new();
+        let mut printed = BTreeSet::new();
         for name in self.all(database).await? {
             let failed = |error| Failure::from(error).at(format_args!("the branch of {name}"));
             let indexes = missing_indexes(database, &name).await;
             let mut notes = Vec::new();
             let applied = branches.create_with_notes(&name, &mut notes).await;
-            for note in notes.into_iter().filter(|note| noted.insert(note.clone())) {
+            for note in notes.into_iter().filter(|note| printed.insert(note.clone())) {
                 diagnostic("note", &note);
             }
             let applied = applied.map_err(failed)?;

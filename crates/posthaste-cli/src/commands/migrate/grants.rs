@@ -20,6 +20,8 @@ const MAX_LISTED: usize = 5;
 const NO_ROLES: &str = "SQLite has no users or grants";
 const BRANCHES_UNKNOWN: &str =
     "the grants may miss branches that --config, --route and --add-branch do not name";
+const ONE_PATTERN: &str = "the server applies only one of an account's grants on a whole database; if SHOW GRANTS \
+    already lists another spelling or pattern for this database, use that in the script";
 
 /// Parses `ROLE=NAME`.
 pub(super) fn parse(text: &str) -> Result<(Role, String), String> {
@@ -125,7 +127,14 @@ impl Grants<'_> {
                 self.note_ownership();
                 store.grant_statements(&request).await?
             }
-            Extras::MySql(store) => store.grant_statements(&request).await?,
+            Extras::MySql(store) => {
+                let statements = store.grant_statements(&request).await?;
+                if statements.iter().any(|statement| statement.contains(".* TO ") && statement.contains('\\'))
+                {
+                    diagnostic("note", ONE_PATTERN);
+                }
+                statements
+            }
         };
         Ok(Some(Script { outbox: outbox.clone(), server, statements }))
     }
@@ -162,6 +171,8 @@ async fn locate(extras: &Extras) -> Option<String> {
 async fn is_unmigrated(database: &Database, target: &Target) -> Result<bool, Failure> {
     let mut pending = match database.branches.outbox().pending_migrations().await {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(false),
+        // MySQL reports a missing database in this way. The migrator's grants can precede it.
+        Err(error) if error.kind() == ErrorKind::InvalidInput => return Ok(true),
         pending => pending?,
     };
     target.settings.schema.retain_selected(&mut pending);

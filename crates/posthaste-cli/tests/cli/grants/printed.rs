@@ -94,6 +94,21 @@ fn a_missing_procedure_gets_no_grant() {
     site.run_as("producer", "enqueue --event-type e --payload 1").succeeded();
 }
 
+#[test]
+fn a_grant_on_a_database_keeps_the_spelling_that_the_account_has() {
+    for engine in [Engine::MySql, Engine::MariaDb] {
+        let site = Site::new(engine);
+        let user = site.create_user("migrator");
+        let database = site.name("shop");
+        let print = format!("migrate --print --grant migrator={user} --table {database}.outbox");
+        let escaped = site.db.run(&print);
+        assert!(escaped.stdout.contains(r"`shop\_") && escaped.stderr.contains("SHOW GRANTS"), "{escaped:?}");
+
+        site.db.sql(&format!("GRANT DELETE ON {database}.* TO {user}"));
+        assert!(site.ok(&print).contains(&format!("`{database}`.*")));
+    }
+}
+
 /// Prints a grant as a user that the server refuses.
 fn print_offline(site: &Site, table: &str, grant: &str) -> RunResult {
     run_at(&site.url("unknown"), &["migrate", "--print", "--table", table, "--grant", grant])
