@@ -12,7 +12,7 @@ mod settings;
 mod sqlite;
 mod url;
 
-use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
+use posthaste::dialect::{MySqlTable, RESTORE_MIGRATION, missing_rows};
 use posthaste::fan_out::branch_table;
 use posthaste::{Admin, Error, ErrorKind, Migration};
 use posthaste_connect::pool::read_url;
@@ -75,10 +75,15 @@ impl Target {
         (branch.settings.schema.partition, branch.settings.schema.wake_trigger) = (None, false);
         branch.table = match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
             None | Some(DatabaseUrl::Sqlite(_)) => branch_table(&self.table, destination),
-            Some(url) => {
-                branch.settings.schema.payload =
-                    matches!(url, DatabaseUrl::MySql(_)).then_some(Layout::Binary);
-                self.open_unchecked()?.branches.open(destination)?.table
+            Some(DatabaseUrl::Postgres(_)) => self.open_unchecked()?.branches.open(destination)?.table,
+            Some(DatabaseUrl::MySql(_)) => {
+                branch.settings.schema.payload = Some(Layout::Binary);
+                // Printed SQL can run in another database, so it names one only if the outbox's name does.
+                let outbox = MySqlTable::parse(&self.table)?;
+                let name = branch_table(&outbox.derived(""), destination);
+                let parts: Vec<_> =
+                    outbox.database().into_iter().chain([&*name]).map(MySqlTable::quote).collect();
+                parts.join(".")
             }
         };
         Ok(branch)

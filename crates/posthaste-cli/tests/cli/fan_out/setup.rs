@@ -83,3 +83,16 @@ fn cleanup_on_mysql_says_that_it_cannot_see_the_branches() {
     cleanup().succeeded();
     assert!(pair.fixture.list(&[]).is_empty());
 }
+
+#[test]
+fn printed_branches_are_in_the_same_database_as_their_outbox_on_mysql() {
+    let print = |table| {
+        run_at(
+            "mysql://user@127.0.0.1:1/staging",
+            &["migrate", "--print", "--add-branch", "a", "--table", table],
+        )
+        .succeeded()
+    };
+    assert!(!print("outbox").contains("staging"));
+    assert!(print("shop.outbox").contains("`shop`.`outbox_to_a__branch`"));
+}

@@ -222,7 +222,9 @@ pub(super) fn leave(team: &mut Team) {
     team.ok("operator", "pause a --all-outboxes");
     team.commit("abandoned", "ready");
     team.drain(Some(("a", "ready")));
-    let branches: Vec<_> = team.branches.iter().map(|name| format!("--add-branch {name}")).collect();
+    // Only SQLite cannot drop tables that a script does not name.
+    let named = team.branches.iter().filter(|_| team.accounts.engine == Engine::Sqlite);
+    let branches: Vec<_> = named.map(|name| format!("--add-branch {name}")).collect();
     for outbox in team.outboxes() {
         let script = team
             .ok("migrator", &format!("migrate --print --uninstall --outbox {outbox} {}", branches.join(" ")));
