@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use posthaste::{Admin, Event, Observer, RelayHandle};
+use posthaste::{Admin, Event, Observer, Relay};
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
@@ -97,10 +97,11 @@ impl Metrics {
     }
 
     /// Adds the metrics of a relay and its table, once it is running.
-    pub(crate) fn attach(&self, outbox: &str, relay: RelayHandle, admin: Arc<dyn Admin>) {
+    pub(crate) fn attach(&self, outbox: &str, relay: &Relay, admin: Arc<dyn Admin>) {
         if let Some(outbox) = self.outboxes().by_name.get(outbox) {
-            let table = TableStats::new(admin, self.count_every, self.counting.clone());
-            outbox.state.set_running(Running { relay, table });
+            let table =
+                TableStats::new(admin, relay.defined_destinations(), self.count_every, self.counting.clone());
+            outbox.state.set_running(Running { relay: relay.handle(), table });
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use posthaste::{Admin, RelayBuilder, RelayHandle};
+use posthaste::{Admin, Relay, RelayBuilder};
 
 use crate::endpoints;
 use crate::health::{FaultCheck, Health, Scope};
@@ -65,14 +65,14 @@ impl Monitor {
     pub(crate) fn running(
         &self,
         outbox: &str,
-        relay: RelayHandle,
+        relay: &Relay,
         admin: Arc<dyn Admin>,
         checks: Vec<(String, FaultCheck)>,
     ) {
         if let Some(metrics) = &self.metrics {
-            metrics.attach(outbox, relay.clone(), admin);
+            metrics.attach(outbox, relay, admin);
         }
-        self.health.running(outbox, relay, checks);
+        self.health.running(outbox, relay.handle(), checks);
     }
 }
 

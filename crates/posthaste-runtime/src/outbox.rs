@@ -1,12 +1,11 @@
 //! The life of one outbox: it is opened, with retries, and published until it is stopped.
 
 use std::future::pending;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use posthaste::fan_out::Branches;
 use posthaste::internal::backoff::exponential;
 use posthaste::{Relay, RelayGroup, RelayHandle, Summary};
 use tokio::sync::{Semaphore, watch};
@@ -176,7 +175,7 @@ impl<'a, S: Source> Context<'a, S> {
         let relay = if self.is_single() { relay } else { relay.group(&self.group) };
         let ended = async {
             let relay = self.monitor.observe(name, relay.outbox(name)).build()?;
-            self.monitor.running(name, relay.handle(), Arc::new(Branches::new(admin)), checks);
+            self.monitor.running(name, &relay, admin, checks);
             self.started.get_or_init(Instant::now);
             self.source.status("running");
             self.run(relay, orders).await

@@ -55,6 +55,12 @@ async fn the_endpoints_follow_the_relays_and_name_outboxes_only_if_there_are_sev
             .filter(|line| line.starts_with("posthaste_published_total{") && line.ends_with(" 1"));
         assert!(metrics.contains(ready) && published.count() == names.len(), "{metrics}");
         assert!(metrics.contains("posthaste_messages{"), "{metrics}");
+        let lags = metrics.lines().filter(|line| line.starts_with("posthaste_destination_lag_seconds{"));
+        assert_eq!(
+            lags.filter(|line| line.contains("destination=\"default\"")).count(),
+            names.len(),
+            "{metrics}"
+        );
         stop.send(()).unwrap();
         assert_eq!(running.await.unwrap().unwrap().published, names.len() as u64);
         assert_eq!(get(&router, "/readyz").await.0, 503);

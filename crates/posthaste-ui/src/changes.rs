@@ -1,7 +1,7 @@
 //! Runs and logs changes. Each has its own task, so closing the tab neither interrupts it nor loses its log line.
 
 use posthaste::Error;
-use posthaste::ops::{Action, Repair, shell_quote};
+use posthaste::ops::{Action, Plan, Repair, shell_quote};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -38,8 +38,13 @@ impl Change {
     }
 
     /// Returns a summary of the result.
-    async fn apply(&self, cx: &Context, progress: &watch::Sender<Progress>) -> Result<String, Error> {
-        let summary = self.apply_to_table(cx, progress).await?;
+    async fn apply(
+        &self,
+        cx: &Context,
+        preview: Option<Plan>,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<String, Error> {
+        let summary = self.apply_to_table(cx, preview, progress).await?;
         if !self.ends_backoff() {
             return Ok(summary);
         }
@@ -61,6 +66,7 @@ impl Change {
     async fn apply_to_table(
         &self,
         cx: &Context,
+        preview: Option<Plan>,
         progress: &watch::Sender<Progress>,
     ) -> Result<String, Error> {
         match self {
@@ -68,7 +74,10 @@ impl Change {
                 Ok(format!("0 messages {}", repair.action.past_tense()))
             }
             Self::Repair(repair) => {
-                let mut plan = cx.app.operations.plan(repair, |_| {}).await?;
+                let mut plan = match preview {
+                    Some(plan) => plan,
+                    None => cx.app.operations.plan(repair, |_| {}).await?,
+                };
                 if plan.total() > BATCH_ROWS as u64 {
                     // Leaves a record in case the process ends between two batches.
                     cx.actor.log(&cx.app.settings, self, 0, None, "dashboard bulk change started");
@@ -94,8 +103,9 @@ impl Change {
         }
     }
 
-    /// Applies the change in a new task. `subject` is the path of the page that shows its effect.
-    pub(crate) fn start(self, cx: Context, subject: String) -> JoinHandle<()> {
+    /// Applies the change in a new task. `subject` is the path of the page that shows its effect. A repair without a
+    /// `preview` selects its messages now.
+    pub(crate) fn start(self, cx: Context, subject: String, preview: Option<Plan>) -> JoinHandle<()> {
         let progress = cx.app.changes.add(Progress {
             command: self.command(),
             user: cx.actor.user.clone(),
@@ -106,7 +116,7 @@ impl Change {
             outcome: None,
         });
         tokio::spawn(async move {
-            let outcome = self.apply(&cx, &progress).await.map_err(|error| error.to_string());
+            let outcome = self.apply(&cx, preview, &progress).await.map_err(|error| error.to_string());
             cx.actor.log_result(&cx.app.settings, &self, progress.borrow().changed, outcome.as_ref().err());
             cx.app.sampler.refresh().await;
             progress.send_modify(|progress| progress.outcome = Some(outcome));

@@ -8,12 +8,14 @@ use axum::extract::rejection::ExtensionRejection;
 use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::request::Parts;
 use axum::http::{Extensions, Uri};
+use posthaste::fan_out::Table;
 use posthaste::ops::{Operations, format_aggregate, shell_quote};
-use posthaste::{Admin, Clock, Key, MessageId, Route, SystemClock};
+use posthaste::{Admin, Clock, Error, Key, MessageId, Route, SystemClock};
 
 use crate::access::Actor;
 use crate::history::Changes;
-use crate::query::Query;
+use crate::previews::Previews;
+use crate::query::{Query, invalid_input};
 use crate::sampler::Sampler;
 
 #[derive(Debug, Clone)]
@@ -71,6 +73,7 @@ pub(crate) struct App {
     pub(crate) settings: Settings,
     pub(crate) sampler: Sampler,
     pub(crate) changes: Arc<Changes>,
+    pub(crate) previews: Arc<Previews>,
 }
 
 #[derive(Clone)]
@@ -92,11 +95,50 @@ impl Context {
     }
 
     pub(crate) fn message_url(&self, id: MessageId) -> String {
-        self.url(format!("messages/{id}"))
+        self.url(self.scope().on(&format!("messages/{id}")))
     }
 
     pub(crate) fn timeline_url(&self, key: &Key) -> String {
-        self.url(Query::default().with("aggregate", format_aggregate(key)).on("timeline"))
+        self.url(self.scope().with("aggregate", format_aggregate(key)).on("timeline"))
+    }
+
+    /// The destination to which the page is limited.
+    pub(crate) fn destination(&self) -> Option<&str> {
+        self.query.get("destination").map(str::trim)
+    }
+
+    /// The query that limits another page to the same destination.
+    pub(crate) fn scope(&self) -> Query {
+        self.destination().map(|name| Query::default().with("destination", name)).unwrap_or_default()
+    }
+
+    /// Refuses a destination whose messages cannot be selected, because an empty result would look healthy.
+    pub(crate) async fn check_destination(&self) -> Result<(), Error> {
+        let Some(name) = self.destination() else { return Ok(()) };
+        let tables = self.app.sampler.tables.readable().await?;
+        let names: Vec<_> = tables.iter().filter_map(Table::destination).collect();
+        if names.contains(&name) {
+            return Ok(());
+        }
+        let choices = if names.is_empty() {
+            "this filter is for fan-out".to_owned()
+        } else {
+            format!("these have one: {}", names.join(", "))
+        };
+        Err(invalid_input(format!(
+            "the destination {name} has no branch; {choices}; select other messages by event type"
+        )))
+    }
+
+    /// The destinations that a filter can select, as of the last sample.
+    pub(crate) async fn selectable_destinations(&self) -> Vec<String> {
+        let tables = self.app.sampler.tables.recent().await.unwrap_or_default();
+        tables.iter().filter_map(Table::destination).map(str::to_owned).collect()
+    }
+
+    /// The operations whose explanations cover only the page's destination.
+    pub(crate) fn explainer(&self) -> Operations {
+        self.app.operations.clone().explaining_only(self.destination().map(str::to_owned))
     }
 
     /// Adds the configured global options to a `posthaste` command.

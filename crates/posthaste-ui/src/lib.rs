@@ -28,6 +28,7 @@ mod context;
 mod history;
 mod outboxes;
 mod pages;
+mod previews;
 mod query;
 mod rates;
 mod sampler;
@@ -205,7 +206,14 @@ impl Dashboard {
             Source::Single(admin) => {
                 let operations = settings.operations(&admin);
                 let sampler = Sampler::start(admin.clone(), operations.clone(), settings.refresh);
-                pages::single(App { admin, operations, settings, sampler, changes: Arc::default() })
+                pages::single(App {
+                    admin,
+                    operations,
+                    settings,
+                    sampler,
+                    changes: Arc::default(),
+                    previews: Arc::default(),
+                })
             }
             Source::Many(outboxes) => pages::many(outboxes, settings),
         };

@@ -90,7 +90,7 @@ fn set(filter: &mut Filter, name: &str, value: &str, now: SystemTime) -> Result<
         "destination" => filter.destination = Some(value.trim().to_owned()),
         "since" => filter.since = Some(parse_time(value, now)?),
         "until" => filter.until = Some(parse_time(value, now)?),
-        "after" | "order" | "confirmed" => {}
+        "after" | "order" | "confirmed" | "preview" => {}
         _ => return Err(invalid_input("unknown parameter")),
     }
     Ok(())

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use posthaste::ops::{BlockingKey, Cause, Finding, Health, Operations, Ranking, capped_stats};
-use posthaste::{Admin, Clock, Count, Error, Stats, SystemClock};
+use posthaste::fan_out::Tables;
+use posthaste::ops::{BlockingKey, Cause, CountLimit, Finding, Health, Operations, Ranking, Reading};
+use posthaste::{Admin, Clock, Count, Error, SystemClock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::rates::{RateMeter, Rates};
 
-const COUNT_LIMIT: u64 = 100_000;
+const COUNT_LIMIT: CountLimit = CountLimit { cap: 100_000, max_rows: 200_000 };
 const MAX_SAMPLES: usize = 3_600;
 const MAX_BLOCKING_KEYS: usize = 8;
 const RANKING_TIME_LIMIT: Duration = Duration::from_millis(500);
@@ -31,7 +32,7 @@ pub(crate) struct Sample {
 #[derive(Clone, Default)]
 pub(crate) struct Snapshot {
     /// The last successful reading and its time.
-    pub(crate) latest: Option<(SystemTime, Stats)>,
+    pub(crate) latest: Option<(SystemTime, Reading)>,
     /// What the relays reported at that reading.
     pub(crate) health: Health,
     /// `None` if nothing is blocked.
@@ -44,6 +45,8 @@ pub(crate) struct Snapshot {
 /// The handle of the task, which ends when this and its clones are dropped.
 #[derive(Clone)]
 pub(crate) struct Sampler {
+    /// The tables that it samples.
+    pub(crate) tables: Arc<Tables>,
     snapshot: watch::Receiver<Snapshot>,
     refreshes: mpsc::UnboundedSender<oneshot::Sender<()>>,
 }
@@ -52,14 +55,15 @@ impl Sampler {
     pub(crate) fn start(admin: Arc<dyn Admin>, operations: Operations, interval: Duration) -> Self {
         let (sender, snapshot) = watch::channel(Snapshot::default());
         let (refreshes, requests) = mpsc::unbounded_channel();
+        let tables = Arc::new(Tables::new(admin));
         let task = Task {
-            admin,
+            tables: tables.clone(),
             operations: operations.with_time_limit(RANKING_TIME_LIMIT),
             meter: RateMeter::default(),
             snapshot: sender,
         };
         tokio::spawn(task.run(interval, requests));
-        Self { snapshot, refreshes }
+        Self { tables, snapshot, refreshes }
     }
 
     /// Returns the current snapshot, waiting for the first sample if necessary.
@@ -70,7 +74,7 @@ impl Sampler {
     }
 
     pub(crate) fn dead(&self) -> Count {
-        self.snapshot.borrow().latest.as_ref().map(|(_, stats)| stats.dead).unwrap_or_default()
+        self.snapshot.borrow().latest.as_ref().map(|(_, reading)| reading.stats.dead).unwrap_or_default()
     }
 
     /// The outages, failing targets and refused updates of the last successful reading.
@@ -90,7 +94,7 @@ impl Sampler {
 }
 
 struct Task {
-    admin: Arc<dyn Admin>,
+    tables: Arc<Tables>,
     operations: Operations,
     meter: RateMeter,
     snapshot: watch::Sender<Snapshot>,
@@ -112,7 +116,7 @@ impl Task {
 
     async fn sample(&mut self) {
         let reading = self.read_stats().await;
-        let stats = reading.as_ref().map(|(stats, ..)| stats);
+        let stats = reading.as_ref().map(|(reading, ..)| &reading.stats);
         let sample = Sample {
             at: SystemClock.now(),
             backlog: stats.map(|stats| (stats.ready.count + stats.waiting.count) as f64),
@@ -130,13 +134,13 @@ impl Task {
     }
 
     /// Updates the snapshot, and returns the reading with the time at which the reports were read.
-    async fn read_stats(&self) -> Option<(Stats, Health, Instant)> {
+    async fn read_stats(&self) -> Option<(Reading, Health, Instant)> {
         let read = async {
-            let stats = capped_stats(&*self.admin, COUNT_LIMIT, 2 * COUNT_LIMIT).await?;
-            let health = Health::load(&*self.admin, &stats).await;
-            Ok((stats, health, Instant::now()))
+            let reading = Reading::load(&self.tables, Some(COUNT_LIMIT), None).await?;
+            let health = Health::of(&reading).await;
+            Ok((reading, health, Instant::now()))
         };
-        let (stats, health, at) = match bounded(read).await {
+        let (reading, health, at) = match bounded(read).await {
             Ok(reading) => reading,
             Err(error) => {
                 if self.snapshot.borrow().error.is_none() {
@@ -146,18 +150,18 @@ impl Task {
                 return None;
             }
         };
-        let blocking_keys = if stats.blocked == Count::default() {
+        let blocking_keys = if reading.stats.blocked == Count::default() {
             None
         } else {
             Some(bounded(self.operations.blocking_keys(MAX_BLOCKING_KEYS)).await)
         };
         self.snapshot.send_modify(|snapshot| {
-            snapshot.latest = Some((SystemClock.now(), stats.clone()));
+            snapshot.latest = Some((SystemClock.now(), reading.clone()));
             snapshot.health = health.clone();
             snapshot.blocking_keys = blocking_keys;
             snapshot.error = None;
         });
-        Some((stats, health, at))
+        Some((reading, health, at))
     }
 }
 

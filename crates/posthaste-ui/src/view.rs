@@ -1,6 +1,7 @@
 //! HTML components. maud escapes every interpolated value, and nothing here bypasses that.
 
 pub(crate) mod chart;
+pub(crate) mod destinations;
 pub(crate) mod filters;
 pub(crate) mod format;
 pub(crate) mod layout;

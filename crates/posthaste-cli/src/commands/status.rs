@@ -5,8 +5,8 @@ mod snapshot;
 
 use std::collections::BTreeMap;
 
-use posthaste::ops::{DeliveryState, Health, Problem, ProblemKind};
-use posthaste::{DestinationInfo, RelayInfo, Stats};
+use posthaste::ops::{DeliveryState, DestinationReading, Health, Problem, ProblemKind};
+use posthaste::{DestinationInfo, RelayInfo};
 use posthaste_connect::redact;
 
 use self::snapshot::{Snapshot, Status, count, unrouted};
@@ -47,6 +47,8 @@ With --json:
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
   destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes,
+                                 lag_seconds, backlog, shared (whether those two include messages that
+                                 may be for other destinations), dead (null if unknown),
                                  state, outage, failing_targets, targets[], failing_relays[], and with
                                  fan-out the counts of its branch
   in_flight                      publishes in flight at the relays' last reports (null if unknown)
@@ -90,7 +92,7 @@ pub(crate) fn run<'a>(
 
 fn print(
     output: &mut Output,
-    &Snapshot { ref stats, ref branches, published, ref health, ref problems, .. }: &Snapshot,
+    &Snapshot { ref stats, ref destinations, published, ref health, ref problems, .. }: &Snapshot,
 ) -> std::io::Result<()> {
     let mut table = Table::new();
     let mut row = |name: &str, value: String, style, remark: String| {
@@ -125,8 +127,15 @@ fn print(
     let published_text = published.map_or_else(|| "unknown".into(), count);
     row("published", published_text, Style::Plain, "still in the table".into());
     let lanes = format!("{} of {} leased", stats.lanes_leased, stats.lanes_total);
-    let style = if stats.lanes_leased < stats.lanes_total { Style::Warning } else { Style::Good };
-    row("lanes", lanes, style, String::new());
+    let lacking = destinations.iter().filter(|(_, it)| it.lacks_lanes());
+    let lacking: Vec<_> = lacking.map(|(name, _)| name.as_str()).collect();
+    let is_leased = stats.lanes_leased == stats.lanes_total && lacking.is_empty();
+    let remark = if lacking.is_empty() || destinations.len() < 2 {
+        String::new()
+    } else {
+        format!("lanes without a relay at: {}", lacking.join(", "))
+    };
+    row("lanes", lanes, if is_leased { Style::Good } else { Style::Warning }, remark);
     if let unrouted @ 1.. = unrouted(stats) {
         let remark = "a lower bound; they stay pending until a route matches";
         row("unrouted", unrouted.to_string(), Style::Warning, remark.into());
@@ -140,12 +149,11 @@ fn print(
     }
     output.line("")?;
     print_findings(output, health, problems)?;
-    print_destinations(output, &stats.destinations, health)?;
-    print_branches(output, branches)?;
+    print_destinations(output, &stats.destinations, destinations, health)?;
+    print_branches(output, destinations)?;
     print_relays(output, &stats.relays)
 }
 
-/// Formats a count, as `10000+` if it is capped.
 fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) -> std::io::Result<()> {
     let findings = health.findings();
     // The tables show the other kinds.
@@ -172,32 +180,56 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
 /// Prints nothing for a single destination that is not paused.
 fn print_destinations(
     output: &mut Output,
-    destinations: &[DestinationInfo],
+    registered: &[DestinationInfo],
+    destinations: &BTreeMap<String, DestinationReading>,
     health: &Health,
 ) -> std::io::Result<()> {
-    if destinations.len() < 2 && destinations.iter().all(|destination| destination.paused_for.is_none()) {
+    if destinations.len() < 2 && registered.iter().all(|info| info.paused_for.is_none()) {
         return Ok(());
     }
-    let mut table = Table::with_headings(&["destination", "relays", "lanes", "state"]);
-    for (destination, health) in destinations.iter().zip(&health.destinations) {
-        let (state, style) = match (destination.paused_for, health.state) {
+    let mut table =
+        Table::with_headings(&["destination", "relays", "lanes", "lag", "backlog", "dead", "state"]);
+    for (name, reading) in destinations {
+        let info = registered.iter().find(|info| info.name == *name);
+        let state = match (info.and_then(|info| info.paused_for), health.destination(name).map(|it| it.state))
+        {
             (Some(time), _) => (format!("paused for {}", human(time)), Style::Warning),
-            (None, DeliveryState::Running) => ("running".into(), Style::Good),
-            (None, DeliveryState::Unavailable) => ("unavailable".into(), Style::Bad),
-            (None, state) => (state.as_str().replace('_', " "), Style::Warning),
+            (None, Some(DeliveryState::Running)) => ("running".into(), Style::Good),
+            (None, Some(DeliveryState::Unavailable)) => ("unavailable".into(), Style::Bad),
+            (None, Some(DeliveryState::NoRelay)) if reading.is_gone() => ("no relay".into(), Style::Faint),
+            (None, Some(state)) => (state.as_str().replace('_', " "), Style::Warning),
+            (None, None) => ("-".into(), Style::Plain),
         };
+        let lanes = match reading.lanes_needed {
+            0 => "-".to_owned(),
+            needed => format!("{}/{needed}", reading.lanes_leased),
+        };
+        let lag = if reading.lag().is_zero() { "-".to_owned() } else { human(reading.lag()) };
+        let mark = |is_shared| if is_shared { "*" } else { "" };
+        let style = |is_problem| if is_problem { Style::Warning } else { Style::Plain };
         table.row(vec![
-            (destination.name.clone(), Style::Plain),
-            (destination.relays.to_string(), Style::Plain),
-            (destination.lanes.to_string(), Style::Plain),
-            (state, style),
+            (name.clone(), Style::Plain),
+            (info.map_or_else(|| "-".into(), |info| info.relays.to_string()), Style::Plain),
+            (lanes, style(reading.lacks_lanes())),
+            (lag + mark(reading.is_lag_shared()), style(reading.is_late())),
+            (count(reading.backlog()) + mark(reading.is_backlog_shared()), Style::Plain),
+            (reading.dead().map_or_else(|| "unknown".into(), count), Style::Plain),
+            state,
         ]);
     }
     output.table(&table)?;
+    if destinations.values().any(DestinationReading::is_backlog_shared) {
+        output.line("* includes messages in the outbox's own table, which may be for other destinations")?;
+    }
     output.line("")
 }
 
-fn print_branches(output: &mut Output, branches: &BTreeMap<String, Stats>) -> std::io::Result<()> {
+fn print_branches(
+    output: &mut Output,
+    destinations: &BTreeMap<String, DestinationReading>,
+) -> std::io::Result<()> {
+    let branches: Vec<_> =
+        destinations.iter().filter_map(|(name, it)| Some((name, it.branch.as_ref()?))).collect();
     if branches.is_empty() {
         return Ok(());
     }

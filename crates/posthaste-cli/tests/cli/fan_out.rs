@@ -8,6 +8,7 @@ mod routes;
 mod setup;
 mod tables;
 mod transitions;
+mod watching;
 
 use serde_json::{Value, json};
 

@@ -81,7 +81,7 @@ impl Family {
 fn combine(series: &str, first: f64, second: f64) -> f64 {
     let name = series.split('{').next().unwrap_or_default();
     let ends_with = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
-    if ends_with(&["_ready", "_listening", "_lease_seconds", "_relays", "_limit"]) {
+    if ends_with(&["_ready", "_listening", "_lease_seconds", "_relays", "_limit", "_shared"]) {
         first.min(second)
     } else if ends_with(&["_seconds", "_capped", "_paused", "_standby", "_state"]) {
         first.max(second)

@@ -5,21 +5,24 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::ops::{capped_stats, lag};
+use posthaste::fan_out::Tables;
+use posthaste::ops::{CountLimit, DestinationReading, Reading};
 use posthaste::{Admin, DestinationInfo, Stats};
 use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
 
 use super::encoder::Encoder;
 
-/// Counting stops here, so that its cost does not grow with the table.
-const CAP: u64 = 10_000;
+/// Twice the cap is enough for exact counts while no state exceeds it.
+const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 20_000 };
 /// How long a scrape waits for the first statistics.
 const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The latest statistics of the table.
 pub(super) struct TableStats {
-    admin: Arc<dyn Admin>,
+    tables: Tables,
+    /// The destinations in the relay's configuration.
+    defined: Vec<String>,
     interval: Duration,
     /// Limits the concurrent counts of all tables.
     permits: Arc<Semaphore>,
@@ -30,16 +33,27 @@ pub(super) struct TableStats {
 
 #[derive(Clone, Default)]
 struct Cache {
-    stats: Option<(Stats, Instant)>,
-    lag: Option<Duration>,
+    latest: Option<(Arc<Reading>, Instant)>,
     started_at: Option<Instant>,
     in_progress: bool,
     failures: u64,
 }
 
 impl TableStats {
-    pub(super) fn new(admin: Arc<dyn Admin>, interval: Duration, permits: Arc<Semaphore>) -> Arc<Self> {
-        Arc::new(Self { admin, interval, permits, cache: Mutex::default(), first_count: SetOnce::new() })
+    pub(super) fn new(
+        admin: Arc<dyn Admin>,
+        defined: Vec<String>,
+        interval: Duration,
+        permits: Arc<Semaphore>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            tables: Tables::new(admin),
+            defined,
+            interval,
+            permits,
+            cache: Mutex::default(),
+            first_count: SetOnce::new(),
+        })
     }
 
     /// Starts a count if one is due. Waits briefly if there are no statistics yet.
@@ -53,7 +67,7 @@ impl TableStats {
                 tokio::spawn(self.clone().count());
             }
         }
-        if self.cache().stats.is_none() {
+        if self.cache().latest.is_none() {
             // After a timeout, the scrape is answered without statistics.
             let _ = tokio::time::timeout(FIRST_SAMPLE_TIMEOUT, self.first_count.wait()).await;
         }
@@ -61,19 +75,17 @@ impl TableStats {
 
     async fn count(self: Arc<Self>) {
         let _permit = self.permits.acquire().await;
-        // Twice the cap is enough for exact counts while no state exceeds it.
-        let result = capped_stats(&*self.admin, CAP, 2 * CAP).await;
-        let result = match result {
-            Ok(stats) => lag(&*self.admin, &stats).await.map(|lag| (stats, lag)),
-            Err(error) => Err(error),
+        let result = match Reading::load(&self.tables, Some(LIMIT), Some(&self.defined)).await {
+            Ok(Reading { lag_error: Some(error), .. }) => Err(error),
+            result => result.map_err(|error| error.to_string()),
         };
         let mut cache = self.cache();
         cache.in_progress = false;
         match result {
-            Ok((stats, lag)) => (cache.stats, cache.lag) = (Some((stats, Instant::now())), Some(lag)),
+            Ok(reading) => cache.latest = Some((Arc::new(reading), Instant::now())),
             Err(error) => {
                 cache.failures += 1;
-                tracing::debug!(error = &error as &dyn std::error::Error, "cannot collect table statistics");
+                tracing::debug!(error, "cannot collect table statistics");
             }
         }
         let _ = self.first_count.set(());
@@ -87,9 +99,11 @@ impl TableStats {
 /// Encodes the statistics. Until the first count completes, the families have no samples.
 pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> fmt::Result {
     let cache = table.map(|table| table.cache().clone());
-    let stats = cache.as_ref().and_then(|cache| cache.stats.as_ref());
-    let sample = |value: fn(&Stats) -> f64| stats.map(|(stats, _)| value(stats));
-    let counts = stats.map(|(stats, _)| {
+    let latest = cache.as_ref().and_then(|cache| cache.latest.as_ref());
+    let reading = latest.map(|(reading, _)| &**reading);
+    let stats = reading.map(|reading| &reading.stats);
+    let sample = |value: fn(&Stats) -> f64| stats.map(value);
+    let counts = stats.map(|stats| {
         [("ready", stats.ready), ("waiting", stats.waiting), ("blocked", stats.blocked), ("dead", stats.dead)]
     });
     let counts = || counts.into_iter().flatten();
@@ -105,7 +119,7 @@ pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> f
     encoder.gauge(
         "lag_seconds",
         "How long the oldest undelivered message has been overdue, or 0 if there is none",
-        cache.as_ref().and_then(|cache| cache.lag).map(|lag| lag.as_secs_f64()),
+        reading.map(|reading| reading.lag.as_secs_f64()),
     )?;
     encoder.gauge("lanes", "Total number of lanes", sample(|stats| stats.lanes_total as f64))?;
     encoder.gauge(
@@ -118,8 +132,9 @@ pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> f
         "Relays with a valid lease",
         sample(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
     )?;
-    encode_destinations(encoder, stats.map(|(stats, _)| stats.destinations.as_slice()).unwrap_or_default())?;
-    let age = stats.map(|(_, at)| at.elapsed().as_secs_f64());
+    encode_destinations(encoder, stats.map(|stats| stats.destinations.as_slice()).unwrap_or_default())?;
+    encode_backlogs(encoder, reading)?;
+    let age = latest.map(|(_, at)| at.elapsed().as_secs_f64());
     encoder.gauge("figures_age_seconds", "Time since table statistics were last collected", age)?;
     encoder.counter(
         "figures_failures",
@@ -137,4 +152,27 @@ fn encode_destinations(encoder: &mut Encoder<'_>, all: &[DestinationInfo]) -> fm
     })?;
     gauge("destination_relays", "Live relays that serve a destination", |it| it.relays as f64)?;
     gauge("destination_lanes", "Lanes that live relays hold for a destination", |it| it.lanes as f64)
+}
+
+fn encode_backlogs(encoder: &mut Encoder<'_>, reading: Option<&Reading>) -> fmt::Result {
+    let mut gauge = |name, help, value: fn(&DestinationReading) -> Option<f64>| {
+        let current = reading.iter().flat_map(|it| &it.destinations).filter(|(_, it)| !it.is_gone());
+        let mut samples =
+            current.filter_map(|(name, it)| Some((vec![("destination", name.as_str())], value(it)?)));
+        encoder.gauges(name, help, &mut samples)
+    };
+    gauge(
+        "destination_lag_seconds",
+        "How long the oldest message for a destination has been overdue, or 0",
+        |it| Some(it.lag().as_secs_f64()),
+    )?;
+    gauge(
+        "destination_lag_shared",
+        "Whether the lag is that of a message that may be for another destination",
+        |it| Some(f64::from(it.is_lag_shared())),
+    )?;
+    gauge("destination_backlog_messages", "Ready and waiting messages for a destination", |it| {
+        Some(it.backlog().count as f64)
+    })?;
+    gauge("destination_dead_messages", "Dead letters of a destination", |it| Some(it.dead()?.count as f64))
 }

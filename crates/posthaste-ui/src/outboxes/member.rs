@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use posthaste::fan_out::Branches;
-use posthaste::ops::Health;
+use posthaste::fan_out::{Branches, Tables};
+use posthaste::ops::{CountLimit, Health, Reading};
 use posthaste::{Admin, Error, ErrorKind};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -14,10 +14,11 @@ use super::outbox::Outbox;
 use super::summary::Summary;
 use crate::context::{App, Settings};
 use crate::history::Changes;
+use crate::previews::Previews;
 use crate::sampler::Sampler;
 
 /// The list needs less precision than an outbox's own pages.
-const COUNT_LIMIT: u64 = 10_000;
+const COUNT_LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 10_000 };
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The sampler stops when the next live update is this much overdue.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -30,6 +31,7 @@ pub(crate) struct Member {
     is_migrated: AtomicBool,
     visit: Mutex<Option<Visit>>,
     pub(crate) changes: Arc<Changes>,
+    previews: Arc<Previews>,
     pub(super) check: watch::Sender<CheckState>,
 }
 
@@ -57,6 +59,7 @@ impl Member {
             is_migrated: AtomicBool::new(false),
             visit: Mutex::default(),
             changes: Arc::default(),
+            previews: Arc::default(),
             check: watch::Sender::default(),
         }
     }
@@ -73,10 +76,10 @@ impl Member {
     /// Reads the outbox's counts and health.
     pub(super) async fn read(&self) -> Summary {
         let reading = bounded(async {
-            let admin = self.open().await?;
-            let stats = admin.stats(Some(COUNT_LIMIT)).await?;
-            let health = Health::load(&*admin, &stats).await;
-            Ok(Summary::new(stats, &health))
+            let tables = Tables::new(self.open().await?);
+            let reading = Reading::load(&tables, Some(COUNT_LIMIT), None).await?;
+            let health = Health::of(&reading).await;
+            Ok(Summary::new(reading.stats, &health))
         });
         reading.await.unwrap_or_else(|error| {
             self.is_migrated.store(false, Ordering::Relaxed);
@@ -100,7 +103,14 @@ impl Member {
         // The visitor may repair something, and then expects the list to show it.
         self.expire_check();
         let operations = settings.operations(&admin);
-        Ok(App { admin, operations, settings, sampler, changes: self.changes.clone() })
+        Ok(App {
+            admin,
+            operations,
+            settings,
+            sampler,
+            changes: self.changes.clone(),
+            previews: self.previews.clone(),
+        })
     }
 
     /// Makes the list read this outbox again.

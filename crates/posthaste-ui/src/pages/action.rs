@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use posthaste::Error;
 use posthaste::ops::{Action, Repair};
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use crate::changes::Change;
 use crate::context::Context;
@@ -59,23 +60,35 @@ struct Proposal {
 }
 
 pub(super) async fn confirm(cx: Context) -> Response {
-    match Proposal::parse(&cx) {
+    match Proposal::parse(&cx).await {
+        Ok(proposal) if cx.query.get("preview").is_some() => {
+            Redirect::to(&proposal.review_url(&cx)).into_response()
+        }
         Ok(proposal) => respond(&cx, proposal.page(&cx).await),
         Err(refusal) => refusal.respond(&cx),
     }
 }
 
 pub(super) async fn submit(cx: Context) -> Response {
-    let proposal = match Proposal::parse(&cx) {
+    let proposal = match Proposal::parse(&cx).await {
         Ok(proposal) => proposal,
         Err(refusal) => return refusal.respond(&cx),
     };
     if matches!(&proposal.change, Change::Repair(repair) if repair.total_limit.is_none()) {
         return respond(&cx, Err(invalid_input("confirmed: expected the number of messages to change")));
     }
+    let preview = cx.app.previews.take(&proposal.path(&cx.query));
+    if preview.is_none() && cx.query.get("preview").is_some() {
+        let detail = html! {
+            "This confirmation has expired or was already submitted, so this request changed nothing. See the "
+            a href=(cx.url("activity")) { "recent changes" } ", or "
+            a href=(proposal.review_url(&cx)) { "review the messages again" } "."
+        };
+        return Page::problem(StatusCode::CONFLICT, "Confirmation no longer valid", detail).respond(&cx);
+    }
     let subject = proposal.subject(&cx);
     // The activity page reports the outcome, whether or not the change has ended.
-    let _ = timeout(RESULT_WAIT, proposal.change.start(cx.clone(), subject)).await;
+    let _ = timeout(RESULT_WAIT, proposal.change.start(cx.clone(), subject, preview)).await;
     Redirect::to(&cx.url("activity")).into_response()
 }
 
@@ -84,7 +97,7 @@ pub(super) fn read_only() -> Page {
 }
 
 impl Proposal {
-    fn parse(cx: &Context) -> Result<Self, Page> {
+    async fn parse(cx: &Context) -> Result<Self, Page> {
         let verb = cx.segment.as_str();
         if cx.app.settings.read_only {
             return Err(read_only());
@@ -94,7 +107,7 @@ impl Proposal {
                 Page::problem(StatusCode::NOT_FOUND, "Page not found", "There is no such action.")
             })?;
         let change = match (action, cx.query.get("destination")) {
-            (Some(action), _) => repair(cx, action),
+            (Some(action), _) => repair(cx, action).await,
             (None, Some(name)) => {
                 Ok(Change::SetPaused { destination: name.to_owned(), paused: verb == "pause" })
             }
@@ -103,13 +116,22 @@ impl Proposal {
         Ok(Self { label, effect, change: change.map_err(|error| Page::error(&error))? })
     }
 
+    fn path(&self, query: &Query) -> String {
+        query.on(&format!("actions/{}", self.change.verb()))
+    }
+
+    /// The URL of a new confirmation page.
+    fn review_url(&self, cx: &Context) -> String {
+        cx.url(self.path(&selection(cx)))
+    }
+
     /// The path of the page that shows what the change applies to.
     fn subject(&self, cx: &Context) -> String {
         let Change::Repair(repair) = &self.change else { return "overview".to_owned() };
         match (repair.action, &repair.filter.ids[..]) {
-            (action, [id]) if action != Action::Discard => format!("messages/{id}"),
-            (Action::Discard | Action::Redrive, _) => "dead".to_owned(),
-            _ => cx.query.without("confirmed").on("messages"),
+            (action, [id]) if action != Action::Discard => cx.scope().on(&format!("messages/{id}")),
+            (Action::Discard | Action::Redrive, _) => cx.scope().on("dead"),
+            _ => selection(cx).on("messages"),
         }
     }
 
@@ -144,14 +166,16 @@ impl Proposal {
         let total = counted(plan.total(), "message");
         let heading = format!("Showing {} of {total}", plan.sample().len());
         let sample = html! { (skipped) (card(&heading, messages::table(cx, plan.sample()))) };
-        // Relative times are fixed now, so that they select the same period when the form is submitted.
-        let mut query = cx.query.with("confirmed", plan.total());
+        // Relative times are fixed now, so that the logged command names the period that was selected.
+        let mut query = cx.query.with("preview", Uuid::new_v4()).with("confirmed", plan.total());
         for (name, time) in [("since", repair.filter.since), ("until", repair.filter.until)] {
             if let Some(time) = time {
                 query = query.with(name, humantime::format_rfc3339(clamped(time)));
             }
         }
-        Ok(self.confirmation(cx, &total, &query, &plan.warnings(), &sample))
+        let page = self.confirmation(cx, &total, &query, &plan.warnings(), &sample);
+        cx.app.previews.keep(self.path(&query), plan);
+        Ok(page)
     }
 
     fn confirmation(
@@ -164,7 +188,7 @@ impl Proposal {
     ) -> Page {
         let verb = self.change.verb();
         let body = html! {
-            form.card.padded.stack method="post" action=(cx.url(query.on(&format!("actions/{verb}")))) {
+            form.card.padded.stack method="post" action=(cx.url(self.path(query))) {
                 p { (self.effect) }
                 @for warning in warnings { (notice(Tone::Warn, format!("Note: {}.", cx.app.settings.with_options(warning)))) }
                 div.finding { small { "CLI equivalent" } (command(cx, &self.change.command())) }
@@ -179,12 +203,18 @@ impl Proposal {
     }
 }
 
-fn repair(cx: &Context, action: Action) -> Result<Change, Error> {
+/// The query without the parameters that a confirmation adds.
+fn selection(cx: &Context) -> Query {
+    cx.query.without("confirmed").without("preview")
+}
+
+async fn repair(cx: &Context, action: Action) -> Result<Change, Error> {
+    cx.check_destination().await?;
     let mut repair = Repair::new(action, cx.query.filter(cx.now)?);
     if repair.filter.is_empty() {
         return Err(invalid_input("select messages by id, state or another filter"));
     }
-    // A confirmation page that was left open must not change more messages than it announced.
+    // This limits a request that comes from no confirmation page.
     repair.total_limit = cx.query.parse("confirmed")?;
     Ok(Change::Repair(Box::new(repair)))
 }

@@ -13,10 +13,11 @@ use crate::view::{Tone, action, actions_heading, command, empty, filters, format
 const MAX_GROUPS: usize = 100;
 
 pub(super) async fn show(cx: Context) -> Response {
-    filters::page(&cx, "dead", "Dead letters", results(&cx).await).respond(&cx)
+    filters::page(&cx, "dead", "Dead letters", results(&cx).await).await.respond(&cx)
 }
 
 async fn results(cx: &Context) -> Result<Page, Error> {
+    cx.check_destination().await?;
     let selection = cx.query.with("state", "dead");
     let filter = selection.filter(cx.now)?;
     let groups = cx.app.operations.dead_letters(&filter, MAX_GROUPS).await?;

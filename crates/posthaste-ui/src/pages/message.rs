@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::ops::Entry;
-use posthaste::{Error, MessageDetails, State};
+use posthaste::ops::{Entry, Explanation, Filter};
+use posthaste::{Error, MessageDetails, MessageId, State};
 
 use crate::context::Context;
 use crate::query::parse_id;
@@ -19,16 +19,19 @@ pub(super) async fn show(cx: Context) -> Response {
 }
 
 async fn page(cx: &Context) -> Result<Page, Error> {
+    cx.check_destination().await?;
     let id = parse_id(&cx.segment)?;
-    let Some((mut message, explanation)) =
-        cx.app.admin.show(id).await?.zip(cx.app.operations.explain(id).await?)
-    else {
-        let detail =
-            format!("There is no message {id}. It may have been discarded, or deleted after publishing.");
-        return Ok(Page::problem(StatusCode::NOT_FOUND, "Message not found", detail));
+    let all_destinations = messages::all_destinations(cx, &format!("messages/{id}"));
+    let Some((message, explanation)) = find(cx, id).await? else {
+        let place = cx.destination().map(|name| format!(" at {name}")).unwrap_or_default();
+        let detail = format!(
+            "There is no message {id}{place}. It may have been discarded, or deleted after publishing."
+        );
+        let page = Page::problem(StatusCode::NOT_FOUND, "Message not found", detail);
+        return Ok(Page { toolbar: all_destinations, ..page });
     };
-    // With fan-out, the page is about the copy that most needs attention.
-    explanation.message.iter().for_each(|entry| message.info = entry.info.clone());
+    let mut filter = Filter::by_ids([id]);
+    filter.destination = cx.destination().map(str::to_owned);
     let hidden = cx.app.settings.hide_payloads;
     let payload = if hidden {
         empty("Payload hidden", "This dashboard is configured to hide payloads and header values.")
@@ -48,11 +51,25 @@ async fn page(cx: &Context) -> Result<Page, Error> {
             }
             (card("Payload", payload))
         }
-        (command(cx, &format!("posthaste show {id}")))
+        (command(cx, &filter.command("show")))
     };
     let only = explanation.message.as_ref().filter(|entry| entry.destination.is_none());
-    let toolbar = only.map(|entry| messages::actions(cx, entry)).unwrap_or_default();
+    let toolbar = only.map_or(all_destinations, |entry| messages::actions(cx, entry));
     Ok(Page { toolbar, ..Page::new("messages", &message.info.event_type, body) })
+}
+
+/// Finds the copy for the page's destination, or else the copy that most needs attention.
+async fn find(cx: &Context, id: MessageId) -> Result<Option<(MessageDetails, Explanation)>, Error> {
+    let Some(explanation) = cx.explainer().explain(id).await? else { return Ok(None) };
+    let destination = explanation.message.as_ref().and_then(|entry| entry.destination.as_deref());
+    for table in cx.app.sampler.tables.readable().await? {
+        // A message in the outbox's own table may have moved since it was explained.
+        let may_have_it = destination.is_none() || destination == table.destination();
+        if may_have_it && let Some(message) = table.show(id).await? {
+            return Ok(Some((message, explanation)));
+        }
+    }
+    Ok(None)
 }
 
 fn destinations(cx: &Context, copies: &[Entry]) -> Markup {

@@ -5,11 +5,11 @@ use maud::{Markup, html};
 use posthaste::ops::{BlockingKey, Ranking};
 use posthaste::{Count, Stats};
 
-use super::relays::{destinations, sampled_page};
+use super::relays::sampled_page;
 use crate::context::Context;
 use crate::view::chart::Chart;
 use crate::view::layout::Page;
-use crate::view::{Tone, badge, card, empty, format, messages};
+use crate::view::{Tone, badge, card, destinations, empty, format, messages};
 
 const RANGES: [(&str, u64); 3] = [("5m", 300), ("15m", 900), ("1h", 3_600)];
 const CHARTS: [Chart; 5] = [
@@ -61,14 +61,12 @@ pub(super) async fn show(cx: Context) -> Response {
     let too_old = snapshot
         .history
         .partition_point(|sample| cx.now.duration_since(sample.at).is_ok_and(|age| age.as_secs() > seconds));
-    let page = sampled_page(&cx, &snapshot, |stats| {
+    let page = sampled_page(&cx, &snapshot, |reading| {
         html! {
-            (tiles(&cx, stats))
+            (tiles(&cx, &reading.stats))
             div.charts { @for chart in &CHARTS { (chart.render(&snapshot.history[too_old..])) } }
-            div.columns {
-                (card("Blocked keys", blocked_keys(&cx, snapshot.blocking_keys.as_ref())))
-                (destinations(&cx, stats, &snapshot.health))
-            }
+            (destinations::table(&cx, reading, &snapshot.health))
+            (card("Blocked keys", blocked_keys(&cx, snapshot.blocking_keys.as_ref())))
         }
     });
     let toolbar = html! {

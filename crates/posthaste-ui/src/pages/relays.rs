@@ -3,19 +3,22 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use posthaste::Stats;
-use posthaste::ops::{Cause, DeliveryState, Health, ProblemKind, problems};
+use posthaste::ops::{Cause, Health, ProblemKind, Reading, problems};
 
 use crate::context::Context;
-use crate::query::Query;
 use crate::sampler::Snapshot;
 use crate::view::format;
 use crate::view::layout::Page;
-use crate::view::{Tone, action, actions_heading, badge, card, command, empty, notice, time};
+use crate::view::{Tone, badge, command, destinations, empty, notice, time};
 
 pub(super) async fn show(cx: Context) -> Response {
     let snapshot = cx.app.sampler.snapshot().await;
-    let page = sampled_page(&cx, &snapshot, |stats| {
-        html! { div.card { (relays(stats, &snapshot.health)) } (destinations(&cx, stats, &snapshot.health)) (command(&cx, "posthaste status")) }
+    let page = sampled_page(&cx, &snapshot, |reading| {
+        html! {
+            div.card { (relays(&reading.stats, &snapshot.health)) }
+            (destinations::table(&cx, reading, &snapshot.health))
+            (command(&cx, "posthaste status"))
+        }
     });
     Page { section: "relays", title: "Relays".to_owned(), ..page }.respond(&cx)
 }
@@ -24,7 +27,7 @@ pub(super) async fn show(cx: Context) -> Response {
 pub(super) fn sampled_page(
     cx: &Context,
     snapshot: &Snapshot,
-    content: impl FnOnce(&Stats) -> Markup,
+    content: impl FnOnce(&Reading) -> Markup,
 ) -> Page {
     let body = html! {
         div.stack {
@@ -33,11 +36,14 @@ pub(super) fn sampled_page(
                     strong { "Cannot read the database. " } (cx.app.settings.with_options(error))
                     @if let Some((at, _)) = &snapshot.latest { small { "Showing data from " (time(cx, *at)) "." } }
                 }))
-            } @else if let Some((_, stats)) = &snapshot.latest {
-                (warnings(cx, stats, &snapshot.health))
+            } @else if let Some((_, reading)) = &snapshot.latest {
+                (warnings(cx, &reading.stats, &snapshot.health))
+                @if let Some(error) = &reading.lag_error {
+                    (notice(Tone::Warn, format!("The lag covers only ready messages: {error}")))
+                }
             }
         }
-        @if let Some((_, stats)) = &snapshot.latest { (content(stats)) }
+        @if let Some((_, reading)) = &snapshot.latest { (content(reading)) }
     };
     Page { body, live: true, ..Page::default() }
 }
@@ -86,7 +92,7 @@ fn relays(stats: &Stats, health: &Health) -> Markup {
                             td { (badge(Tone::Bad, "lease expired")) }
                             td {}
                         }
-                        td data-label="Lanes" { (relay.lanes) " of " (stats.lanes_total) }
+                        td data-label="Lanes" { (relay.lanes) }
                         td data-label="Destinations" { (relay.destinations.join(", ")) }
                         td data-label="Unrouted" { (format::number(relay.unrouted)) }
                     }
@@ -99,53 +105,4 @@ fn relays(stats: &Stats, health: &Health) -> Markup {
 fn has_outage(health: &Health, relay: &str) -> bool {
     let reports = health.reports.iter().filter(|stored| stored.relay == relay);
     reports.flat_map(|stored| &stored.report.destinations).any(|destination| destination.outage.is_some())
-}
-
-fn state_badge(state: DeliveryState) -> Markup {
-    match state {
-        DeliveryState::Running => badge(Tone::Good, "active"),
-        DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
-        DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
-        DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),
-        _ => badge(Tone::Warn, state.as_str()),
-    }
-}
-
-pub(super) fn destinations(cx: &Context, stats: &Stats, health: &Health) -> Markup {
-    if stats.destinations.is_empty() {
-        return card(
-            "Destinations",
-            empty("No destinations", "A destination appears here once a relay has served it."),
-        );
-    }
-    let table = html! {
-        table {
-            thead { tr { th { "Name" } th { "State" } th { "Relays" } th { "Lanes" } (actions_heading(cx)) } }
-            tbody {
-                @for (destination, health) in stats.destinations.iter().zip(&health.destinations) {
-                    @let selection = Query::default().with("destination", &destination.name);
-                    @let (verb, label) = if destination.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
-                    tr {
-                        td { strong { (destination.name) } }
-                        td {
-                            @if let Some(paused) = destination.paused_for {
-                                (badge(Tone::Warn, format!("paused for {}", format::duration(paused))))
-                            } @else {
-                                (state_badge(health.state))
-                            }
-                        }
-                        td data-label="Relays" { (destination.relays) }
-                        td data-label="Lanes" { (destination.lanes) " of " (stats.lanes_total) }
-                        td {
-                            div.row {
-                                @if verb == "pause" && !health.findings().is_empty() { (action(cx, "resume", "Try now", &selection)) }
-                                (action(cx, verb, label, &selection))
-                            }
-                        }
-                    }
-                }
-            }
-        }
-    };
-    card("Destinations", table)
 }

@@ -11,10 +11,11 @@ use crate::view::layout::Page;
 use crate::view::{action, command, empty, filters, messages};
 
 pub(super) async fn show(cx: Context) -> Response {
-    filters::page(&cx, "messages", "Messages", results(&cx).await).respond(&cx)
+    filters::page(&cx, "messages", "Messages", results(&cx).await).await.respond(&cx)
 }
 
 async fn results(cx: &Context) -> Result<Page, Error> {
+    cx.check_destination().await?;
     let search = cx.query.search(cx.now, true)?;
     let page = cx.app.operations.search(&search).await?;
     let actions: &[_] = match search.filter.state.filter(|_| !page.messages.is_empty()) {

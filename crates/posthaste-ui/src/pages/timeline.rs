@@ -16,9 +16,10 @@ pub(super) async fn show(cx: Context) -> Response {
 }
 
 async fn page(cx: &Context) -> Result<Page, Error> {
+    cx.check_destination().await?;
     let search = cx.query.search(cx.now, false)?;
     let key = search.filter.aggregate.as_ref().ok_or_else(|| invalid_input("aggregate: expected TYPE/ID"))?;
-    let explanation = cx.app.operations.explain_key(key).await?;
+    let explanation = cx.explainer().explain_key(key).await?;
     let page = cx.app.operations.search(&search).await?;
     let timeline = html! {
         @if page.messages.is_empty() {
@@ -35,6 +36,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     };
     let reversed = if search.newest_first { "oldest" } else { "newest" };
     let toolbar = html! {
+        (messages::all_destinations(cx, "timeline"))
         a.button href=(cx.url(cx.query.without("after").with("order", reversed).on("timeline"))) { "Show " (reversed) " first" }
         (action(cx, "replay", "Replay key", &cx.query))
     };

@@ -18,8 +18,14 @@ const FIELDS: [(&str, &str, &str); 6] = [
 ];
 
 /// Puts the form above the results, or above the error so that the input can be corrected.
-pub(crate) fn page(cx: &Context, section: &'static str, title: &str, results: Result<Page, Error>) -> Page {
+pub(crate) async fn page(
+    cx: &Context,
+    section: &'static str,
+    title: &str,
+    results: Result<Page, Error>,
+) -> Page {
     let results = results.unwrap_or_else(|error| Page::error(&error));
+    let destinations = cx.selectable_destinations().await;
     let body = html! {
         form.card.padded.filters action=(cx.url(section)) aria-label="Filter" {
             @for (name, label, placeholder) in FIELDS {
@@ -28,9 +34,7 @@ pub(crate) fn page(cx: &Context, section: &'static str, title: &str, results: Re
                     input id=(name) name=(name) value=[value(cx, name)] placeholder=(placeholder) autocapitalize="off";
                 }
             }
-            @if let Some(name) = cx.query.get("destination") {
-                div { label for="destination" { "Destination" } input id="destination" name="destination" value=(name); }
-            }
+            (destination(cx, destinations))
             @if section == "messages" { (state_and_order(cx)) }
             div.row { a.button href=(cx.url(section)) { "Clear" } button.primary { "Search" } }
         }
@@ -43,6 +47,24 @@ pub(crate) fn page(cx: &Context, section: &'static str, title: &str, results: Re
 fn value<'a>(cx: &'a Context, name: &str) -> Option<&'a str> {
     let group = cx.query.get("exact_error").filter(|_| name == "error");
     group.and_then(|error| error.lines().next()).or(cx.query.get(name))
+}
+
+fn destination(cx: &Context, mut names: Vec<String>) -> Markup {
+    // An unknown name stays selected, so that submitting the form again does not widen the filter.
+    if let Some(selected) = cx.destination().filter(|selected| !names.iter().any(|name| name == selected)) {
+        names.push(selected.to_owned());
+    }
+    html! {
+        @if !names.is_empty() {
+            div {
+                label for="destination" { "Destination" }
+                select id="destination" name="destination" {
+                    option value="" { "any" }
+                    @for name in &names { option value=(name) selected[cx.destination() == Some(name.as_str())] { (name) } }
+                }
+            }
+        }
+    }
 }
 
 fn state_and_order(cx: &Context) -> Markup {

@@ -160,9 +160,11 @@ fn search(cx: &Context) -> Markup {
 
 fn sections(cx: &Context, section: &str) -> Markup {
     let dead = cx.app.sampler.dead();
+    let has_filter = |path: &str| ["messages", "dead"].contains(&path);
     html! {
         @for (path, label) in SECTIONS {
-            a href=(cx.url(path)) aria-current=[(path == section).then_some("page")] {
+            @let target = if has_filter(section) && has_filter(path) { cx.scope().on(path) } else { path.to_owned() };
+            a href=(cx.url(target)) aria-current=[(path == section).then_some("page")] {
                 (label)
                 @if path == "dead" && dead.count > 0 { " " (badge(Tone::Bad, format::count(dead))) }
             }

@@ -35,6 +35,12 @@ pub(crate) fn only(selection: Query, destination: Option<&String>) -> Query {
     destination.into_iter().fold(selection, |selection, name| selection.with("destination", name))
 }
 
+/// A link that removes the filter by destination from a page without a filter form.
+pub(crate) fn all_destinations(cx: &Context, path: &str) -> Markup {
+    let url = cx.url(cx.query.without("destination").without("after").on(path));
+    html! { @if cx.destination().is_some() { a.button href=(url) { "Show all destinations" } } }
+}
+
 pub(crate) fn link(cx: &Context, info: &MessageInfo) -> Markup {
     html! { a href=(cx.message_url(info.id)) { (info.event_type) } }
 }

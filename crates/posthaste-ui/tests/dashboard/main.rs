@@ -3,6 +3,7 @@
 
 mod access;
 mod actions;
+mod destinations;
 mod health;
 mod outboxes;
 mod pages;

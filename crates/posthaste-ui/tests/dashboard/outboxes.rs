@@ -121,6 +121,7 @@ async fn every_page_of_an_outbox_names_it_and_leads_back() {
     let mut visited = crawl(&router, "/ops", "/ops").await;
     visited.extend(crawl(&router, "/ops/outboxes/tenant_a.outbox", "/ops").await);
     visited.retain(|url| url.contains("tenant_a") && !url.contains("/assets/") && !url.ends_with("/find"));
+    visited.retain(|url| !url.contains("preview="));
     assert!(visited.iter().any(|url| url.contains("/actions/redrive")), "{visited:?}");
     for url in visited {
         let page = get(&router, &url).await;

@@ -6,8 +6,10 @@ use std::time::{Duration, SystemTime};
 use super::command::shell_quote;
 use super::finding::{Cause, Finding};
 use super::lag::lag;
+use super::merge;
+use super::reading::Reading;
 use super::time::clamp_time;
-use crate::fan_out::{COPIER, FanOutSupport, Tables};
+use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::{
     Admin, Clock, DEFAULT_DESTINATION, DestinationInfo, DestinationReport, Error, Outage, RelayInfo,
     RelayReport, Stats, StoredReport, SystemClock, UnsettledMessage,
@@ -123,35 +125,60 @@ impl fmt::Display for Incident {
     }
 }
 
-/// With fan-out, the ready messages may all be in the branches of other destinations.
-async fn unneeded(admin: &dyn Admin, stats: &Stats) -> Result<Vec<String>, Error> {
-    let mut names = Vec::new();
+/// The destinations without a relay, if the ready messages may all be in the branches of others.
+fn possibly_unneeded(stats: &Stats) -> impl Iterator<Item = &String> {
     let applies = stats.ready.count > 0 && stats.destinations.iter().any(|it| it.name == COPIER);
-    let Some(outbox) = admin.branching().filter(|_| applies).map(FanOutSupport::store) else {
-        return Ok(names);
-    };
-    let unserved: Vec<_> = stats.destinations.iter().filter(|it| it.relays == 0).collect();
-    let tables = if unserved.is_empty() { Vec::new() } else { Tables::new(outbox).stats(Some(1)).await? };
-    for DestinationInfo { name, .. } in unserved {
-        let (_, own) =
-            tables.iter().find(|(table, _)| table.destination() == Some(name)).unwrap_or(&tables[0]);
+    stats.destinations.iter().filter(move |it| applies && it.relays == 0).map(|it| &it.name)
+}
+
+fn unneeded(stats: &Stats, tables: &[(Table, Stats)]) -> Vec<String> {
+    let is_unneeded = |name: &&String| {
+        let own =
+            tables.iter().find(|(table, _)| table.destination() == Some(name.as_str())).or(tables.first());
         // No route leads to `default`. Its relays have given way, or publish under the name of their branch.
-        if own.ready.count == 0 || name == DEFAULT_DESTINATION {
-            names.push(name.clone());
-        }
-    }
-    Ok(names)
+        own.is_some_and(|(_, own)| own.ready.count == 0 || *name == DEFAULT_DESTINATION)
+    };
+    possibly_unneeded(stats).filter(is_unneeded).cloned().collect()
 }
 
 impl Health {
     /// Reads the lag, and the reports of the relays in `stats`. If that fails, their state is unknown.
     pub async fn load(admin: &dyn Admin, stats: &Stats) -> Self {
-        let result = admin.relay_reports().await;
-        let error = result.as_ref().err().map(ToString::to_string);
-        let health = Self::new(stats, result.unwrap_or_default(), SystemClock.now());
-        let unneeded = unneeded(admin, stats).await.unwrap_or_default();
-        let uncommitted = admin.uncommitted_backlog().await.ok().flatten();
-        Self { error, unneeded, uncommitted, lag: lag(admin, stats).await.unwrap_or(health.lag), ..health }
+        let health = Self::with_reports(admin, stats, admin.relay_reports().await).await;
+        let outbox = admin.branching().filter(|_| possibly_unneeded(stats).next().is_some());
+        let tables = match outbox.map(FanOutSupport::store) {
+            Some(outbox) => Tables::new(outbox).stats(Some(1)).await.unwrap_or_default(),
+            None => Vec::new(),
+        };
+        Self {
+            unneeded: unneeded(stats, &tables),
+            lag: lag(admin, stats).await.unwrap_or(health.lag),
+            ..health
+        }
+    }
+
+    /// As [`load`](Self::load), but it reads no message again.
+    pub async fn of(reading: &Reading) -> Self {
+        let Reading { stats, tables, .. } = reading;
+        let reports = async {
+            let mut reports = Vec::new();
+            for (table, _) in tables {
+                merge::add_reports(&mut reports, table.named(table.admin.relay_reports().await)?);
+            }
+            Ok(reports)
+        };
+        let health = Self::with_reports(&*tables[0].0.admin, stats, reports.await).await;
+        Self { unneeded: unneeded(stats, tables), lag: reading.lag, ..health }
+    }
+
+    async fn with_reports(
+        outbox: &dyn Admin,
+        stats: &Stats,
+        reports: Result<Vec<StoredReport>, Error>,
+    ) -> Self {
+        let error = reports.as_ref().err().map(ToString::to_string);
+        let health = Self::new(stats, reports.unwrap_or_default(), SystemClock.now());
+        Self { error, uncommitted: outbox.uncommitted_backlog().await.ok().flatten(), ..health }
     }
 
     /// Combines reports that were read at `now`.

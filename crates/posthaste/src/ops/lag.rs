@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use crate::{Admin, Error, Stats};
 
+/// The threshold of the alert `PosthasteLag`.
+pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
 /// About this many messages are examined, so that the cost does not grow with the backlog.
 const ROWS: u32 = 10_000;
 

@@ -39,6 +39,7 @@ mod operations;
 mod plan;
 mod problems;
 mod ranking;
+mod reading;
 mod repair;
 mod scanner;
 mod search;
@@ -50,7 +51,7 @@ mod totals;
 pub use self::command::{format_aggregate, parse_aggregate, shell_quote};
 pub use self::counter::EnqueueCounter;
 #[doc(hidden)]
-pub use self::counts::capped_stats;
+pub use self::counts::CountLimit;
 pub use self::explain::Explanation;
 pub use self::filter::{Filter, StateFilter};
 pub use self::finding::{Cause, Finding};
@@ -63,6 +64,8 @@ pub use self::plan::{Plan, Skipped};
 #[doc(hidden)]
 pub use self::problems::{Problem, ProblemKind, Urgency, problems};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
+#[doc(hidden)]
+pub use self::reading::{DestinationReading, Reading};
 pub use self::repair::Repair;
 pub use self::search::{Cursor, Search, SearchPage};
 pub use self::time::parse_time;

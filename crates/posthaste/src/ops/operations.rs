@@ -28,13 +28,15 @@ pub struct Operations {
     admin: Arc<dyn Admin>,
     routes: Arc<[Route]>,
     limits: Limits,
+    /// The only destination whose copies are explained.
+    explained: Option<String>,
 }
 
 impl Operations {
     /// Operations on a store, with a time limit of 5 seconds.
     pub fn new(admin: Arc<dyn Admin>) -> Self {
         let limits = Limits { time: Duration::from_secs(5), ..Limits::UNTIMED };
-        Self { admin, routes: Arc::default(), limits }
+        Self { admin, routes: Arc::default(), limits, explained: None }
     }
 
     /// Sets the relays' routes, so that an explanation can name a message's destination. The database does not store them.
@@ -52,6 +54,13 @@ impl Operations {
     /// Sets how many rows one query examines, from 1 to the default of 32,000.
     pub fn with_scan_rows(mut self, rows: usize) -> Self {
         self.limits.rows = rows.clamp(1, Limits::UNTIMED.rows);
+        self
+    }
+
+    /// Limits the explanations of messages and keys to the copies for one destination.
+    #[doc(hidden)]
+    pub fn explaining_only(mut self, destination: Option<String>) -> Self {
+        self.explained = destination;
         self
     }
 
@@ -94,7 +103,7 @@ impl Operations {
     /// The store's error.
     pub async fn explain(&self, id: MessageId) -> Result<Option<Explanation>, Error> {
         let (mut context, mut all) = (None, Vec::new());
-        for table in self.tables(&Filter::default()).await? {
+        for table in self.explained_tables().await? {
             let reader = Reader::of(&table, self.limits);
             let Some(entry) = reader.find(Some(id)).await? else { continue };
             let context = match &mut context {
@@ -112,10 +121,10 @@ impl Operations {
     /// As [`search`](Self::search).
     pub async fn explain_key(&self, key: &Key) -> Result<Explanation, Error> {
         let (mut context, mut all) = (self.context().await?, Vec::new());
-        for table in self.tables(&Filter::default()).await? {
+        for table in self.explained_tables().await? {
             all.push(explain::key(Reader::of(&table, self.limits), &mut context, key).await?);
         }
-        Explanation::merge(all).ok_or_else(|| unreachable!("the outbox itself is always a table"))
+        Explanation::merge(all).ok_or_else(|| Error::invalid_input("the destination has no branch"))
     }
 
     /// Lists what delays messages regardless of their key: pauses, missing relays and routes, and the failures that relays
@@ -144,6 +153,10 @@ impl Operations {
 
     async fn context(&self) -> Result<Context<'_>, Error> {
         Context::load(&Branches::new(self.admin.clone()), &self.routes).await
+    }
+
+    async fn explained_tables(&self) -> Result<Vec<Table>, Error> {
+        self.tables(&Filter { destination: self.explained.clone(), ..Filter::default() }).await
     }
 
     /// The tables that the filter covers.

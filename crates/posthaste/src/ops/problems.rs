@@ -1,14 +1,11 @@
 //! What is wrong with an outbox. `status`, `doctor` and the dashboard all present this list.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use super::finding::Cause;
 use super::health::{DeliveryState, Health, diagnosis, resume, unsettled};
+use super::lag::MAX_LAG;
 use crate::{Count, Finding, Stats};
-
-/// The threshold of the alert `PosthasteLag`.
-const MAX_LAG: Duration = Duration::from_mins(1);
 
 /// Something that keeps messages from being delivered, or that an operator should resolve.
 #[derive(Debug, Clone)]

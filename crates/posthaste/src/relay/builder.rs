@@ -77,6 +77,12 @@ impl Relay {
         self.handle.clone()
     }
 
+    /// The names of its destinations, including those that other relays serve.
+    #[doc(hidden)]
+    pub fn defined_destinations(&self) -> Vec<String> {
+        self.blueprint.destinations.iter().map(|destination| destination.name.clone()).collect()
+    }
+
     /// Runs until `shutdown` completes. It then finishes and settles what is in flight, within the drain timeout, and
     /// releases its lanes. Failed database calls are retried.
     ///

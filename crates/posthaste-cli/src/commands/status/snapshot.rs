@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use posthaste::ops::{DestinationHealth, Health, Incident, Problem, capped_stats, problems};
+use posthaste::ops::{
+    CountLimit, DestinationHealth, DestinationReading, Health, Incident, Problem, Reading, problems,
+};
 use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
 use serde::Serialize;
@@ -11,16 +13,12 @@ use serde::Serialize;
 use crate::database::Target;
 use crate::failure::{Failure, warn};
 
-/// Counting stops here, so that its cost does not grow with the table.
-const CAP: u64 = 10_000;
-/// With up to this many pending messages, every count up to [`CAP`] is exact.
-const MAX_ROWS: u64 = 100_000;
+const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 100_000 };
 
 /// The state of one outbox.
 pub(super) struct Snapshot {
     pub(super) stats: Stats,
-    /// The part of `stats` that is in each destination's branch.
-    pub(super) branches: BTreeMap<String, Stats>,
+    pub(super) destinations: BTreeMap<String, DestinationReading>,
     pub(super) published: Option<Count>,
     pub(super) health: Health,
     pub(super) problems: Vec<Problem>,
@@ -29,20 +27,21 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) async fn load(target: &Target, is_exact: bool) -> Result<Self, Failure> {
-        let cap = (!is_exact).then_some(CAP);
+        let limit = (!is_exact).then_some(LIMIT);
+        let cap = limit.map(|limit| limit.cap);
         let database = target.open().await?;
-        let stats = match cap {
-            Some(cap) => capped_stats(&*database.admin, cap, MAX_ROWS).await?,
-            None => database.admin.stats(None).await?,
-        };
+        let reading = Reading::load(database.tables(), limit, None).await?;
+        if let Some(error) = &reading.lag_error {
+            warn(&format!("the lag covers only ready messages: {error}"));
+        }
         let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
             warn(&format!("published messages cannot be counted: {error}"));
             None
         });
-        let health = Health::load(&*database.admin, &stats).await;
-        let branches = database.branches.stats_by_branch(cap).await?.into_iter().collect();
+        let health = Health::of(&reading).await;
+        let Reading { stats, destinations, .. } = reading;
         database.print_warnings().await;
-        Ok(Self { problems: problems(&stats, &health), stats, branches, published, health, cap })
+        Ok(Self { problems: problems(&stats, &health), stats, destinations, published, health, cap })
     }
 
     /// The labels of its problems, each once.
@@ -87,6 +86,10 @@ struct Destination<'a> {
     relays: usize,
     lanes: usize,
     state: &'static str,
+    lag_seconds: f64,
+    backlog: u64,
+    dead: Option<u64>,
+    shared: bool,
     outage: Option<IncidentJson>,
     failing_targets: usize,
     targets: Vec<IncidentJson>,
@@ -116,7 +119,7 @@ struct Relay<'a> {
 
 impl<'a> Status<'a> {
     pub(super) fn new(
-        &Snapshot { ref stats, ref branches, published, ref health, cap, .. }: &'a Snapshot,
+        &Snapshot { ref stats, ref destinations, published, ref health, cap, .. }: &'a Snapshot,
     ) -> Self {
         let counts = [
             ("ready", stats.ready),
@@ -139,7 +142,7 @@ impl<'a> Status<'a> {
                 .destinations
                 .iter()
                 .zip(&health.destinations)
-                .map(|(info, health)| Destination::new(info, health, branches.get(&info.name)))
+                .map(|(info, health)| Destination::new(info, health, &destinations[&info.name]))
                 .collect(),
             in_flight: health.in_flight(),
             published: published.map(|published| published.count),
@@ -151,7 +154,11 @@ impl<'a> Status<'a> {
 }
 
 impl<'a> Destination<'a> {
-    fn new(destination: &'a DestinationInfo, health: &DestinationHealth, branch: Option<&Stats>) -> Self {
+    fn new(
+        destination: &'a DestinationInfo,
+        health: &DestinationHealth,
+        reading: &DestinationReading,
+    ) -> Self {
         let DestinationInfo { name, paused_for, relays, lanes } = destination;
         let named =
             |all: &[(String, Incident)]| all.iter().map(|(name, it)| IncidentJson::named(name, it)).collect();
@@ -161,11 +168,15 @@ impl<'a> Destination<'a> {
             relays: *relays,
             lanes: *lanes,
             state: health.state.as_str(),
+            lag_seconds: seconds(reading.lag()),
+            backlog: reading.backlog().count,
+            dead: reading.dead().map(|dead| dead.count),
+            shared: reading.is_backlog_shared(),
             outage: health.outage.as_ref().map(IncidentJson::new),
             failing_targets: health.failing_targets,
             targets: named(&health.targets),
             failing_relays: named(&health.failing_relays),
-            branch: branch.map(|stats| Branch {
+            branch: reading.branch.as_ref().map(|stats| Branch {
                 ready: stats.ready.count,
                 waiting: stats.waiting.count,
                 blocked: stats.blocked.count,
@@ -200,6 +211,7 @@ fn seconds(duration: Duration) -> f64 {
     duration.as_millis() as f64 / 1_000.0
 }
 
+/// Formats a count, as `10000+` if it is capped.
 pub(super) fn count(count: Count) -> String {
     format!("{}{}", count.count, if count.capped { "+" } else { "" })
 }

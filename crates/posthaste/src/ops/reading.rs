@@ -1,0 +1,215 @@
+//! One reading of an outbox: its totals, and how far each destination is behind.
+//!
+//! A branch belongs to one destination. The outbox's own table does not record where its messages go, so it belongs to a
+//! destination only if no other takes messages from it. Otherwise it is reported once under a pseudo-destination, and
+//! counts toward the lag and backlog of every destination that may be waiting for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::counts::CountLimit;
+use super::lag::{MAX_LAG, lag};
+use super::merge;
+use crate::fan_out::{COPIER, Table, Tables, has_relay};
+use crate::{Count, DEFAULT_DESTINATION, Error, Stats};
+
+/// The pseudo-destination of a table from which several destinations take messages. No user can choose this name.
+const SHARED: &str = "(shared)";
+/// A message that is overdue for this long may be waiting for a destination that no relay serves.
+const UNCLAIMED_AFTER: Duration = Duration::from_secs(1);
+
+/// The statistics that the metrics, the dashboard and `status` present.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Reading {
+    /// The totals of all tables.
+    pub stats: Stats,
+    /// The longest lag of any table.
+    pub lag: Duration,
+    /// Why the lags cover only the ready messages.
+    pub lag_error: Option<String>,
+    /// The destinations by name. It has at least those of [`Stats::destinations`].
+    pub destinations: BTreeMap<String, DestinationReading>,
+    pub(super) tables: Vec<(Table, Stats)>,
+}
+
+/// What one destination has not received.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct DestinationReading {
+    /// The statistics of its branch.
+    pub branch: Option<Stats>,
+    /// The lanes that live relays hold for it.
+    pub lanes_leased: usize,
+    /// The lanes that they should hold. It is 0 if the destination needs no relay.
+    pub lanes_needed: usize,
+    takes_new_messages: bool,
+    own: Undelivered,
+    /// The messages that may be for this destination or for another.
+    shared: Undelivered,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Undelivered {
+    lag: Duration,
+    pending: Count,
+    dead: Count,
+}
+
+impl Reading {
+    /// Reads every table that is in use. Without a limit, it counts every message.
+    ///
+    /// `defined` lists the destinations in the relays' configuration, if the caller knows it. It tells a destination that was
+    /// removed from one whose relay is down.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn load(
+        tables: &Tables,
+        limit: Option<CountLimit>,
+        defined: Option<&[String]>,
+    ) -> Result<Self, Error> {
+        let mut tables = tables.stats(limit.map(|limit| limit.cap)).await?;
+        let mut undelivered = Vec::new();
+        let mut lag_error = None;
+        for (table, stats) in &mut tables {
+            if let Some(limit) = limit {
+                limit.complete(table, stats).await?;
+            }
+            let lag = table.named(lag(&*table.admin, stats).await).unwrap_or_else(|error| {
+                lag_error = Some(error.to_string());
+                stats.oldest_ready_age.unwrap_or_default()
+            });
+            let mut pending = stats.ready;
+            merge::add(&mut pending, stats.waiting);
+            undelivered.push(Undelivered { lag, pending, dead: stats.dead });
+        }
+
+        let mut stats = merge::stats(tables.clone());
+        if let Some(limit) = limit {
+            limit.clamp(&mut stats);
+        }
+        let lag = undelivered.iter().map(|it| it.lag).max().unwrap_or_default();
+        let mut reading = Self { stats, lag, lag_error, destinations: BTreeMap::new(), tables };
+        reading.list_destinations(&undelivered, defined);
+        reading.assign_own_table(undelivered[0]);
+        Ok(reading)
+    }
+
+    /// Lists the destinations with their lanes and the messages in their branches.
+    fn list_destinations(&mut self, undelivered: &[Undelivered], defined: Option<&[String]>) {
+        for info in &self.stats.destinations {
+            self.destinations.entry(info.name.clone()).or_default().lanes_leased = info.lanes;
+        }
+        for name in self.recipients(undelivered[0].lag, defined) {
+            let destination = self.destinations.entry(name).or_default();
+            destination.takes_new_messages = true;
+            destination.lanes_needed = self.tables[0].1.lanes_total;
+        }
+        for ((table, stats), own) in self.tables.iter().zip(undelivered) {
+            let Some(name) = table.destination() else { continue };
+            let destination = self.destinations.entry(name.to_owned()).or_default();
+            destination.branch = Some(stats.clone());
+            destination.own = *own;
+            if destination.takes_new_messages || own.pending.count > 0 {
+                destination.lanes_needed = stats.lanes_total;
+            }
+        }
+    }
+
+    /// The destinations that a message in the outbox's own table can be waiting for. At least one of them has no branch.
+    fn recipients(&self, own_lag: Duration, defined: Option<&[String]>) -> BTreeSet<String> {
+        let known = || self.stats.destinations.iter();
+        let mut names: BTreeSet<_> = known().filter(|it| it.relays > 0).map(|it| it.name.clone()).collect();
+        // A relay for the default destination takes every message.
+        if names.contains(DEFAULT_DESTINATION) {
+            return names;
+        }
+
+        let has_relay = has_relay(&self.stats);
+        let has_unclaimed = own_lag >= UNCLAIMED_AFTER;
+        if let Some(defined) = defined {
+            names.extend(defined.iter().cloned());
+        } else if !has_relay || has_unclaimed {
+            names.extend(known().map(|it| it.name.clone()));
+        }
+        // No route leads to the default destination.
+        if has_relay || self.tables.len() > 1 {
+            names.remove(DEFAULT_DESTINATION);
+        }
+
+        if self.tables.iter().filter_map(|(table, _)| table.destination()).any(|name| names.contains(name)) {
+            names.insert(COPIER.to_owned());
+        }
+        if names.is_empty() {
+            names.insert(DEFAULT_DESTINATION.to_owned());
+        }
+        names
+    }
+
+    /// Gives the messages in the outbox's own table to one destination, and shares them with the other recipients.
+    fn assign_own_table(&mut self, table: Undelivered) {
+        let readers = self.destinations.iter().filter(|(_, it)| it.takes_new_messages && it.branch.is_none());
+        let readers: Vec<_> = readers.map(|(name, _)| name.clone()).collect();
+        let owner = if let [only] = &readers[..] { only.as_str() } else { SHARED };
+        // The move into the branches dead-letters nothing.
+        let publishers: Vec<_> = readers.iter().map(String::as_str).filter(|name| *name != COPIER).collect();
+        let owner_of_dead = if let [only] = publishers[..] { only } else { owner };
+
+        self.destinations.entry(owner.to_owned()).or_default().takes_new_messages = true;
+        for (name, destination) in self.destinations.iter_mut().filter(|(_, it)| it.takes_new_messages) {
+            let part = if name == owner { &mut destination.own } else { &mut destination.shared };
+            part.lag = table.lag;
+            part.pending = table.pending;
+            if name == owner_of_dead {
+                destination.own.dead = table.dead;
+            } else if publishers.contains(&name.as_str()) {
+                destination.shared.dead = table.dead;
+            }
+        }
+    }
+}
+
+impl DestinationReading {
+    /// How long the oldest message that it may be waiting for has been overdue.
+    pub fn lag(&self) -> Duration {
+        self.own.lag.max(self.shared.lag)
+    }
+
+    /// Whether the lag is that of a message that may be for another destination.
+    pub fn is_lag_shared(&self) -> bool {
+        self.shared.lag > self.own.lag
+    }
+
+    /// Whether the lag is long enough for an alert.
+    pub fn is_late(&self) -> bool {
+        self.lag() > MAX_LAG
+    }
+
+    /// The pending messages that it may be waiting for.
+    pub fn backlog(&self) -> Count {
+        let mut backlog = self.own.pending;
+        merge::add(&mut backlog, self.shared.pending);
+        backlog
+    }
+
+    /// Whether the backlog includes messages that may be for another destination.
+    pub fn is_backlog_shared(&self) -> bool {
+        self.shared.pending.count > 0
+    }
+
+    /// Its dead letters, or `None` if they cannot be told from those of other destinations.
+    pub fn dead(&self) -> Option<Count> {
+        (self.shared.dead.count == 0).then_some(self.own.dead)
+    }
+
+    /// Whether it gets no more messages and has none left.
+    pub fn is_gone(&self) -> bool {
+        !self.takes_new_messages && self.own.pending.count + self.own.dead.count == 0
+    }
+
+    /// Whether some of its lanes need a relay and have none.
+    pub fn lacks_lanes(&self) -> bool {
+        self.lanes_leased < self.lanes_needed
+    }
+}
