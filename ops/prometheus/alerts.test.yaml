@@ -193,3 +193,64 @@ tests:
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDeadMessages", alertstate="firing"})
         eval_time: 60m
         exp_samples: [{labels: '{job="tenants", outbox="north"}', value: 1}]
+
+  - name: lag and dead letters fire once and name the destination, with two new relays beside an old one
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="tenants", outbox="north", instance="a", destination="audit"}', values: 90x10}
+      - {series: 'posthaste_destination_lag_shared{job="tenants", outbox="north", instance="a", destination="audit"}', values: 0x10}
+      - {series: 'posthaste_destination_dead_messages{job="tenants", outbox="north", instance="a", destination="audit"}', values: 3x10}
+      - {series: 'posthaste_destination_lag_seconds{job="tenants", outbox="north", instance="a", destination="rabbit"}', values: 0x10}
+      - {series: 'posthaste_destination_lag_shared{job="tenants", outbox="north", instance="a", destination="rabbit"}', values: 0x10}
+      - {series: 'posthaste_destination_dead_messages{job="tenants", outbox="north", instance="a", destination="rabbit"}', values: 0x10}
+      - {series: 'posthaste_destination_lag_seconds{job="tenants", outbox="north", instance="b", destination="audit"}', values: 90x10}
+      - {series: 'posthaste_destination_lag_shared{job="tenants", outbox="north", instance="b", destination="audit"}', values: 0x10}
+      - {series: 'posthaste_destination_dead_messages{job="tenants", outbox="north", instance="b", destination="audit"}', values: 3x10}
+      - {series: 'posthaste_lag_seconds{job="tenants", outbox="north", instance="old"}', values: 90x10}
+      - {series: 'posthaste_messages{job="tenants", outbox="north", instance="old", state="dead"}', values: 3x10}
+      - {series: 'posthaste_lag_seconds{job="tenants", outbox="south", instance="old"}', values: 90x10}
+      - {series: 'posthaste_messages{job="tenants", outbox="south", instance="old", state="dead"}', values: 3x10}
+    alert_rule_test:
+      - alertname: PosthasteLag
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tenants, outbox: north, destination: audit, severity: critical}
+            exp_annotations:
+              summary: "north: A message for audit has been overdue for more than a minute"
+              description: A destination is down or slow, a message keeps failing, or the relays cannot keep up.
+              runbook_url: docs/runbook.md#lag-is-growing
+          - exp_labels: {job: tenants, outbox: south, severity: critical}
+            exp_annotations:
+              summary: "south: A message has been overdue for more than a minute"
+              description: A destination is down or slow, a message keeps failing, or the relays cannot keep up.
+              runbook_url: docs/runbook.md#lag-is-growing
+      - alertname: PosthasteDeadMessages
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tenants, outbox: north, destination: audit, severity: warning}
+            exp_annotations:
+              summary: "north: There are dead letters for audit"
+              description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
+              runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
+          - exp_labels: {job: tenants, outbox: south, severity: warning}
+            exp_annotations:
+              summary: "south: There are dead letters"
+              description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
+              runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
+
+  - name: a stalled move fires once, beside a destination that was already behind
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_lag_seconds{job="orders"}', values: 900x10}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", destination="(fan-out)"}', values: 90x10}
+      - {series: 'posthaste_destination_lag_shared{job="orders", destination="(fan-out)"}', values: 0x10}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", destination="rabbit"}', values: 90x10}
+      - {series: 'posthaste_destination_lag_shared{job="orders", destination="rabbit"}', values: 1x10}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", destination="audit"}', values: 900x10}
+      - {series: 'posthaste_destination_lag_shared{job="orders", destination="audit"}', values: 0x10}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteLag", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{job="orders", destination="(fan-out)"}', value: 1}
+          - {labels: '{job="orders", destination="audit"}', value: 1}

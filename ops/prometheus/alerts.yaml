@@ -24,12 +24,14 @@ groups:
           description: Its /readyz response gives the reason.
           runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteLag
-        # Older relays export only the age of ready messages.
-        expr: max by (job, outbox) (posthaste_lag_seconds or posthaste_oldest_ready_age_seconds) > 60
+        # Lag that destinations share fires once, for `(fan-out)` or `(shared)`. The last line is for older relays.
+        expr: >-
+          max by (job, outbox, destination) (posthaste_destination_lag_seconds unless posthaste_destination_lag_shared == 1) > 60
+          or on (job, outbox) max by (job, outbox) (posthaste_lag_seconds or posthaste_oldest_ready_age_seconds) > 60
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: A message has been overdue for more than a minute
+          summary: "{{ or $labels.outbox $labels.job }}: A message{{ with $labels.destination }} for {{ . }}{{ end }} has been overdue for more than a minute"
           description: A destination is down or slow, a message keeps failing, or the relays cannot keep up.
           runbook_url: docs/runbook.md#lag-is-growing
       - alert: PosthasteBlockedMessages
@@ -41,11 +43,14 @@ groups:
           description: Run `posthaste explain`. Relax this alert if you delay keyed messages on purpose.
           runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDeadMessages
-        expr: max by (job, outbox) (posthaste_messages{state="dead"}) > 0
+        # The last line is for older relays.
+        expr: >-
+          max by (job, outbox, destination) (posthaste_destination_dead_messages) > 0
+          or on (job, outbox) max by (job, outbox) (posthaste_messages{state="dead"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The outbox contains dead letters
+          summary: "{{ or $labels.outbox $labels.job }}: There are dead letters{{ with $labels.destination }} for {{ . }}{{ end }}"
           description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteDestinationUnavailable
@@ -59,7 +64,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The destination {{ $labels.destination }} is unavailable or throttling
+          summary: "{{ or $labels.outbox $labels.job }}: The destination {{ $labels.destination }} is unavailable or throttling"
           description: Run `posthaste status` for the cause. Publishing resumes when it recovers.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteTargetsFailing
@@ -67,7 +72,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Some paths, topics or queues of {{ $labels.destination }} fail
+          summary: "{{ or $labels.outbox $labels.job }}: Some paths, topics or queues of {{ $labels.destination }} fail"
           description: Run `posthaste status` to list them. Other messages are delivered.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteRelayCannotDeliver
@@ -75,7 +80,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: One relay cannot reach {{ $labels.destination }}, and has left its lanes to the others
+          summary: "{{ or $labels.outbox $labels.job }}: One relay cannot reach {{ $labels.destination }}, and has left its lanes to the others"
           description: Compare its URL, credentials and network with theirs.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteSettlesRefused
@@ -91,7 +96,7 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: The destination {{ $labels.destination }} has been paused for an hour
+          summary: "{{ or $labels.outbox $labels.job }}: The destination {{ $labels.destination }} has been paused for an hour"
           description: Messages wait until `posthaste resume {{ $labels.destination }}`.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteFailures
@@ -103,7 +108,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: More than 10% of publishes to {{ $labels.destination }} fail
+          summary: "{{ or $labels.outbox $labels.job }}: More than 10% of publishes to {{ $labels.destination }} fail"
           description: See the errors in `posthaste list --state waiting`.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteUnrouted
@@ -119,7 +124,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "No relay serves the branch of {{ $labels.destination }}"
+          summary: "{{ or $labels.outbox $labels.job }}: No relay serves the branch of {{ $labels.destination }}"
           description: Its messages stay pending until a relay defines that destination, or they are cancelled.
           runbook_url: docs/runbook.md#messages-are-stranded-in-a-branch
       - alert: PosthasteDuplicates
