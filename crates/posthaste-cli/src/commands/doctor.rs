@@ -81,8 +81,11 @@ pub(crate) fn run<'a>(
             outboxes.is_many() && batch.is_ok() && outcomes.clone().all(|it| it.result.is_ok());
         destinations.extend(config.route_warnings(&names, are_complete));
         let report = Report::new(batch, destinations, config);
-        let printed =
-            if outboxes.is_many() { report.print(args.json, config) } else { print(&report, args.json) };
+        let printed = if outboxes.is_many() {
+            report.print(args.json, config)
+        } else {
+            print(&report, args.json, config)
+        };
         if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })
 }
@@ -125,10 +128,13 @@ async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> V
 }
 
 /// Prints the findings of a single outbox.
-fn print(report: &Report, json: bool) -> std::io::Result<()> {
+fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result<()> {
     let mut findings: Vec<_> = report.findings().cloned().collect();
-    for finding in &mut findings {
-        finding.fix = finding.fix.as_deref().map(scope::text);
+    for fix in findings.iter_mut().filter_map(|finding| finding.fix.as_mut()) {
+        *fix = scope::text(fix);
+        if fix.contains(" --config ") {
+            *fix = batch::with_configured_destination(fix, config);
+        }
     }
     let mut output = Output::new();
     if json {

@@ -125,7 +125,10 @@ pub(super) async fn in_each_outbox<T>(
         if let Some(name) = filter.destination.as_ref().filter(|_| lacking.contains(&outbox.name)) {
             warn(&no_branch(name));
         }
-        work(outbox, outbox.target.open().await?).await
+        let database = outbox.target.open().await?;
+        database.tables().readable().await?;
+        database.tables().omissions().iter().for_each(|omission| warn(omission));
+        work(outbox, database).await
     };
     batch::run(outboxes, config, Missing::Report, work).await
 }
@@ -141,7 +144,7 @@ async fn outboxes_without(
     config: &Configuration,
 ) -> Result<Vec<String>, Failure> {
     let names = async |outbox: &Outbox| {
-        let tables = outbox.target.open().await?.tables().readable().await?;
+        let tables = outbox.target.open().await?.tables().all().await?;
         Ok(tables.iter().filter_map(|table| table.destination().map(str::to_owned)).collect::<Vec<_>>())
     };
     let batch = batch::run(outboxes, config, Missing::Report, names).await?;

@@ -334,10 +334,11 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
         _ => database.admin.migrate().await?,
     };
     let mut lines = describe("applied", &applied);
+    // The other tables then inherit the additions, each with a line of its own.
+    lines.extend(add(database.branches.outbox(), additions, &missing).await?);
     if let Some(branches) = branches {
         lines.extend(branches.apply(&database).await?);
     }
-    lines.extend(add(&*database.admin, additions, &missing).await?);
     if lines.is_empty() && !schema.inbox_only {
         lines.extend(plan::warn_of_missing_tables(&database).await);
     }

@@ -145,13 +145,14 @@ fn print_diagnostics<T>(outcomes: &[Outcome<T>], config: &Configuration) {
 pub(crate) fn advice(text: &str, names: &[&str], config: &Configuration) -> String {
     // One relay serves all outboxes.
     let names = if text.contains("`posthaste relay ") { &[] } else { names };
-    let text = &if config.has_destination() {
-        text.replace("relay --to DESTINATION", "relay")
-    } else {
-        text.to_owned()
-    };
+    let text = &with_configured_destination(text, config);
     let advice = scope::add_flags(text, &config.flags_for(names.first().copied()));
     if names.len() > 1 && advice != *text { advice + " (likewise for the others)" } else { advice }
+}
+
+/// Removes `--to` from a suggested relay command, if the configuration has the destinations.
+pub(crate) fn with_configured_destination(text: &str, config: &Configuration) -> String {
+    if config.has_destination() { text.replace("relay --to DESTINATION", "relay") } else { text.to_owned() }
 }
 
 /// An outbox's failure and its hint, on one line.

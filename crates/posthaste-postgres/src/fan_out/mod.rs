@@ -24,14 +24,16 @@ pub(crate) fn table_of(outbox: &PostgresTable, destination: &str) -> Result<Post
 pub(crate) async fn existing(table: &Table) -> Result<BTreeSet<String>, Error> {
     let outbox = table.name().derived("");
     let params: Params<'_> = &[(&table.name().schema(), Type::TEXT), (&branch_pattern(&outbox), Type::TEXT)];
-    let tables = names(table, include_str!("tables.sql"), params).await?;
-    destinations_of(&outbox, &tables, names(table, include_str!("registered.sql"), &[])).await
+    let tables = names(table, &fill(table.name(), include_str!("tables.sql"), &[]), params).await?;
+    let registered = |name: String| async move {
+        let owner = PostgresTable::new(table.name().schema(), &name)?;
+        names(table, &fill(&owner, include_str!("registered.sql"), &[]), &[]).await
+    };
+    destinations_of(&outbox, &tables, registered).await
 }
 
-async fn names(table: &Table, template: &str, params: Params<'_>) -> Result<Vec<String>, Error> {
-    let rows = table
-        .query(Purpose::Other, "finding the branches", &fill(table.name(), template, &[]), params)
-        .await?;
+async fn names(table: &Table, sql: &str, params: Params<'_>) -> Result<Vec<String>, Error> {
+    let rows = table.query(Purpose::Other, "finding the branches", sql, params).await?;
     Ok(rows.iter().map(|row| text(row.get(0))).collect())
 }
 

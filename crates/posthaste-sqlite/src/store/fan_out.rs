@@ -23,7 +23,8 @@ impl Branching for SqliteStore {
         // SQLite ignores the case of a table's name.
         let outbox = self.jobs.table.name().as_str().to_ascii_lowercase();
         let tables = self.run(|jobs, session| fan_out::tables(&jobs.table, session)).await?;
-        let registered = self.run(|jobs, session| destinations::names(&jobs.table, session));
+        let registered =
+            |owner: String| self.run(move |jobs, session| destinations::names(&jobs.table, session, &owner));
         destinations_of(&outbox, &tables, registered).await.map(Some)
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::directory::{Directory, Identity};
-use super::names::marker;
+use super::names::{Milestone, marker};
 use super::table::{Table, has_relay, has_unpublished};
 use super::tables::Tables;
 use crate::admin::{Admin, Migration, Stats, unsupported};
@@ -71,10 +71,7 @@ impl Branches {
         let applied = outbox.posthaste_migrate_branch(destination, notes).await?;
         if !applied.is_empty() {
             // The name of a table does not always reveal its destination.
-            match outbox.register(&[marker(destination)]).await {
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
-                result => result?,
-            }
+            self.record(Milestone::Created, destination).await?;
         }
         for addition in self.missing_indexes(destination).await? {
             branch.admin.apply_addition(&addition).await?;
@@ -182,7 +179,17 @@ impl Branches {
                  and `posthaste discard --destination {destination}`"
             )));
         }
-        self.outbox().set_paused(&marker(destination), false).await
+        let was_marked = self.outbox().set_paused(&marker(destination), false).await?;
+        self.record(Milestone::Removed, destination).await?;
+        Ok(was_marked)
+    }
+
+    /// Records a milestone if this user may. Releases up to 0.1.3 record none, so nothing requires one.
+    async fn record(&self, milestone: Milestone, destination: &str) -> Result<(), Error> {
+        match self.support()?.register(&[milestone.entry(destination)]).await {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+            result => result,
+        }
     }
 
     /// Finds the destination of a relay without routes, as that relay does from its publisher's address and name.

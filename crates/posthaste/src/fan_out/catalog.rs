@@ -18,30 +18,40 @@ pub fn branch_pattern(outbox: &str) -> String {
     format!("{}%{}", escape(&prefix[..kept]), escape(TABLE_SUFFIX))
 }
 
-/// The destinations whose branch is among `tables`. `registered` reads the names in the outbox's table of destinations, and
-/// is awaited only if there are tables.
+/// The destinations whose branch is among `tables`. `registered` reads the names in the table of destinations that belongs to
+/// the outbox or to one of those tables.
 ///
 /// # Errors
-/// The error of `registered`, unless that table is missing or closed to this user.
-pub async fn destinations_of(
+/// A transient error of `registered`.
+pub async fn destinations_of<F: Future<Output = Result<Vec<String>, Error>>>(
     outbox: &str,
     tables: &[String],
-    registered: impl Future<Output = Result<Vec<String>, Error>>,
+    registered: impl Fn(String) -> F,
 ) -> Result<BTreeSet<String>, Error> {
+    let mut destinations = BTreeSet::new();
     if tables.is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(destinations);
     }
-    let registered = match registered.await {
-        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotMigrated) => {
-            Vec::new()
+    let known = recorded(registered(outbox.to_owned()).await)?;
+    for table in tables {
+        let is_match = |name: &String| branch_table(outbox, name) == *table;
+        let mut found = known.iter().cloned().chain(spellings(outbox, table)).find(is_match);
+        if found.is_none() {
+            found = recorded(registered(table.clone()).await)?.into_iter().find(is_match);
         }
-        result => result?,
-    };
-    let identify = |table: &String| {
-        let recorded = registered.iter().map(|name| recorded_destination(name).to_owned());
-        recorded.chain(spellings(outbox, table)).find(|name| branch_table(outbox, name) == *table)
-    };
-    Ok(tables.iter().filter_map(identify).collect())
+        destinations.extend(found);
+    }
+    Ok(destinations)
+}
+
+/// The destinations among registered names. A table that is missing or closed to this user has none.
+fn recorded(names: Result<Vec<String>, Error>) -> Result<Vec<String>, Error> {
+    match names {
+        Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict) => Err(error),
+        names => {
+            Ok(names.unwrap_or_default().iter().map(|name| recorded_destination(name).to_owned()).collect())
+        }
+    }
 }
 
 /// The destinations that the name of a table suggests.
@@ -76,7 +86,7 @@ mod tests {
     use super::*;
 
     async fn found(outbox: &str, table: String, registered: &str) -> Option<String> {
-        destinations_of(outbox, &[table], async { Ok(vec![registered.to_owned()]) })
+        destinations_of(outbox, &[table], |_| async { Ok(vec![registered.to_owned()]) })
             .await
             .unwrap()
             .pop_first()

@@ -14,8 +14,9 @@ pub(crate) async fn diagnose_branches(
     options: &DiagnoseOptions,
     findings: &mut Vec<Finding>,
 ) -> Result<(), Error> {
-    for table in tables.all().await? {
-        let table = table.clone().inspected().await?.unwrap_or(table);
+    for mut table in tables.all().await? {
+        // The checks report why it cannot be read.
+        _ = table.inspect().await;
         let Some(branch) = table.branch() else { continue };
         let mut problems = branch_problems(branch, options).await;
         problems.retain(|problem| !findings.contains(problem));

@@ -21,7 +21,7 @@ impl Directory {
         for name in stats.destinations.iter().map(|destination| destination.name.as_str()) {
             if let Some((destination, hash)) = AddressHash::parse_entry(name) {
                 directory.insert(destination, hash);
-            } else if ![COPIER, DEFAULT_DESTINATION].contains(&name) {
+            } else if ![COPIER, DEFAULT_DESTINATION].contains(&name) && !name.contains('@') {
                 directory.names.insert(name.trim_start_matches(MARKER_PREFIX).to_owned());
             }
         }

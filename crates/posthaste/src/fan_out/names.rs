@@ -18,10 +18,31 @@ pub(crate) fn marker(destination: &str) -> String {
     format!("{MARKER_PREFIX}{destination}")
 }
 
-/// The destinations that have a branch, according to the paused ones.
-pub(crate) fn marked(paused: &[String]) -> BTreeSet<String> {
-    let names = paused.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX));
+/// The destinations whose marker is among these names.
+pub fn marked(names: &[String]) -> BTreeSet<String> {
+    let names = names.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX));
     names.filter(|name| !name.contains('@')).map(str::to_owned).collect()
+}
+
+/// Something that has happened to a branch at least once.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Milestone {
+    Created,
+    Removed,
+    /// It was put into use after a removal.
+    Reused,
+}
+
+impl Milestone {
+    /// The pseudo-destination that records it. It is never paused, so clearing the pauses does not affect it.
+    pub(super) fn entry(self, destination: &str) -> String {
+        let word = match self {
+            Self::Created => "created",
+            Self::Removed => "removed",
+            Self::Reused => "reused",
+        };
+        format!("{MARKER_PREFIX}{destination}@{word}")
+    }
 }
 
 /// The destination that a registered name stands for or describes.

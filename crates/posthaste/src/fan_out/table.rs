@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::addition::Addition;
 use crate::admin::{Admin, Expiry, MessageDetails, PurgeReport, Stats};
 use crate::branching::{Branch, Transfer};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::id::MessageId;
 
 /// The outbox's own table or a branch, with its side tables.
@@ -80,7 +80,7 @@ impl Table {
     /// Calls [`Admin::purge_expired`]. It only warns if an unused branch cannot be cleaned.
     pub(crate) async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
         match self.named(self.admin.purge_expired(expiry).await) {
-            Err(error) if self.may_skip(&error) => {
+            Err(error) if !self.is_in_use => {
                 tracing::warn!("cannot delete expired messages from {error}");
                 Ok(Some(PurgeReport::default()))
             }
@@ -96,22 +96,13 @@ impl Table {
         }
     }
 
-    /// Whether an action goes on without this table after an error. An unused branch must lock nobody out while it is being
-    /// created or dropped, or lacks grants.
-    fn may_skip(&self, error: &Error) -> bool {
-        !self.is_in_use && !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict)
-    }
-
-    /// Finds out whether a branch without a marker is in use all the same. Returns `None` if it cannot be read.
-    pub(crate) async fn inspected(self) -> Result<Option<Self>, Error> {
-        if self.is_in_use {
-            return Ok(Some(self));
+    /// Finds out whether a branch without a marker is in use all the same.
+    pub(super) async fn inspect(&mut self) -> Result<(), Error> {
+        if !self.is_in_use {
+            let stats = self.named(self.admin.stats(Some(1)).await)?;
+            self.is_in_use = has_unpublished(&stats) || has_relay(&stats);
         }
-        match self.named(self.admin.stats(Some(1)).await) {
-            Ok(stats) => Ok(Some(Self { is_in_use: has_unpublished(&stats) || has_relay(&stats), ..self })),
-            Err(error) if self.may_skip(&error) => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Once, PoisonError};
 
-use super::names::{COPIER, MARKER_PREFIX, marked, marker, recorded_destination};
+use super::names::{COPIER, MARKER_PREFIX, Milestone, marked, marker};
 use super::table::Table;
 use crate::admin::{Admin, Stats};
 use crate::branching::Branching;
@@ -23,6 +23,8 @@ pub struct Tables {
     branching: Option<Arc<dyn Branching>>,
     /// The tables at the last statistics. The calls that usually follow them then need no query of their own.
     recent: Mutex<Option<Vec<Table>>>,
+    /// Why the last list of readable tables lacks some.
+    omissions: Mutex<Vec<String>>,
     /// Whether the last search of the catalog found no branch.
     was_plain: AtomicBool,
     warning: Once,
@@ -37,6 +39,7 @@ impl Tables {
             outbox,
             branching,
             recent: Mutex::default(),
+            omissions: Mutex::default(),
             was_plain: AtomicBool::new(false),
             warning: Once::new(),
         }
@@ -72,12 +75,18 @@ impl Tables {
         self.open(&marked, &self.existing().await?)
     }
 
-    /// The tables in which to look for messages. It leaves out an unused branch that this user cannot read.
+    /// The tables in which to look for messages. It [omits](Self::omissions) a branch that has no marker and cannot be read,
+    /// so that a new or removed one locks nobody out.
     ///
     /// # Errors
     /// The store's error.
     pub async fn readable(&self) -> Result<Vec<Table>, Error> {
-        inspect(self.all().await?).await
+        Ok(self.inspect(self.all().await?).await)
+    }
+
+    /// A warning for each table that the last list of readable ones omitted, and that may hold messages.
+    pub fn omissions(&self) -> Vec<String> {
+        self.omissions.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The [readable](Self::readable) tables at the last statistics, or else now.
@@ -106,7 +115,7 @@ impl Tables {
         let existing = if is_plain { BTreeSet::new() } else { self.existing().await? };
         let paused: Vec<_> =
             records.into_iter().filter(|it| it.paused_for.is_some()).map(|it| it.name).collect();
-        let mut tables = inspect(self.open(&marked(&paused), &existing)?).await?;
+        let mut tables = self.inspect(self.open(&marked(&paused), &existing)?).await;
         *self.recent.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables.clone());
 
         tables.retain(Table::is_in_use);
@@ -121,13 +130,18 @@ impl Tables {
         Ok(all)
     }
 
-    /// The warnings of every table, each once.
+    /// The warnings of the tables that are in use, each once. It waits for no unused table.
     ///
     /// # Errors
     /// The error of the outbox's own table.
     pub async fn warnings(&self) -> Result<Vec<String>, Error> {
         let mut warnings = self.outbox.warnings().await?;
-        for table in self.recent().await.unwrap_or_default().iter().skip(1) {
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let tables = match recent {
+            Some(tables) => tables,
+            None => self.all().await.unwrap_or_default(),
+        };
+        for table in tables.iter().skip(1).filter(|table| table.is_in_use()) {
             for warning in table.admin.warnings().await.unwrap_or_default() {
                 if !warnings.contains(&warning) {
                     warnings.push(warning);
@@ -141,17 +155,32 @@ impl Tables {
     pub(crate) async fn restore_markers(&self) -> Result<(), Error> {
         let existing = self.existing().await?;
         let Some(outbox) = self.branching().filter(|_| !existing.is_empty()) else { return Ok(()) };
-        let unmarked = &existing - &self.marked().await?;
-        let tables = inspect(self.open(&BTreeSet::new(), &unmarked)?).await?;
-        for name in tables.iter().filter(|table| table.is_in_use()).filter_map(Table::destination) {
-            // A branch that the outbox has never heard of is left from an earlier outbox of the same name.
-            let known = outbox.stats(Some(0)).await?.destinations;
-            if known.iter().any(|it| recorded_destination(&it.name) == name) {
-                tracing::warn!("the branch of {name} is in use, but its record was cleared; restoring it");
-                record(outbox, name, &marker(name), true).await?;
+        let known = outbox.stats(Some(0)).await?.destinations;
+        let find = |entry: String| known.iter().find(|it| it.name == entry);
+        for name in &existing {
+            let is_marked = find(marker(name)).is_some_and(|it| it.paused_for.is_some());
+            let is_removed = find(Milestone::Removed.entry(name)).is_some()
+                && find(Milestone::Reused.entry(name)).is_none();
+            match (is_marked, is_removed) {
+                (true, true) => record(outbox, name, &Milestone::Reused.entry(name), false).await?,
+                (false, false) => restore_marker(outbox, name).await?,
+                _ => {}
             }
         }
         Ok(())
+    }
+
+    async fn inspect(&self, tables: Vec<Table>) -> Vec<Table> {
+        let mut readable = Vec::new();
+        let mut omissions = Vec::new();
+        for mut table in tables {
+            match table.inspect().await {
+                Ok(()) => readable.push(table),
+                Err(error) => omissions.extend(omission(&error)),
+            }
+        }
+        *self.omissions.lock().unwrap_or_else(PoisonError::into_inner) = omissions;
+        readable
     }
 
     /// The destinations whose branch relays use.
@@ -184,12 +213,28 @@ impl Tables {
     }
 }
 
-async fn inspect(tables: Vec<Table>) -> Result<Vec<Table>, Error> {
-    let mut readable = Vec::new();
-    for table in tables {
-        readable.extend(table.inspected().await?);
+/// The warning about a branch that cannot be read. Other errors mean that it is incomplete, or is a user's own table.
+fn omission(error: &Error) -> Option<String> {
+    let may_hold_messages =
+        matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Unavailable | ErrorKind::Conflict);
+    may_hold_messages.then(|| format!("leaving out any messages in {error}"))
+}
+
+async fn restore_marker(outbox: &dyn Branching, destination: &str) -> Result<(), Error> {
+    let mut table = Table::of_branch(outbox.branch(destination)?, false);
+    if let Err(error) = table.inspect().await {
+        if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict) {
+            return Err(error);
+        }
+        if let Some(warning) = omission(&error) {
+            tracing::warn!("{warning}");
+        }
     }
-    Ok(readable)
+    if table.is_in_use() {
+        tracing::warn!("the branch of {destination} is in use, but its record was cleared; restoring it");
+        record(outbox, destination, &marker(destination), true).await?;
+    }
+    Ok(())
 }
 
 /// Registers a destination and a pseudo-destination that describes it.

@@ -14,6 +14,7 @@ use crate::{Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;
 const SAMPLE_SIZE: usize = 10;
+const UNUSED: &str = "it is not in use; first start a relay whose routes need it";
 
 /// A message that was named by its id but is not part of a plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +68,15 @@ impl Plan {
             repair.filter.covers(table.destination())
                 && (table.is_in_use() || repair.action != Action::Replay)
         });
+        if let Some(name) = others
+            .iter()
+            .filter_map(Table::destination)
+            .find(|name| repair.filter.destination.as_deref() == Some(name))
+        {
+            return Err(Error::invalid_input(format!(
+                "the branch of {name} cannot be replayed, because {UNUSED}"
+            )));
+        }
         let mut plan = Self::select(included, limits, repair, progress).await?;
 
         let filter = Filter { destination: None, ..repair.filter.clone() };
@@ -226,7 +236,7 @@ impl Plan {
         }
         warnings.extend(self.omitted.iter().map(|table| match table.destination() {
             None => "matching messages that are in no branch are left out, because they belong to no single destination".to_owned(),
-            Some(name) => format!("matching messages in the branch of {name} are left out, because it is not in use"),
+            Some(name) => format!("matching messages in the branch of {name} are left out, because {UNUSED}"),
         }));
         let fans_out = self.tables.iter().skip(1).any(Table::is_in_use);
         let in_outbox = self.segments.iter().filter(|(index, _)| self.tables[*index].destination().is_none());

@@ -220,7 +220,12 @@ impl Admin for Branches {
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
-        Ok([self.tables().warnings().await?, self.stranded().await.unwrap_or_default()].concat())
+        Ok([
+            self.tables().warnings().await?,
+            self.stranded().await.unwrap_or_default(),
+            self.tables().omissions(),
+        ]
+        .concat())
     }
 
     /// Scans only the outbox.

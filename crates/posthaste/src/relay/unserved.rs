@@ -1,5 +1,6 @@
 //! Retention in the branches that no relay serves, as after a destination has left the routes.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +16,10 @@ pub(super) async fn expire_copies(outbox: &dyn Store, parts: &[Arc<Shared>]) -> 
     let settings = &parts[0].config.settings;
     if let (Some(support), Retain::For(_)) = (outbox.fan_out(), settings.retain) {
         let tables = Arc::new(Tables::new(support.store()));
+        let mut logged = BTreeSet::new();
         loop {
             tokio::time::sleep(settings.upkeep_every).await;
-            match pass(tables.clone(), parts).await {
+            match pass(tables.clone(), parts, &mut logged).await {
                 // The parts are built again before another branch is filled.
                 Ok(0) => break,
                 Ok(_) => {}
@@ -28,8 +30,12 @@ pub(super) async fn expire_copies(outbox: &dyn Store, parts: &[Arc<Shared>]) -> 
     std::future::pending().await
 }
 
-/// Returns the number of branches that this relay does not serve.
-async fn pass(tables: Arc<Tables>, parts: &[Arc<Shared>]) -> Result<usize, Error> {
+/// Returns the number of branches that this relay does not serve. `logged` has the errors that are not repeated.
+async fn pass(
+    tables: Arc<Tables>,
+    parts: &[Arc<Shared>],
+    logged: &mut BTreeSet<String>,
+) -> Result<usize, Error> {
     let tables = store_call(async move { tables.all().await }).await?;
     let is_served = |name: &str| parts.iter().any(|part| part.branch_name() == Some(name));
     let others: Vec<_> =
@@ -41,7 +47,12 @@ async fn pass(tables: Arc<Tables>, parts: &[Arc<Shared>]) -> Result<usize, Error
             Ok(stats) if has_relay(&stats) => {}
             // The lease expires at once, so that it never delays a relay that starts to serve the branch.
             Ok(_) => clean(&parts[0], &branch.store, RelayId::random(), Duration::ZERO).await,
-            Err(error) => tracing::warn!("cannot delete expired messages from {}", branch.explain(&error)),
+            Err(error) => {
+                let text = branch.explain(&error).to_string();
+                if logged.insert(text.clone()) {
+                    tracing::warn!("cannot delete expired messages from {text}");
+                }
+            }
         }
     }
     Ok(others.len())

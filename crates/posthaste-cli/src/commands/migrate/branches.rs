@@ -104,6 +104,8 @@ impl Wanted {
                         "its tables keep the published messages until they expire; `{command}` prints the SQL that drops them"
                     ),
                 );
+            } else {
+                diagnostic("warning", &format!("the destination {name} has no branch in use"));
             }
         }
         let mut printed = BTreeSet::new();

@@ -26,19 +26,26 @@ fn hold_back(pair: &Pair, other: &str) {
 }
 
 pub(super) fn copies_are_found_however_the_pauses_were_cleared(pair: &Pair) {
-    hold_back(pair, "audit-log");
+    hold_back(pair, "Audit_to_log");
     for clear in ["UPDATE outbox_destination SET paused_at = NULL", "DELETE FROM outbox_destination"] {
         sql(pair, clear);
         let status = pair.fixture.status();
         assert_eq!((&status["ready"], &status["published"]), (&json!(20), &json!(20)), "{clear}");
-        assert_eq!(pair.fixture.list(&["--destination", "audit-log"]).len(), 20);
-        pair.fixture.run(&["migrate", "--remove-branch", "audit-log"]).failed_with(2, &["pending or dead"]);
+        assert_eq!(pair.fixture.list(&["--destination", "Audit_to_log"]).len(), 20);
+        pair.fixture
+            .run(&["migrate", "--remove-branch", "Audit_to_log"])
+            .failed_with(2, &["pending or dead"]);
     }
-    pair.ok("relay --drain");
-    check_numbered(&pair.received("audit-log"), 20);
+    pair.fixture.ok(&["relay", "--drain", "--to", &pair.receiver.url("/log"), "--to-name", "Audit_to_log"]);
+    check_numbered(&pair.received("log"), 20);
 }
 
 pub(super) fn a_relay_without_routes_does_not_overtake_a_branch_whose_marker_is_gone(pair: &Pair) {
+    // An earlier removal must not make the branch look unused.
+    pair.route(&["a", "Billing"], "");
+    pair.ok("migrate");
+    pair.ok("relay --drain");
+    pair.fixture.ok(&["migrate", "--remove-branch", "Billing"]);
     hold_back(pair, "Billing");
     sql(pair, "DELETE FROM outbox_destination WHERE paused_at IS NOT NULL");
     pair.fixture.enqueue(&numbered_lines(40, 4).lines().skip(20).collect::<Vec<_>>().join("\n"));
@@ -53,7 +60,7 @@ pub(super) fn an_index_reaches_branches_that_no_relay_has_used(pair: &Pair) {
         fixture.run(&["migrate", "--check", "--add", "aggregate-index", "--table", &table]).code == 0
     };
     fixture.ok(&["migrate", "--add-branch", "Present"]);
-    fixture.ok(&["migrate", "--add", "aggregate-index"]);
+    assert!(fixture.ok(&["migrate", "--add", "aggregate-index"]).contains("to the branch of Present"));
     assert!(has_index("Present"));
 
     // A migration tool creates this one.
@@ -114,6 +121,7 @@ fn a_removed_branch_is_cleaned_but_not_replayed() {
         replay.stdout.contains("0 messages") && replay.stderr.contains("of a are left out"),
         "{replay:?}"
     );
+    pair.fixture.run(&["replay", "--destination", "a"]).failed_with(2, &["not in use", "start a relay"]);
     let cleanup = pair.fixture.ok(&["cleanup", "--once", "--retention", "1ms", "--json"]);
     let expected = json!({ "deleted": 20, "dead": 0, "locked": 0, "limit_reached": false, "postponed": false, "error": null });
     assert_eq!(json_lines(&cleanup), [expected]);
@@ -194,4 +202,44 @@ fn the_cleanup_of_the_mysql_store_covers_the_branches() {
             assert_eq!(store.clean_up(&cleanup).await.unwrap().processed, expected);
         }
     });
+}
+
+#[test]
+fn a_lock_on_a_removed_branch_stops_neither_a_relay_nor_status_on_postgres() {
+    let pair = &Pair::new(Fixture::on_postgres().unwrap());
+    pair.ok("migrate");
+    pair.ok("relay --drain");
+    pair.fixture.ok(&["migrate", "--remove-branch", "a,b"]);
+    let _lock = pair.fixture.schema().hold("LOCK {}.outbox_to_a__branch");
+    pair.fixture.enqueue(&numbered_lines(4, 2));
+    pair.fixture.ok(&["relay", "--drain", "--to", &pair.receiver.url("/a")]);
+    assert_eq!(pair.fixture.status()["published"], 4);
+}
+
+#[test]
+fn commands_warn_of_an_unmarked_branch_that_their_role_cannot_read_on_postgres_and_mysql() {
+    for fixture in [Fixture::on_postgres().unwrap(), Fixture::on_mysql(Kind::MySql)] {
+        let pair = &Pair::new(fixture);
+        let fixture = &pair.fixture;
+        let is_mysql = fixture.url().starts_with("mysql");
+        let name = if is_mysql { &fixture.mysql().name } else { &fixture.schema().name };
+        let grants_without_branches =
+            fixture.ok(&["migrate", "--print", "--grant", &format!("relay={name}")]);
+        hold_back(pair, "b");
+        let url = if is_mysql { fixture.mysql().user("SELECT") } else { fixture.schema().role() };
+        sql(pair, &grants_without_branches);
+        sql(pair, "UPDATE outbox_destination SET paused_at = NULL");
+
+        for line in [
+            "status",
+            "list",
+            "purge --older-than 1d",
+            "cancel --all",
+            "cleanup --once --retention 1d",
+            "relay --drain --to null",
+        ] {
+            let result = run_at(&url, &line.split(' ').collect::<Vec<_>>());
+            assert!(result.code == 0 && result.stderr.contains("the branch of b"), "{line}: {result:?}");
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Pausing and resuming destinations.
 
 use posthaste::Error;
+use posthaste::dialect::SqliteTable;
 use posthaste::internal::ops::check_destination;
 use rusqlite::params;
 
@@ -9,11 +10,10 @@ use crate::table::{Table, statements};
 
 statements! { names, set_paused }
 
-/// Every registered name.
-pub(crate) fn names(table: &Table, session: &mut Session) -> Result<Vec<String>, Error> {
-    table.read(session, "listing the destinations", |tx| {
-        tx.all(&Sql::new(table.name()).names, [], |row| row.get(0))
-    })
+/// The names in the table of destinations that belongs to the table `owner`.
+pub(crate) fn names(table: &Table, session: &mut Session, owner: &str) -> Result<Vec<String>, Error> {
+    let sql = Sql::new(&SqliteTable::new(owner)?).names;
+    table.read(session, "listing the destinations", |tx| tx.all(&sql, [], |row| row.get(0)))
 }
 
 /// Pauses or resumes a destination. Returns `false` if it was already in that state.
