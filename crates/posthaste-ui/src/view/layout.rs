@@ -76,7 +76,7 @@ impl Page {
             home: cx.url(if settings.outbox.is_some() { "../../outboxes" } else { "overview" }),
             search: search(cx),
             sections: sections(cx, self.section),
-            banners: html! { (failures(cx)) (months_warnings(cx)) },
+            banners: html! { (failures(cx)) (warnings(cx)) },
         };
         self.respond_in(&frame)
     }
@@ -143,9 +143,10 @@ fn failures(cx: &Context) -> Markup {
     }
 }
 
-fn months_warnings(cx: &Context) -> Markup {
+fn warnings(cx: &Context) -> Markup {
     let times = ["since", "until"].into_iter().filter_map(|name| cx.query.get(name));
-    let warnings = times.filter(|text| parse_time(text, cx.now).is_ok()).filter_map(months_warning);
+    let months = times.filter(|text| parse_time(text, cx.now).is_ok()).filter_map(months_warning);
+    let warnings = months.chain(cx.app.sampler.tables.omissions());
     html! { @for warning in warnings { (notice(Tone::Warn, format!("Note: {warning}."))) } }
 }
 

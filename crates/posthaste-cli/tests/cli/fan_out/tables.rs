@@ -9,7 +9,8 @@ use serde_json::json;
 use super::Pair;
 use crate::mysql_server::Kind;
 use crate::sql::sql_at;
-use crate::support::{Fixture, check_numbered, json_lines, numbered_lines, run_at};
+use crate::support::{Fixture, check_numbered, json_lines, numbered_lines, run_at, until};
+use crate::ui::Ui;
 
 fn sql(pair: &Pair, sql: &str) {
     sql_at(&pair.fixture.url(), sql);
@@ -241,5 +242,7 @@ fn commands_warn_of_an_unmarked_branch_that_their_role_cannot_read_on_postgres_a
             let result = run_at(&url, &line.split(' ').collect::<Vec<_>>());
             assert!(result.code == 0 && result.stderr.contains("the branch of b"), "{line}: {result:?}");
         }
+        let ui = Ui::new(fixture.start(&["ui", "--listen", "0", "--database-url", &url]));
+        until("the dashboard warns", || ui.send("GET /", "").contains("any messages in the branch of b"));
     }
 }

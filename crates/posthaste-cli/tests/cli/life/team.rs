@@ -224,7 +224,8 @@ impl Team {
             }
             *received.entry((destination, message.to_owned())).or_insert(0) += 1;
         }
-        assert_eq!(Vec::from_iter(received.keys()), Vec::from_iter(self.ledger.received.keys()), "{outbox}");
+        let expected: Vec<_> = self.ledger.received.keys().collect();
+        assert_eq!(received.keys().collect::<Vec<_>>(), expected, "{outbox}");
         for (delivery, count) in &self.ledger.received {
             assert!(received[delivery] >= *count, "{delivery:?} was not repeated");
         }
