@@ -87,12 +87,17 @@ pub struct ExpiredCopies {
 }
 
 impl ExpiredCopies {
-    /// Logs the error, for a caller whose own work has succeeded.
-    pub fn logged(self) -> CleanerReport {
-        if let Some(error) = self.error {
-            tracing::warn!(%error, "cannot delete expired copies");
+    /// Logs a lasting error, such as a missing privilege, for a caller whose own work has succeeded.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`], so that the caller tries again.
+    pub fn logged(self) -> Result<CleanerReport, Error> {
+        match self.error {
+            Some(error) if error.kind() == ErrorKind::Unavailable => return Err(error),
+            Some(error) => tracing::warn!(%error, "cannot delete expired copies"),
+            None => {}
         }
-        self.report
+        Ok(self.report)
     }
 }
 

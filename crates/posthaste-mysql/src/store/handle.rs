@@ -212,7 +212,7 @@ impl MySqlStore {
             let cleaner = Cleaner::new(Arc::new(self.clone()), cleanup.retention)
                 .include_dead(cleanup.include_dead)
                 .limit(cleanup.effective_limit().saturating_sub(deleted));
-            let copies = cleaner.expire_copies(&AtomicBool::new(false)).await.logged();
+            let copies = cleaner.expire_copies(&AtomicBool::new(false)).await.logged()?;
             report.processed += copies.processed;
             report.dead += copies.dead;
         }
@@ -256,7 +256,7 @@ impl MySqlStore {
     /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
         let (report, copies) = self.maintain_tables(plan).await?;
-        copies.logged();
+        copies.logged()?;
         Ok(report)
     }
 

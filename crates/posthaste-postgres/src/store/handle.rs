@@ -219,7 +219,7 @@ impl PostgresStore {
     /// Concurrent runs wait for each other, up to the migration timeout. A partition is dropped only if all of its
     /// messages are processed (or dead, if the plan includes dead letters).
     ///
-    /// Branches have no partitions, so it deletes their expired messages. A failure there is only logged.
+    /// Branches have no partitions, so it deletes their expired messages. A missing privilege there is only logged.
     ///
     /// # Errors
     /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if the outbox is not partitioned, or a database error.
@@ -236,7 +236,7 @@ impl PostgresStore {
         stopping: &AtomicBool,
     ) -> Result<PartitionReport, Error> {
         let (report, copies) = self.maintain_tables(plan, stopping).await?;
-        copies.logged();
+        copies.logged()?;
         Ok(report)
     }
 
