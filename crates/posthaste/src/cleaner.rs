@@ -74,6 +74,8 @@ pub struct CleanerReport {
     pub locked: u64,
     /// Whether the pass ended early because another cleaner held the [lock](Cleaner::lock_name).
     pub yielded: bool,
+    /// Whether the [limit](Cleaner::limit) left expired messages. Only the SQL stores report it.
+    pub has_more: bool,
 }
 
 /// The result of [`Cleaner::expire_copies`].
@@ -198,6 +200,9 @@ impl Cleaner {
         self.run_observed(stop, |report, error| {
             tracing::debug!(?report, "retention cleanup ended");
             warn_about_locked_rows(usize::try_from(report.locked).unwrap_or(usize::MAX), 0, 0);
+            if report.has_more {
+                tracing::warn!("retention cleanup reached its limit, and expired messages remain");
+            }
             if let Some(error) = error {
                 tracing::warn!(%error, "retention cleanup failed; it will be repeated");
             }
@@ -323,7 +328,12 @@ impl Cleaner {
         loop {
             let deleted = usize::try_from(report.processed + report.dead).unwrap_or(usize::MAX);
             expiry.limit = settings.limit.saturating_sub(deleted).min(settings.batch_size);
-            if expiry.limit == 0 || report.yielded || stopping.load(Ordering::Relaxed) {
+            if report.has_more || report.yielded || stopping.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            if expiry.limit == 0 {
+                expiry.is_probe = true;
+                report.has_more = table.purge_expired(&expiry).await?.is_some_and(|probe| probe.has_more);
                 return Ok(());
             }
             let Some(batch) = table.purge_expired(&expiry).await? else {
@@ -332,7 +342,7 @@ impl Cleaner {
             };
             report.processed += batch.purged.processed;
             report.dead += batch.purged.dead;
-            // Each batch starts at the oldest row, so it meets the locked rows of earlier batches again.
+            // The count of each batch includes the rows that earlier batches skipped.
             report.locked = report.locked.max(locked_before + batch.locked);
             if batch.purged.processed + batch.purged.dead < expiry.limit as u64 {
                 return Ok(());

@@ -23,6 +23,9 @@ pub trait Diagnose: Send + Sync + 'static {
 pub struct DiagnoseOptions {
     /// Transactions that have been open for longer cause a warning. Default: 1 minute.
     pub max_transaction_age: Duration,
+    /// How long processed messages should stay, or [`Duration::MAX`] for any time. Default: what the running relays report,
+    /// or else seven days.
+    pub retention: Option<Duration>,
     /// Whether the server and the relays were checked already, with another table of the same outbox.
     #[doc(hidden)]
     pub is_further_table: bool,
@@ -30,7 +33,7 @@ pub struct DiagnoseOptions {
 
 impl Default for DiagnoseOptions {
     fn default() -> Self {
-        Self { max_transaction_age: Duration::from_mins(1), is_further_table: false }
+        Self { max_transaction_age: Duration::from_mins(1), retention: None, is_further_table: false }
     }
 }
 

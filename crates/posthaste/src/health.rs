@@ -15,6 +15,8 @@ pub struct RelayReport {
     pub destinations: Vec<DestinationReport>,
     /// Messages whose row the database refuses to update, oldest first, at most [`Self::MAX_LISTED`].
     pub unsettled: Vec<UnsettledMessage>,
+    /// When its cleanup deletes processed messages, which is [`Duration::MAX`] for never. `None` if it does not say.
+    pub(crate) retention: Option<Duration>,
 }
 
 /// One destination, as one relay sees it.
@@ -165,7 +167,7 @@ mod tests {
 
     fn report(reach: Reach) -> RelayReport {
         let destination = DestinationReport { name: "a".to_owned(), reach, ..DestinationReport::default() };
-        RelayReport { destinations: vec![destination], unsettled: Vec::new() }
+        RelayReport { destinations: vec![destination], ..RelayReport::default() }
     }
 
     #[test]

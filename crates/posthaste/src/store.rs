@@ -354,6 +354,6 @@ pub struct UpkeepReport {
     pub keys_purged: usize,
     /// Inbox entries deleted.
     pub inbox_purged: usize,
-    /// Whether the limit was reached, so that there may be more to do.
+    /// Whether there may be more to do, because the limit was reached or rows remain to be examined.
     pub more: bool,
 }

@@ -11,7 +11,7 @@ use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
 use crate::database::{Extras, Target};
 use crate::durations;
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::messages;
@@ -50,8 +50,8 @@ SIGTERM or Ctrl-C, unless --once is given. It never deletes pending messages, or
 park their key. On MySQL it needs only SELECT and DELETE on the table. For a partitioned outbox, use \
 `posthaste partitions`.
 
-With --json, each line has: deleted, dead (how many of those), locked, limit_reached, postponed (another instance was \
-running) and error. With many outboxes it also has outbox. A run that cannot start has no counts.
+With --json, each line has: deleted, dead (how many of those), locked, limit_reached, expired_remain, postponed \
+(another instance was running) and error. With many outboxes it also has outbox. A run that cannot start has no counts.
 
 Examples:
   posthaste cleanup --retention 168h
@@ -98,7 +98,7 @@ async fn cleaner(target: &Target, args: &Args) -> Result<Cleaner, Failure> {
 /// Runs one pass. Returns whether no other instance was in the way.
 async fn clean(target: &Target, args: &Args, stopped: &Stopped, pass: &mut Pass) -> Result<bool, Failure> {
     let is_once = args.schedule.once;
-    let (CleanerReport { processed, dead, locked, yielded, .. }, error) =
+    let (CleanerReport { processed, dead, locked, yielded, has_more, .. }, error) =
         cleaner(target, args).await?.run_pass(async { *stopped.wait().await }).await?;
 
     let deleted = processed + dead;
@@ -107,6 +107,7 @@ async fn clean(target: &Target, args: &Args, stopped: &Stopped, pass: &mut Pass)
         "dead": dead,
         "locked": locked,
         "limit_reached": deleted >= args.limit() as u64,
+        "expired_remain": has_more,
         "postponed": yielded,
     });
     if deleted > 0 || (is_once && error.is_none() && !yielded) {
@@ -114,6 +115,12 @@ async fn clean(target: &Target, args: &Args, stopped: &Stopped, pass: &mut Pass)
     }
     if locked > 0 {
         pass.lines.push(skipped_as_locked(locked));
+    }
+    if has_more {
+        warn(&format!(
+            "the limit of {} was reached, and expired messages remain; raise --limit, or run the cleanup more often",
+            args.limit()
+        ));
     }
     match error {
         Some(error) => Err(error.into()),

@@ -94,6 +94,8 @@ async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Co
     let target = &outbox.target;
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
+    options.retention =
+        args.settings.explicit_retain().map(|it| it.cleanup_period().unwrap_or(Duration::MAX));
     match target.open_unchecked() {
         Ok(database) => {
             let mut findings = database.diagnostics.diagnose(&options).await;

@@ -18,7 +18,7 @@ use super::sources::{Source, SourcedValue, Sources};
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
-const SIGNIFICANT_WHEN_SET: [&str; 3] = ["to", "max_attempts", "settle_linger"];
+const SIGNIFICANT_WHEN_SET: [&str; 4] = ["to", "max_attempts", "settle_linger", "retain"];
 
 /// The result of merging the file, the environment and the command line.
 #[derive(Debug)]

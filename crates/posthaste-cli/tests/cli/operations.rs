@@ -6,6 +6,7 @@ mod doctor_mysql;
 mod doctor_postgres;
 mod explain;
 mod repair;
+mod retention;
 mod search;
 
 use serde_json::Value;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use posthaste::internal::maintenance::Deleted;
+use posthaste::internal::sweep::{Deleted, Sweeper};
 use posthaste::{Error, ErrorKind};
 
 use crate::error::Failure;
 use crate::maintenance::lock::{check_lock_name, release_lock, take_lock};
-use crate::maintenance::retention::{DEAD, Deleter, PROCESSED};
 use crate::table::Table;
 
 /// The default maximum number of messages to delete per pass.
@@ -82,7 +81,8 @@ pub struct CleanupReport {
 /// Runs one pass. Also returns the number of locked rows that it skipped. `only_dead` omits the processed messages.
 pub(crate) async fn run(
     table: &Table,
-    deleter: &Deleter,
+    processed_rows: &Sweeper,
+    dead_rows: &Sweeper,
     cleanup: &Cleanup,
     only_dead: bool,
 ) -> Result<(CleanupReport, usize), Error> {
@@ -101,10 +101,10 @@ pub(crate) async fn run(
     if is_locked {
         let limit = cleanup.effective_limit();
         if !only_dead {
-            processed = deleter.purge_all(PROCESSED, cleanup.retention, limit).await?;
+            processed = processed_rows.purge(cleanup.retention, limit).await?;
         }
         if cleanup.include_dead {
-            dead = deleter.purge_all(DEAD, cleanup.retention, limit - processed.rows).await?;
+            dead = dead_rows.purge(cleanup.retention, limit - processed.rows).await?;
         }
     }
     release_lock(session, &name).await;

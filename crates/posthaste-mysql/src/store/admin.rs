@@ -87,13 +87,23 @@ impl Admin for MySqlStore {
 
     async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
         let Purge { older_than: retention, include_dead, limit } = expiry.to_purge()?;
+        if expiry.is_probe {
+            let rows = if expiry.dead { &self.0.dead_rows } else { &self.0.maintenance.processed };
+            return Ok(Some(PurgeReport::of_probe(rows.has_expired(retention).await?)));
+        }
         // A `Cleanup` reads a limit of zero as the default.
         if limit == 0 {
             return Ok(Some(PurgeReport::default()));
         }
         let cleanup = Cleanup { retention, limit, include_dead, lock_name: expiry.lock_name.clone() };
-        let (report, locked) =
-            cleanup::run(&self.0.table, &self.0.maintenance.retention, &cleanup, expiry.dead).await?;
+        let (report, locked) = cleanup::run(
+            &self.0.table,
+            &self.0.maintenance.processed,
+            &self.0.dead_rows,
+            &cleanup,
+            expiry.dead,
+        )
+        .await?;
         let purged = Purged { processed: report.processed, dead: report.dead };
         Ok(report.ours.then(|| PurgeReport::new(purged, locked as u64)))
     }
@@ -144,6 +154,7 @@ impl Diagnose for MySqlStore {
     async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
         let Jobs { table, catalog, warnings, .. } = &*self.0;
         let max_payload_bytes = self.0.options.rules.max_payload_bytes;
-        Diagnostics { table, catalog, warnings, max_payload_bytes }.run(self, options).await
+        let processed = &self.0.maintenance.processed;
+        Diagnostics { table, catalog, warnings, processed, max_payload_bytes }.run(self, options).await
     }
 }

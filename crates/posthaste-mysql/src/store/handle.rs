@@ -205,7 +205,8 @@ impl MySqlStore {
     /// Completed deletions are not rolled back.
     pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
         let (mut report, locked) =
-            cleanup::run(&self.0.table, &self.0.maintenance.retention, cleanup, false).await?;
+            cleanup::run(&self.0.table, &self.0.maintenance.processed, &self.0.dead_rows, cleanup, false)
+                .await?;
         warn_about_locked_rows(locked, 0, 0);
         if report.ours {
             let deleted = usize::try_from(report.processed + report.dead).unwrap_or(usize::MAX);

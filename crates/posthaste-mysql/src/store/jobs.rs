@@ -5,10 +5,11 @@ use std::sync::Arc;
 use posthaste::dialect::MySqlTable;
 use posthaste::fan_out::OpenBranches;
 use posthaste::internal::maintenance::Maintenance;
+use posthaste::internal::sweep::Sweeper;
 use posthaste::{Error, Inbox, Outbox, Waker};
 
 use crate::lease::Leaser;
-use crate::maintenance::{Deleter, Warnings};
+use crate::maintenance::{Deleter, Settled, Warnings};
 use crate::ops::repair::Repairer;
 use crate::options::MySqlOptions;
 use crate::pool::MySqlPool;
@@ -32,6 +33,7 @@ pub(super) struct Jobs {
     pub(super) reader: Reader,
     pub(super) settler: Settler,
     pub(super) maintenance: Maintenance<Deleter>,
+    pub(super) dead_rows: Sweeper,
     pub(super) warnings: Arc<Warnings>,
     pub(super) repairer: Repairer,
     /// Keeps the pool available to further stores.
@@ -57,7 +59,8 @@ impl Jobs {
         Ok(Self {
             reader: Reader::new(&table, &order, &large_json, leaser.may_share_lanes()),
             settler: Settler::new(&table),
-            maintenance: Maintenance::new(Deleter::new(&table, &warnings)),
+            maintenance: Maintenance::new(Deleter::new(&table, &warnings), Settled::processed(&table)),
+            dead_rows: Sweeper::new(Settled::dead(&table)),
             repairer: Repairer::new(&table, &waker),
             schema: Schema::new(&table, options.clone(), &catalog, &lane_rows, &order),
             table,

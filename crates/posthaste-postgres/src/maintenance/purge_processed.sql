@@ -1,16 +1,16 @@
--- Examines up to $3 rows after the id $1 in primary key order, and deletes up to $4 that were processed more than $2
--- microseconds ago. Locked rows are skipped and do not use up the limit. They are counted unless the limit was reached.
-WITH examined AS MATERIALIZED (
-    SELECT id, status, processed_at FROM {outbox} WHERE id > $1 ORDER BY id LIMIT $3
-), expired AS MATERIALIZED (
-    SELECT id FROM examined WHERE status = 1 AND processed_at < now() - $2 * interval '1 microsecond' ORDER BY id
-), old AS MATERIALIZED (
-    SELECT t.id FROM expired e CROSS JOIN LATERAL (
-        SELECT id FROM {outbox} WHERE id = ANY (ARRAY[e.id]) AND status = 1 FOR UPDATE SKIP LOCKED
-    ) t LIMIT $4
+-- Deletes those of the rows $1 that were processed more than $2 microseconds ago, and skips locked ones. Each row is
+-- looked up by its primary key, whatever the statistics are.
+WITH unlocked AS MATERIALIZED (
+    SELECT t.id, t.is_expired FROM unnest($1) e (id) CROSS JOIN LATERAL (
+        SELECT id, status = 1 AND processed_at < now() - $2 * interval '1 microsecond' AS is_expired
+        FROM {outbox} WHERE id = ANY (ARRAY[e.id]) AND status = 1 FOR UPDATE SKIP LOCKED
+    ) t
 ), deleted AS (
-    DELETE FROM {outbox} t USING old WHERE t.id = ANY (ARRAY[old.id]) RETURNING 1
+    DELETE FROM {outbox} t USING unlocked u WHERE t.id = ANY (ARRAY[u.id]) AND u.is_expired RETURNING 1
 )
-SELECT count(*) AS deleted, CASE WHEN count(*) < $4 THEN (SELECT count(*) FROM expired) - count(*) ELSE 0 END AS locked,
-       (SELECT count(*) FROM examined) AS examined, (SELECT id FROM examined ORDER BY id DESC LIMIT 1) AS last
+-- A row that is missing from the result was locked only if it is still there.
+SELECT count(*) AS deleted, CASE WHEN count(*) < cardinality($1) THEN (
+    SELECT count(*) FROM {outbox}
+    WHERE id = ANY ($1) AND status = 1 AND processed_at < now() - $2 * interval '1 microsecond'
+) ELSE 0 END AS expired
 FROM deleted

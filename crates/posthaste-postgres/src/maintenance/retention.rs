@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use posthaste::internal::maintenance::{Deleted, Retention};
 use posthaste::{Error, RelayId};
 use tokio_postgres::types::Type;
-use uuid::Uuid;
 
 use super::warnings::Warnings;
 use crate::connection::{Params, Purpose};
@@ -15,13 +14,10 @@ use crate::table::value::{self, count, micros};
 use crate::table::{Table, statements};
 use crate::wake::IdleFlag;
 
-statements! { acquire_lease, purge_processed, purge_keys, purge_inbox, purge_relays }
+statements! { acquire_lease, purge_keys, purge_inbox, purge_relays }
 
 const OPERATION: &str = "running maintenance";
-const PURGING: &str = "purging";
-/// The number of rows to examine for each one that may be deleted.
-const EXAMINED_PER_DELETED: usize = 10;
-const MIN_EXAMINED: usize = 1_000;
+pub(super) const PURGING: &str = "purging";
 
 pub(crate) struct Deleter {
     table: Arc<Table>,
@@ -47,25 +43,6 @@ impl Retention for Deleter {
     async fn acquire_lease(&self, relay: RelayId, duration: Duration) -> Result<bool, Error> {
         let params: Params<'_> = &[(&relay.0, Type::UUID), (&micros(duration), Type::INT8)];
         Ok(!self.table.query(Purpose::Other, OPERATION, &self.sql.acquire_lease, params).await?.is_empty())
-    }
-
-    async fn purge_range(
-        &self,
-        after: Uuid,
-        older_than: Duration,
-        limit: usize,
-    ) -> Result<(Deleted, Option<Uuid>), Error> {
-        let max_examined = limit.saturating_mul(EXAMINED_PER_DELETED).max(MIN_EXAMINED);
-        let params: Params<'_> = &[
-            (&after, Type::UUID),
-            (&micros(older_than), Type::INT8),
-            (&value::limit(max_examined), Type::INT8),
-            (&value::limit(limit), Type::INT8),
-        ];
-        let row = self.table.query_one(Purpose::Other, PURGING, &self.sql.purge_processed, params).await?;
-        let is_end = count(row.get("examined")) < max_examined;
-        let deleted = Deleted { rows: count(row.get("deleted")), locked: count(row.get("locked")) };
-        Ok((deleted, row.get::<_, Option<Uuid>>("last").filter(|_| !is_end)))
     }
 
     async fn purge_keys(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {

@@ -64,7 +64,9 @@ pub(super) async fn check_all(fixture: &Fixture, state: &str, relay: Uuid, after
     let (id, nil, no_ids) = (*MessageId::generate().as_uuid(), Uuid::nil(), None::<Vec<Uuid>>);
     let cases: &[(&str, Values<'_>, u64)] = &[
         ("begin_attempt", &[&relay, &1_i16, &1_i64, &id, &1_i64, &1_i32], 100),
-        ("purge_processed", &[&nil, &WEEK_MICROS, &10_000_i64, &1_000_i64], 30_000),
+        ("find_expired", &[&nil, &WEEK_MICROS, &10_000_i64], 30_000),
+        ("recent_ids", &[&WEEK_MICROS, &100_i64], 2_000),
+        ("purge_processed", &[&vec![id; 10], &WEEK_MICROS], FEW_PAGES),
         ("stats", &[&10_001_i64, &no_ids], 500_000),
         ("dead_page", &[&i64::MIN, &100_i64, &no_ids, &None::<i64>], 500),
         ("show", &[&nil], 10),

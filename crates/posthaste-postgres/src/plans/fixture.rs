@@ -79,6 +79,7 @@ impl Fixture {
             settle::Sql::new(&table).into_named(),
             wake::Sql::new(&table).into_named(),
             maintenance::Sql::new(&table).into_named(),
+            maintenance::ProcessedSql::new(&table).into_named(),
             dead_letters::Sql::new(&table).into_named(),
             destinations::Sql::new(&table).into_named(),
             inspect::Sql::new(&table).into_named(),

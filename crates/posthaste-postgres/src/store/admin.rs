@@ -90,11 +90,19 @@ impl Admin for PostgresStore {
     async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
         let Purge { older_than, limit, .. } = expiry.to_purge()?;
         let jobs = self.jobs().await?;
+        let age = dead_letters::Age { older_than, keep_parked: true };
+        if expiry.is_probe {
+            let has_more = if expiry.dead {
+                dead_letters::has_expired(&jobs.table, self.waker(), age).await?
+            } else {
+                jobs.maintenance.processed.has_expired(older_than).await?
+            };
+            return Ok(Some(PurgeReport::of_probe(has_more)));
+        }
         let deleted = if expiry.dead {
-            let age = dead_letters::Age { older_than, keep_parked: true };
             dead_letters::purge(&jobs.table, self.waker(), age, limit).await?
         } else {
-            jobs.maintenance.purge_all_processed(older_than, limit).await?
+            jobs.maintenance.processed.purge(older_than, limit).await?
         };
         let rows = deleted.rows as u64;
         let (processed, dead) = if expiry.dead { (0, rows) } else { (rows, 0) };
@@ -143,8 +151,11 @@ impl Admin for PostgresStore {
 impl Diagnose for PostgresStore {
     async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
         match self.jobs().await {
-            Ok(Jobs { table, row_security, sequence, notifier, warnings, .. }) => {
-                Diagnostics { table, row_security, sequence, notifier, warnings }.run(self, options).await
+            Ok(Jobs { table, row_security, sequence, notifier, warnings, maintenance, .. }) => {
+                let processed = &maintenance.processed;
+                Diagnostics { table, row_security, sequence, notifier, warnings, processed }
+                    .run(self, options)
+                    .await
             }
             Err(error) => vec![checks::failed("connection", &error)],
         }

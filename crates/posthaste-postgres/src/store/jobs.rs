@@ -6,7 +6,7 @@ use posthaste::Waker;
 use posthaste::internal::maintenance::Maintenance;
 
 use crate::lease::Leaser;
-use crate::maintenance::{Deleter, Warnings};
+use crate::maintenance::{Deleter, ProcessedRows, Warnings};
 use crate::options::PostgresOptions;
 use crate::read::Reader;
 use crate::schema::{MigrationLock, RowSecurity, Schema, Sequence};
@@ -54,7 +54,10 @@ impl Jobs {
                 listener,
                 waker.clone(),
             ),
-            maintenance: Maintenance::new(Deleter::new(table.clone(), idle_flag, warnings.clone())),
+            maintenance: Maintenance::new(
+                Deleter::new(table.clone(), idle_flag, warnings.clone()),
+                ProcessedRows::new(table.clone()),
+            ),
             table,
             lock,
             row_security,

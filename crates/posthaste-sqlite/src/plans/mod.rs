@@ -50,6 +50,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("settle/mark_dead", &[BY_SEQ]),
     ("settle/set_attempts", &[BY_SEQ]),
     ("maintenance/scan_range", &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"]),
+    ("maintenance/scan_dead", &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"]),
     ("table/delete_processed", &[BY_SEQ]),
     ("maintenance/delete_dead", &[BY_SEQ]),
     ("ops/dead_letters/redrive", &[BY_SEQ]),

@@ -67,12 +67,22 @@ impl Admin for SqliteStore {
 
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
-        self.connections().checkpointed(self.jobs.maintenance.purge(request, false)).await
+        let purge_dead = |limit| self.jobs.dead_rows.purge(request.older_than, limit);
+        Ok(self.connections().checkpointed(self.jobs.maintenance.purge(request, purge_dead)).await?.purged)
     }
 
     async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
-        let request = expiry.to_purge()?;
-        let purged = self.connections().checkpointed(self.jobs.maintenance.purge(&request, true)).await?;
+        let Purge { older_than, limit, .. } = expiry.to_purge()?;
+        let rows = if expiry.dead { &self.jobs.expiring_dead_rows } else { &self.jobs.maintenance.processed };
+        if expiry.is_probe {
+            return Ok(Some(PurgeReport::of_probe(rows.has_expired(older_than).await?)));
+        }
+        let deleted = self.connections().checkpointed(rows.purge(older_than, limit)).await?.rows as u64;
+        let purged = if expiry.dead {
+            Purged { processed: 0, dead: deleted }
+        } else {
+            Purged { processed: deleted, dead: 0 }
+        };
         Ok(Some(PurgeReport::new(purged, 0)))
     }
 
@@ -123,6 +133,6 @@ impl Admin for SqliteStore {
 #[async_trait]
 impl Diagnose for SqliteStore {
     async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
-        diagnostics::run(&self.jobs.table, self, options).await
+        diagnostics::run(&self.jobs.table, &self.jobs.maintenance.processed, self, options).await
     }
 }

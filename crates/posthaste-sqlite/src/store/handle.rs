@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use posthaste::dialect::SqliteTable;
 use posthaste::fan_out::OpenBranches;
+use posthaste::internal::maintenance::Retention;
 use posthaste::{Error, Inbox, Outbox, Waker};
 
 use super::jobs::Jobs;
@@ -91,7 +92,7 @@ impl SqliteStore {
     /// # Cancel safety
     /// The deletion is atomic.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
-        self.run(move |jobs, session| jobs.maintenance.purge_inbox(session, older_than, limit)).await
+        Ok(self.jobs.maintenance.retention.purge_inbox(older_than, limit).await?.rows)
     }
 
     /// Copies committed changes from the write-ahead log into the database file, as far as readers allow. A short-lived

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use posthaste::internal::maintenance::Maintenance;
+use posthaste::internal::sweep::Sweeper;
+
 use crate::lease::Leaser;
-use crate::maintenance::Maintenance;
+use crate::maintenance::{Deleter, Kind, Settled};
 use crate::ops::dead_letters::DeadLetters;
 use crate::ops::inspect::Inspector;
 use crate::ops::stats::Statistics;
@@ -16,7 +19,11 @@ pub(super) struct Jobs {
     pub(super) leaser: Leaser,
     pub(super) reader: Reader,
     pub(super) settler: Settler,
-    pub(super) maintenance: Arc<Maintenance>,
+    pub(super) maintenance: Maintenance<Deleter>,
+    /// The dead letters that an operator's purge deletes.
+    pub(super) dead_rows: Sweeper,
+    /// The dead letters that a cleaner deletes.
+    pub(super) expiring_dead_rows: Sweeper,
     pub(super) inspector: Arc<Inspector>,
     pub(super) statistics: Statistics,
     pub(super) dead_letters: Arc<DeadLetters>,
@@ -30,7 +37,12 @@ impl Jobs {
             leaser: Leaser::new(table.clone()),
             reader: Reader::new(table.clone()),
             settler: Settler::new(table.clone()),
-            maintenance: Arc::new(Maintenance::new(table.clone())),
+            maintenance: Maintenance::new(
+                Deleter::new(table.clone()),
+                Settled::new(table.clone(), Kind::Processed),
+            ),
+            dead_rows: Sweeper::new(Settled::new(table.clone(), Kind::Dead)),
+            expiring_dead_rows: Sweeper::new(Settled::new(table.clone(), Kind::DeadUnlessParking)),
             statistics: Statistics::new(table.clone(), inspector.clone()),
             table,
             inspector,

@@ -68,8 +68,7 @@ impl Store for SqliteStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        let request = request.clone();
-        self.run(move |jobs, session| jobs.maintenance.run(session, &request)).await
+        self.jobs.maintenance.run(request).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {

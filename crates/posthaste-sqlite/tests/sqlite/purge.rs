@@ -86,12 +86,11 @@ async fn maintenance_advances_past_retained_rows() {
         .unwrap();
     let request = maintenance_request(1_000);
     let mut reports = Vec::new();
-    for _ in 0..4 {
+    for _ in 0..2 {
         let report = database.store.upkeep(&request).await.unwrap();
         reports.push((report.purged, report.more));
     }
-    // The first two steps scan only retained rows, and do not request an immediate next step.
-    assert_eq!(reports, [(0, false), (0, false), (1_000, true), (500, false)]);
+    assert_eq!(reports, [(1_000, true), (500, false)]);
     assert_eq!(positions(&connection, "1").len(), 20_000);
 }
 

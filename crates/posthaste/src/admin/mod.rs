@@ -340,12 +340,15 @@ pub struct Expiry {
     pub limit: usize,
     /// The name of the lock, for a store that serializes cleaners.
     pub lock_name: Option<String>,
+    /// Whether the caller only wants [`PurgeReport::has_more`]. The limit is then zero.
+    #[doc(hidden)]
+    pub is_probe: bool,
 }
 
 impl Expiry {
     /// Creates a request for processed messages.
     pub fn new(older_than: Duration, limit: usize) -> Self {
-        Self { older_than, dead: false, limit, lock_name: None }
+        Self { older_than, dead: false, limit, lock_name: None, is_probe: false }
     }
 
     /// The [`Purge`] with the same age and limit.
@@ -376,11 +379,20 @@ pub struct PurgeReport {
     /// Expired messages that were skipped because another transaction had locked them. It is a lower bound, and may be 0
     /// if the batch reached its limit.
     pub locked: u64,
+    /// Whether a [probe](Expiry::is_probe) found an expired message.
+    #[doc(hidden)]
+    pub has_more: bool,
 }
 
 impl PurgeReport {
     /// Creates a report, for implementations of [`Admin`].
     pub fn new(purged: Purged, locked: u64) -> Self {
-        Self { purged, locked }
+        Self { purged, locked, has_more: false }
+    }
+
+    /// The answer to a [probe](Expiry::is_probe).
+    #[doc(hidden)]
+    pub fn of_probe(has_more: bool) -> Self {
+        Self { has_more, ..Self::default() }
     }
 }

@@ -4,6 +4,8 @@
 //! them.
 
 pub mod checks;
+#[doc(hidden)]
+pub mod growth;
 
 #[doc(hidden)]
 pub use crate::cleaner::ExpiredCopies;

@@ -18,7 +18,18 @@ pub(crate) async fn diagnose_branches(
         // The checks report why it cannot be read.
         _ = table.inspect().await;
         let Some(branch) = table.branch() else { continue };
-        let mut problems = branch_problems(branch, options).await;
+        let of_branch =
+            |text: &str| format!("the branch of {} ({}): {text}", branch.destination, branch.table);
+        let mut problems = Vec::new();
+        for finding in branch_findings(branch, options).await {
+            match finding.check {
+                _ if finding.severity >= Severity::Warning => problems.push(finding),
+                "size" => findings.push(Finding { message: of_branch(&finding.message), ..finding }),
+                // One command adds an index to every table.
+                "search_indexes" if !findings.contains(&finding) => findings.push(finding),
+                _ => {}
+            }
+        }
         problems.retain(|problem| !findings.contains(problem));
         for name in table.missing_indexes(tables.outbox()).await.unwrap_or_default() {
             let message = format!("it lacks {name}, which the outbox has");
@@ -33,8 +44,7 @@ pub(crate) async fn diagnose_branches(
             if !table.is_in_use() {
                 problem.severity = problem.severity.min(Severity::Warning);
             }
-            problem.message =
-                format!("the branch of {} ({}): {}", branch.destination, branch.table, problem.message);
+            problem.message = of_branch(&problem.message);
             findings.retain(|passed| passed.check != problem.check || passed.severity != Severity::Ok);
             findings.push(problem);
         }
@@ -44,13 +54,19 @@ pub(crate) async fn diagnose_branches(
 
 /// The warnings and errors of a branch.
 pub async fn branch_problems(branch: &Branch, options: &DiagnoseOptions) -> Vec<Finding> {
+    let mut problems = branch_findings(branch, options).await;
+    problems.retain(|it| it.severity >= Severity::Warning);
+    problems
+}
+
+async fn branch_findings(branch: &Branch, options: &DiagnoseOptions) -> Vec<Finding> {
     let Some(store) = &branch.diagnostics else { return Vec::new() };
-    let mut problems = store.diagnose(&DiagnoseOptions { is_further_table: true, ..options.clone() }).await;
-    problems.retain(|it| it.severity >= Severity::Warning && !NOT_ABOUT_A_BRANCH.contains(&it.check));
+    let mut findings = store.diagnose(&DiagnoseOptions { is_further_table: true, ..options.clone() }).await;
+    findings.retain(|it| !NOT_ABOUT_A_BRANCH.contains(&it.check));
 
     let print = format!("`posthaste migrate --print --add-branch {}`", branch.destination);
-    for fix in problems.iter_mut().filter_map(|problem| problem.fix.as_mut()) {
+    for fix in findings.iter_mut().filter_map(|finding| finding.fix.as_mut()) {
         *fix = fix.replace("`posthaste migrate --print`", &print);
     }
-    problems
+    findings
 }

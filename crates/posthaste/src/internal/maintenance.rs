@@ -1,42 +1,31 @@
-//! The retention cleanup of the PostgreSQL and MySQL stores. Each store supplies the statements.
+//! The retention cleanup of the SQL stores. Each store supplies the statements.
 
-use std::ops::AddAssign;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use uuid::Uuid;
 
+pub use super::sweep::Deleted;
+use super::sweep::{Pass, SettledRows, Sweeper};
+use super::text::human;
 use crate::admin::{Purge, PurgeReport, Purged};
 use crate::error::Error;
 use crate::store::{RelayId, UpkeepReport, UpkeepRequest};
 
+pub(crate) const DEFAULT_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// The rows of each kind that one batch of a cleanup deletes, by default.
 pub(crate) const BATCH_ROWS: usize = 1_000;
 /// The pause between two batches while work remains.
 pub(crate) const BATCH_DELAY: Duration = Duration::from_millis(50);
+/// The rows that a relay may examine in each cleanup, on average, besides [`EXAMINED_PER_DELETED`].
+const EXAMINED_PER_CLEANUP: usize = 50_000;
+const EXAMINED_PER_DELETED: usize = 20;
+/// Retention is not behind while messages expired more recently than this.
+const MIN_TOLERANCE: Duration = Duration::from_mins(10);
 
-/// The result of deleting expired rows without waiting for locks.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Deleted {
-    /// The rows deleted.
-    pub rows: usize,
-    /// The rows skipped because another transaction had locked them.
-    pub locked: usize,
-}
-
-impl Deleted {
-    /// The result of a statement that deleted `rows` of `expired` rows.
-    pub fn out_of(expired: usize, rows: usize) -> Self {
-        Self { rows, locked: expired.saturating_sub(rows) }
-    }
-}
-
-impl AddAssign for Deleted {
-    fn add_assign(&mut self, other: Self) {
-        self.rows += other.rows;
-        self.locked += other.locked;
-    }
+/// Whether a message that was settled `age` ago should have been deleted some time ago.
+pub(crate) fn is_overdue(age: Duration, retention: Duration) -> bool {
+    age.saturating_sub(retention) > MIN_TOLERANCE.max(retention / 10)
 }
 
 /// Logs the expired rows that a retention cleanup had to skip, if there were any.
@@ -57,15 +46,6 @@ pub trait Retention: Sync {
     /// Acquires or renews the maintenance lease. Returns `false` if another relay holds it.
     async fn acquire_lease(&self, relay: RelayId, duration: Duration) -> Result<bool, Error>;
 
-    /// Examines a bounded range of messages after the id `after`, and deletes the expired processed ones. Also returns
-    /// the id after which to continue, or `None` at the end of the table.
-    async fn purge_range(
-        &self,
-        after: Uuid,
-        older_than: Duration,
-        limit: usize,
-    ) -> Result<(Deleted, Option<Uuid>), Error>;
-
     /// Deletes expired idempotency keys.
     async fn purge_keys(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error>;
 
@@ -80,20 +60,28 @@ pub trait Retention: Sync {
 }
 
 /// The retention cleanup of one outbox.
-///
-/// Each purge examines the start of the table, where the oldest rows are, and then continues where the last one stopped.
-/// Rows that stay for a long time (pending, dead or processed late) therefore cannot hide the expired rows after them.
 #[derive(Debug)]
 pub struct Maintenance<R> {
     /// The store's statements.
     pub retention: R,
-    cursor: Mutex<Uuid>,
+    /// The processed messages.
+    pub processed: Sweeper,
+    progress: Mutex<Progress>,
+}
+
+/// What a relay's cleanup keeps between two steps.
+#[derive(Debug, Clone, Copy, Default)]
+struct Progress {
+    pass: Pass,
+    has_warned: bool,
+    /// The cleanups that must end before the next pass, because the last one examined many rows that stay.
+    rests: usize,
 }
 
 impl<R: Retention> Maintenance<R> {
     /// Creates a cleanup that starts at the oldest row.
-    pub fn new(retention: R) -> Self {
-        Self { retention, cursor: Mutex::default() }
+    pub fn new(retention: R, processed: impl SettledRows + 'static) -> Self {
+        Self { retention, processed: Sweeper::new(processed), progress: Mutex::default() }
     }
 
     /// Runs one bounded step of the cleanup, unless another relay holds the maintenance lease.
@@ -105,9 +93,9 @@ impl<R: Retention> Maintenance<R> {
         if !store.acquire_lease(request.relay, request.lease).await? {
             return Ok(UpkeepReport::default());
         }
-        let messages = match request.keep_processed {
-            Some(age) => self.purge_processed(age, request.limit).await?,
-            None => Deleted::default(),
+        let (messages, is_complete) = match request.keep_processed {
+            Some(age) => self.sweep(request, age).await?,
+            None => (Deleted::default(), true),
         };
         let keys = match request.keep_keys {
             Some(age) => store.purge_keys(age, request.limit).await?,
@@ -119,8 +107,10 @@ impl<R: Retention> Maintenance<R> {
         };
         store.purge_relays().await?;
         let (purged, keys_purged, inbox_purged) = (messages.rows, keys.rows, inbox.rows);
-        let more = request.limit > 0 && purged.max(keys_purged).max(inbox_purged) >= request.limit;
+        let is_full = purged.max(keys_purged).max(inbox_purged) >= request.limit;
+        let more = request.limit > 0 && (is_full || !is_complete);
         if !more {
+            self.end_cleanup();
             warn_about_locked_rows(messages.locked, keys.locked, inbox.locked);
             store.log_warnings().await?;
         }
@@ -139,37 +129,116 @@ impl<R: Retention> Maintenance<R> {
     where
         F: Future<Output = Result<Deleted, Error>>,
     {
-        let processed = self.purge_processed(purge.older_than, purge.limit).await?;
+        let processed = self.processed.purge(purge.older_than, purge.limit).await?;
         let dead = purge_dead(if purge.include_dead { purge.limit - processed.rows } else { 0 }).await?;
         let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
         Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
     }
 
-    /// Deletes up to `limit` expired processed messages, examining the whole table if necessary.
-    ///
-    /// # Errors
-    /// The first error of a statement.
-    pub async fn purge_all_processed(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
-        let (mut deleted, mut next) = (Deleted::default(), Some(Uuid::nil()));
-        while let Some(after) = next.filter(|_| deleted.rows < limit) {
-            let range;
-            (range, next) = self.retention.purge_range(after, older_than, limit - deleted.rows).await?;
-            deleted += range;
+    /// Advances the relay's pass. Also returns whether it is complete.
+    async fn sweep(&self, request: &UpkeepRequest, retention: Duration) -> Result<(Deleted, bool), Error> {
+        let Progress { mut pass, mut has_warned, mut rests } = *self.progress();
+        if rests > 0 {
+            return Ok((Deleted::default(), true));
         }
-        Ok(deleted)
+        let rows = self.processed.step(&mut pass, retention, request.limit).await?;
+
+        let rows_remain = pass.has_more || pass.deleted.locked > 0;
+        // A caller without a lease, such as a daily job, expects to find rows that expired since its last visit.
+        let is_periodic = !request.lease.is_zero();
+        let overdue = pass.oldest.filter(|age| is_overdue(*age, retention));
+        if let Some(age) = overdue.filter(|_| rows_remain && is_periodic && !has_warned) {
+            has_warned = true;
+            tracing::warn!(
+                table = self.processed.table(),
+                "retention is behind: it found messages that expired {} ago; if that lasts, run `posthaste doctor`",
+                human(age.saturating_sub(retention))
+            );
+        }
+
+        let result = (Deleted { rows, locked: pass.deleted.locked }, pass.is_complete);
+        if pass.is_complete {
+            let earned = pass.deleted.rows.saturating_mul(EXAMINED_PER_DELETED);
+            rests = pass.examined.saturating_sub(earned) / EXAMINED_PER_CLEANUP;
+            pass = Pass::default();
+            has_warned = false;
+        }
+        *self.progress() = Progress { pass, has_warned, rests };
+        Ok(result)
     }
 
-    async fn purge_processed(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
-        let (mut purged, last) = self.retention.purge_range(Uuid::nil(), older_than, limit).await?;
-        let Some(first_range_end) = last.filter(|_| purged.rows < limit) else { return Ok(purged) };
-        let after = (*self.cursor()).max(first_range_end);
-        let (more, last) = self.retention.purge_range(after, older_than, limit - purged.rows).await?;
-        *self.cursor() = last.unwrap_or_default();
-        purged += more;
-        Ok(purged)
+    fn end_cleanup(&self) {
+        let mut progress = self.progress();
+        progress.rests = progress.rests.saturating_sub(1);
     }
 
-    fn cursor(&self) -> MutexGuard<'_, Uuid> {
-        self.cursor.lock().unwrap_or_else(PoisonError::into_inner)
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::internal::sweep::tests::{Row, Table, WEEK};
+
+    struct NoSideTables;
+
+    #[async_trait]
+    impl Retention for NoSideTables {
+        async fn acquire_lease(&self, _: RelayId, _: Duration) -> Result<bool, Error> {
+            Ok(true)
+        }
+
+        async fn purge_keys(&self, _: Duration, _: usize) -> Result<Deleted, Error> {
+            Ok(Deleted::default())
+        }
+
+        async fn purge_inbox(&self, _: Duration, _: usize) -> Result<Deleted, Error> {
+            Ok(Deleted::default())
+        }
+
+        async fn purge_relays(&self) -> Result<(), Error> {
+            Ok(())
+        }
+
+        async fn log_warnings(&self) -> Result<(), Error> {
+            Ok(())
+        }
+    }
+
+    async fn clean(maintenance: &Maintenance<NoSideTables>) -> usize {
+        let request = UpkeepRequest {
+            relay: RelayId::random(),
+            lease: WEEK,
+            keep_processed: Some(WEEK),
+            keep_keys: None,
+            keep_inbox: None,
+            limit: BATCH_ROWS,
+        };
+        let mut purged = 0;
+        loop {
+            let report = maintenance.run(&request).await.unwrap();
+            purged += report.purged;
+            if !report.more {
+                return purged;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn one_cleanup_passes_any_number_of_rows_that_stay() {
+        let table = Table::with(&[(1, 200_000, Row::Dead), (300_000, 2_500, Row::Expired)]);
+        assert_eq!(clean(&Maintenance::new(NoSideTables, table)).await, 2_500);
+    }
+
+    #[tokio::test]
+    async fn a_costly_pass_is_repeated_less_often() {
+        let table = Table::with(&[(1, 200_000, Row::Dead)]);
+        let maintenance = Maintenance::new(NoSideTables, table.clone());
+        for _ in 0..8 {
+            clean(&maintenance).await;
+        }
+        assert_eq!(table.examined(), 8 * EXAMINED_PER_CLEANUP);
     }
 }

@@ -9,6 +9,7 @@ pub mod schema;
 pub mod settle;
 pub mod sql;
 pub mod stored_report;
+pub mod sweep;
 pub mod text;
 pub mod traceparent;
 pub mod truncate;

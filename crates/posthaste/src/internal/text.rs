@@ -43,6 +43,28 @@ pub fn redirect_warnings(warn: fn(String)) {
     WARN.get_or_init(|| warn);
 }
 
+/// Formats a duration with at most its two largest units.
+pub fn human(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    if seconds == 0 {
+        return format!("{}ms", duration.as_millis());
+    }
+    if seconds < 10 {
+        return format!("{:.1}s", duration.as_secs_f64());
+    }
+    let (large, small) = match seconds {
+        0..60 => return format!("{seconds}s"),
+        60..3_600 => ((seconds / 60, "m"), (seconds % 60, "s")),
+        3_600..86_400 => ((seconds / 3_600, "h"), (seconds % 3_600 / 60, "m")),
+        _ => ((seconds / 86_400, "d"), (seconds % 86_400 / 3_600, "h")),
+    };
+    if small.0 == 0 {
+        format!("{}{}", large.0, large.1)
+    } else {
+        format!("{}{} {}{}", large.0, large.1, small.0, small.1)
+    }
+}
+
 /// Parses a duration such as `1h 30m`, and warns if it has the unit `M`.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     humantime::parse_duration(text).ok().inspect(|_| warn_about_months(text))

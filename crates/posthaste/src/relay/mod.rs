@@ -8,6 +8,7 @@
 mod blueprint;
 mod builder;
 mod capacity;
+mod cleanup;
 mod config;
 mod copier;
 mod destination;
@@ -25,7 +26,6 @@ mod settings;
 mod single;
 mod snapshot;
 mod stranded;
-mod unserved;
 
 pub use self::builder::{Relay, RelayBuilder};
 pub use self::destination::Destination;

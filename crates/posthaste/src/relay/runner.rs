@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, join, join_all};
 use tracing::Instrument;
 
 use super::blueprint::Blueprint;
+use super::cleanup::{clean_before_exit, expire_copies};
 use super::driver::{self, Shared, Stop, is_fatal, store_call};
 use super::engine::protocol::Goal;
 use super::handle::RelayHandle;
@@ -14,8 +15,8 @@ use super::layout::{self, Layout};
 use super::premise::Premise;
 use super::snapshot::{Summary, Wait};
 use super::stranded::StrandedWatch;
-use super::unserved::expire_copies;
 use crate::error::Error;
+use crate::store::RelayId;
 
 /// The longest time between two attempts to build the parts.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -37,6 +38,7 @@ pub(super) fn run(
             let parts = handle.parts();
             let mut watch = StrandedWatch::new(&*blueprint.store, &parts, &handle);
             let span = parts[0].span();
+            let relay = parts[0].role.premise.relay_id();
             if let Some(name) = parts[0].role.premise.only_branch() {
                 span.in_scope(|| {
                     tracing::warn!(
@@ -46,7 +48,7 @@ pub(super) fn run(
             }
             tokio::select! {
                 biased;
-                result = run_parts(&parts, goal) => result?,
+                result = run_parts(&parts, relay, goal) => result?,
                 never = watch.run().instrument(span.clone()) => match never {},
                 never = expire_copies(&*blueprint.store, &parts).instrument(span.clone()) => match never {},
             }
@@ -55,7 +57,10 @@ pub(super) fn run(
             }
             if !parts[0].role.premise.is_outdated() {
                 // A short run can end before the first check does.
-                watch.check().instrument(span).await;
+                watch.check().instrument(span.clone()).await;
+                clean_before_exit(&*blueprint.store, &parts, relay, handle.summary().published)
+                    .instrument(span)
+                    .await;
                 return Ok(handle.summary());
             }
             span.in_scope(|| tracing::info!("starting again with the outbox's current branches and relays"));
@@ -114,9 +119,8 @@ fn log_wait(wait: &Wait) {
 }
 
 /// The other parts end after the first, because it may still fill their branches. If one part cannot start, all stop.
-async fn run_parts(parts: &[Arc<Shared>], goal: Goal) -> Result<(), Error> {
+async fn run_parts(parts: &[Arc<Shared>], relay: RelayId, goal: Goal) -> Result<(), Error> {
     let premise = &parts[0].role.premise;
-    let relay = premise.relay_id();
     let stop = |urgency| parts.iter().for_each(|part| part.request_stop(urgency));
     let run = |part: &Arc<Shared>, goal| {
         let running = driver::run(part.clone(), relay, goal);

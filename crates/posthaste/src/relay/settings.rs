@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::error::Error;
+use crate::internal::maintenance::DEFAULT_RETENTION;
 use crate::retry::RetryPolicies;
 use crate::validate::MAX_DELAY;
 
@@ -27,10 +28,21 @@ pub enum Retain {
     DeleteOnSettle,
 }
 
+impl Retain {
+    /// The time after which a cleanup deletes processed records, if it does.
+    #[doc(hidden)]
+    pub fn cleanup_period(self) -> Option<Duration> {
+        match self {
+            Self::For(period) => Some(period),
+            Self::Forever | Self::DeleteOnSettle => None,
+        }
+    }
+}
+
 impl Default for Retain {
     /// Seven days.
     fn default() -> Self {
-        Self::For(Duration::from_hours(7 * 24))
+        Self::For(DEFAULT_RETENTION)
     }
 }
 
@@ -53,6 +65,7 @@ pub(super) struct Settings {
     pub(super) retries: RetryPolicies,
     pub(super) on_dead: DeadPolicy,
     pub(super) retain: Retain,
+    pub(super) is_retain_explicit: bool,
     pub(super) keep_keys: Duration,
     pub(super) keep_inbox: Option<Duration>,
     pub(super) upkeep_every: Duration,
@@ -115,6 +128,7 @@ impl Default for Settings {
             retries: RetryPolicies::default(),
             on_dead: DeadPolicy::default(),
             retain: Retain::default(),
+            is_retain_explicit: false,
             keep_keys: Duration::from_hours(30 * 24),
             keep_inbox: Some(Duration::from_hours(30 * 24)),
             upkeep_every: Duration::from_mins(1),

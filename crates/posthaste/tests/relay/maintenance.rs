@@ -121,3 +121,16 @@ async fn only_one_of_several_relays_runs_maintenance() {
     assert_eq!(runs.iter().filter(|runs| **runs > 0).count(), 1, "one relay ran every cleanup: {runs:?}");
     assert!(runs.iter().sum::<usize>() >= 50, "{runs:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_ends_the_cleanup_after_a_drain() {
+    let (store, publisher) = (outbox(4), ScriptedPublisher::default());
+    store.fail_always(&[Op::Maintenance], Fault::Hang);
+    let relay = relay(&store, &publisher).retain(Retain::For(secs(100))).build().unwrap();
+    let handle = relay.handle();
+    let drain = tokio::spawn(relay.drain());
+    pass(secs(5)).await;
+    assert_eq!(store.calls(Op::Maintenance), 1);
+    handle.stop();
+    within(secs(1), drain).await.unwrap().unwrap();
+}

@@ -231,10 +231,14 @@ struct RetryArgs {
     #[arg(long, value_enum, value_name = "POLICY", env = "POSTHASTE_ON_DEAD", default_value = "skip")]
     on_dead: OnDead,
 
-    /// Retention of published messages: a duration, `forever`, or `delete` to delete them immediately
+    /// Retention of published messages: a duration, `forever`, or `delete` to delete them immediately. If it is set,
+    /// --drain deletes expired messages before it exits
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETAIN")]
     #[arg(default_value = "7d", value_parser = retain, allow_hyphen_values = true)]
     retain: Retain,
+
+    #[arg(skip)]
+    retain_is_set: bool,
 
     /// Retention of idempotency keys, during which duplicates are detected
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_IDEMPOTENCY_KEYS")]
@@ -295,6 +299,7 @@ impl Args {
 impl RelayArgs {
     /// Reads secrets from their files, and records which settings are explicit.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
+        self.failures.retain_is_set = sources.is_set("retain");
         self.failures.max_attempts_is_set = sources.is_set("max_attempts");
         self.limits.settle_linger_is_set = sources.is_set("settle_linger");
         self.limits.idle_poll_is_set = sources.is_set("idle_poll");
@@ -318,6 +323,11 @@ impl RelayArgs {
     /// The idle polling interval of each of this many outboxes.
     pub(super) fn idle_poll(&self, outboxes: usize) -> Duration {
         if self.limits.idle_poll_is_set { self.limits.idle_poll } else { default_idle_poll(outboxes) }
+    }
+
+    /// The value of `--retain`, unless it was left at its default.
+    pub(crate) fn explicit_retain(&self) -> Option<Retain> {
+        self.failures.retain_is_set.then_some(self.failures.retain)
     }
 
     /// The settings that affect database connections.
@@ -350,6 +360,7 @@ impl RelayArgs {
         };
         let builder =
             if limits.settle_linger_is_set { builder.settle_linger(limits.settle_linger) } else { builder };
+        let builder = self.explicit_retain().into_iter().fold(builder, RelayBuilder::retain);
         builder
             .name(limits.name.clone().unwrap_or_else(host_and_process))
             .max_in_flight(limits.max_in_flight.get())
@@ -367,7 +378,6 @@ impl RelayArgs {
             .upkeep_every(limits.upkeep_every)
             .retry(self.retry(&DestinationArgs::default()))
             .on_dead(on_dead)
-            .retain(failures.retain)
             .keep_idempotency_keys(failures.keep_idempotency_keys)
             .keep_inbox(failures.keep_inbox.0)
     }

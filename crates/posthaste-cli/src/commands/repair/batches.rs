@@ -54,7 +54,7 @@ impl Batches for ByAge {
             self.admin.purge_with_report(&Purge { limit, ..self.remaining }).await?;
         let deleted = purged.processed + purged.dead;
         report.add(deleted, purged.dead);
-        // Each batch starts at the oldest row, so its count includes the rows that earlier batches skipped.
+        // The count of each batch includes the rows that earlier batches skipped.
         report.locked = locked;
         self.remaining.limit = if deleted < limit as u64 { 0 } else { self.remaining.limit - limit };
         Ok(deleted)

@@ -124,7 +124,7 @@ fn a_removed_branch_is_cleaned_but_not_replayed() {
     );
     pair.fixture.run(&["replay", "--destination", "a"]).failed_with(2, &["not in use", "start a relay"]);
     let cleanup = pair.fixture.ok(&["cleanup", "--once", "--retention", "1ms", "--json"]);
-    let expected = json!({ "deleted": 20, "dead": 0, "locked": 0, "limit_reached": false, "postponed": false, "error": null });
+    let expected = json!({ "deleted": 20, "dead": 0, "locked": 0, "limit_reached": false, "expired_remain": false, "postponed": false, "error": null });
     assert_eq!(json_lines(&cleanup), [expected]);
 }
 

@@ -102,3 +102,21 @@ fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
     postgres_sql(&url, "ALTER ROLE postgres SET default_transaction_read_only = on");
     assert!(doctor(&fixture, &options).expect("connection", "error").contains("read-only"));
 }
+
+#[test]
+fn what_holds_back_vacuum_is_named() {
+    let cluster = Cluster::start(&["max_prepared_transactions=1"]);
+    let fixture = Fixture::bare();
+    let url = cluster.url("postgres");
+    let options = format!("--database-url {url} --no-listen");
+    ok(&fixture, &format!("migrate --database-url {url}"));
+    postgres_sql(&url, "BEGIN; PREPARE TRANSACTION 'forgotten'");
+    postgres_sql(&url, "INSERT INTO outbox (event_type) SELECT 'e' FROM generate_series(1, 20000)");
+    assert!(doctor(&fixture, &options).expect("snapshot", "ok").contains("forgotten"));
+
+    postgres_sql(&url, "DELETE FROM outbox");
+    postgres_sql(&url, "VACUUM outbox");
+    let finding = until_some("a warning", || doctor(&fixture, &options).find("snapshot", "warning").cloned());
+    postgres_sql(&url, suggested_fix(finding["fix"].as_str().unwrap()));
+    doctor(&fixture, &options).expect("snapshot", "ok");
+}

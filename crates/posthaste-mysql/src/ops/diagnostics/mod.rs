@@ -5,6 +5,8 @@ use std::time::Duration;
 use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
 use posthaste::dialect::checks::{self, Encryption, Schema};
+use posthaste::dialect::growth::{self, LARGE_TABLE_ROWS, Size};
+use posthaste::internal::sweep::Sweeper;
 use posthaste::{Admin, DiagnoseOptions, Finding};
 use posthaste_connect::Verification;
 
@@ -13,8 +15,8 @@ use crate::error::Failure;
 use crate::grants::ROLES;
 use crate::maintenance::{Warnings, partitions};
 use crate::schema::{Catalog, enqueue_procedure};
-use crate::table::value::duration;
-use crate::table::{Order, Table};
+use crate::table::value::{duration, int};
+use crate::table::{Order, Statement, Table};
 
 const OPERATION: &str = "checking the database";
 /// Access to a database, a table or a column is denied.
@@ -24,6 +26,8 @@ const GLOBAL_PRIVILEGE_NEEDED: u16 = 1227;
 const MAX_HISTORY_LENGTH: i64 = 1_000_000;
 /// The largest `max_allowed_packet` that servers accept.
 const MAX_PACKET: usize = 1 << 30;
+/// MySQL otherwise reports sizes that are up to a day old. MariaDB ignores the comment.
+const FRESH_STATISTICS: &str = "/*!80003 SET SESSION information_schema_stats_expiry = 0 */";
 
 fn binlog(warning: Option<String>) -> Finding {
     match warning {
@@ -67,6 +71,7 @@ pub(crate) struct Diagnostics<'a> {
     pub(crate) table: &'a Table,
     pub(crate) catalog: &'a Catalog,
     pub(crate) warnings: &'a Warnings,
+    pub(crate) processed: &'a Sweeper,
     pub(crate) max_payload_bytes: usize,
 }
 
@@ -103,6 +108,8 @@ impl Diagnostics<'_> {
         findings.push(checks::or_incomplete("binlog", self.warnings.statement_binlog().await.map(binlog)));
         findings.push(or_incomplete("transactions", self.transactions(options.max_transaction_age).await));
         findings.push(or_incomplete("vacuum", self.history().await));
+        let size = self.size().await.map_err(|failure| self.table.error(OPERATION, failure));
+        findings.extend(Box::pin(growth::check(admin, options, size, self.processed)).await);
         findings.push(or_incomplete("partitions", self.partitions().await));
         findings.push(server.packet_limit(self.max_payload_bytes));
         findings.push(or_incomplete("ordering", self.ordering().await));
@@ -204,6 +211,24 @@ impl Diagnostics<'_> {
         }
         let fix = "end long transactions and dumps, or raise innodb_purge_threads";
         Ok(Finding::warning("vacuum", format!("{message}, so reads slow down"), fix))
+    }
+
+    async fn size(&self) -> Result<Size, Failure> {
+        let statement = Statement::new(&self.table.name, include_str!("size.sql"));
+        let sql = statement.bind_all(&[&self.table.catalog_name(""), &[("limit", int(LARGE_TABLE_ROWS))]]);
+        let mut session = self.table.connections.session(Purpose::Other, self.table.timeout).await?;
+        let rows = async {
+            session.query(FRESH_STATISTICS).await?;
+            session.rows(&sql).await
+        };
+        let rows = rows.await;
+        let rows = session.finish(rows).await?;
+        Ok(Size {
+            counted: first(&rows, "counted")?,
+            estimated: first(&rows, "estimated")?,
+            bytes: first(&rows, "bytes")?,
+            is_whole_file: false,
+        })
     }
 
     async fn partitions(&self) -> Result<Finding, Failure> {

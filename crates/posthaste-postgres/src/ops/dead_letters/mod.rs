@@ -37,6 +37,14 @@ pub(crate) async fn purge(table: &Table, waker: &Waker, age: Age, max_rows: usiz
     Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
 }
 
+/// Whether [`purge`] would find a dead letter.
+pub(crate) async fn has_expired(table: &Table, waker: &Waker, age: Age) -> Result<bool, Error> {
+    let all = DeadSelection::All;
+    let pager =
+        change_matching(table, waker, "purging", Action::Discard, &all, Mode::DryRun, Some(age)).await?;
+    Ok(pager.changed > 0)
+}
+
 /// Redrives or discards the selected messages. A dry run only counts them.
 pub(crate) async fn apply(
     table: &Table,

@@ -1,8 +1,12 @@
 //! Health checks for PostgreSQL.
 
+mod vacuum;
+
 use posthaste::dialect::checks::{self, Encryption, Routine, incomplete, or_incomplete};
+use posthaste::dialect::growth::{self, LARGE_TABLE_ROWS, Size};
 use posthaste::dialect::quote;
 use posthaste::fan_out::is_branch_table;
+use posthaste::internal::sweep::Sweeper;
 use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use posthaste_connect::Verification;
 use tokio_postgres::Row;
@@ -28,6 +32,7 @@ pub(crate) struct Diagnostics<'a> {
     pub(crate) sequence: &'a Sequence,
     pub(crate) notifier: &'a Notifier,
     pub(crate) warnings: &'a Warnings,
+    pub(crate) processed: &'a Sweeper,
 }
 
 impl Diagnostics<'_> {
@@ -58,7 +63,8 @@ impl Diagnostics<'_> {
         findings.push(or_incomplete("row_security", self.row_security().await));
         findings.push(or_incomplete("wake_up", Box::pin(self.wake_up(options)).await));
         findings.push(or_incomplete("transactions", self.transactions(options, role).await));
-        findings.push(or_incomplete("vacuum", self.vacuum().await));
+        findings.extend(self.vacuum(options).await);
+        findings.extend(Box::pin(growth::check(admin, options, self.size().await, self.processed)).await);
         let time_covered = partitions::time_covered(self.table).await;
         findings.push(or_incomplete("partitions", time_covered.map(checks::partitions)));
         findings.push(checks::relay_health(admin).await);
@@ -238,23 +244,25 @@ impl Diagnostics<'_> {
         Ok(Finding::ok("transactions", format!("none is older than {max_age:?}")))
     }
 
-    async fn vacuum(&self) -> Result<Finding, Error> {
-        for table in self.rows(include_str!("vacuum.sql"), &[]).await? {
-            let (name, dead): (&str, i64) = (table.get("name"), table.get("dead"));
-            let (problem, fix) = if !table.get::<_, bool>("table_enabled") {
-                let fix = format!("run `ALTER TABLE {name} RESET (autovacuum_enabled)`");
-                (format!("autovacuum is disabled for {name}"), fix)
-            } else if table.get("is_overdue") {
-                let fix = format!("run `VACUUM (ANALYZE) {name}`");
-                (format!("{name} has {dead} dead row versions and no recent vacuum"), fix)
-            } else if !table.get::<_, bool>("server_enabled") {
-                let fix = "run `ALTER SYSTEM SET autovacuum = on`, then `SELECT pg_reload_conf()`";
-                ("autovacuum is disabled on the server".to_owned(), fix.to_owned())
-            } else {
-                continue;
-            };
-            return Ok(Finding::warning("vacuum", format!("{problem}, so reads slow down"), fix));
-        }
-        Ok(Finding::ok("vacuum", "autovacuum is enabled and not overdue"))
+    async fn vacuum(&self, options: &DiagnoseOptions) -> Vec<Finding> {
+        let tables = match self.rows(include_str!("vacuum.sql"), &[]).await {
+            Ok(tables) => tables,
+            Err(error) => return vec![incomplete("vacuum", &error)],
+        };
+        let holders = self.rows(include_str!("snapshot.sql"), &[]).await;
+        let snapshot = holders.map(|it| vacuum::snapshot(it.first(), &tables, options.max_transaction_age));
+        vec![vacuum::autovacuum(&tables), or_incomplete("snapshot", snapshot)]
+    }
+
+    async fn size(&self) -> Result<Size, Error> {
+        let sql = self.table.name().fill(include_str!("size.sql"), 0);
+        let row =
+            self.table.query_one(Purpose::Other, OPERATION, &sql, &[(&LARGE_TABLE_ROWS, Type::INT8)]).await?;
+        Ok(Size {
+            counted: row.get("counted"),
+            estimated: row.get("estimated"),
+            bytes: row.get("bytes"),
+            is_whole_file: false,
+        })
     }
 }

@@ -7,44 +7,62 @@ use super::shared::Shared;
 use super::tasks::store_call;
 use crate::failpoint;
 use crate::internal::maintenance::{BATCH_DELAY, BATCH_ROWS};
+use crate::relay::engine::protocol::Goal;
 use crate::relay::events::Event;
-use crate::relay::settings::Retain;
-use crate::store::{RelayId, Store, UpkeepRequest};
+use crate::store::{RelayId, Store, UpkeepReport, UpkeepRequest};
+
+/// With an explicit retention, the first cleanup begins within this time, because the relay may soon be stopped.
+const MAX_FIRST_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs the cleanup periodically until it is aborted.
-pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
+pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, goal: Goal) {
     let interval = shared.config.settings.upkeep_every;
+    let begins_early = shared.config.settings.is_retain_explicit && goal == Goal::UntilStopped;
+    let mut max_wait = if begins_early { interval.min(MAX_FIRST_WAIT) } else { interval };
     let mut random = shared.random();
     loop {
         // Jitter separates relays that started together.
-        let wait = interval / 2 + interval.mul_f64(random.f64()) / 2;
+        let wait = max_wait / 2 + max_wait.mul_f64(random.f64()) / 2;
         tokio::time::sleep(wait).await;
-        clean(&shared, &shared.store, relay, interval.saturating_mul(3)).await;
+        clean(&shared, &shared.store, relay, interval.saturating_mul(3), usize::MAX).await;
+        max_wait = interval;
     }
 }
 
-/// Cleans one table, unless another relay holds its maintenance lease.
+/// Cleans one table, unless another relay holds its maintenance lease. It ends after about `max_rows` rows of each kind.
 pub(in crate::relay) async fn clean(
     shared: &Shared,
     store: &Arc<dyn Store>,
     relay: RelayId,
     lease: Duration,
+    max_rows: usize,
 ) {
-    while step(shared, store.clone(), relay, lease).await {
+    let mut deleted = 0_usize;
+    loop {
+        let report = step(shared, store.clone(), relay, lease).await;
+        if !(report.ours && report.more) {
+            return;
+        }
+        deleted = deleted.saturating_add(report.purged.max(report.keys_purged).max(report.inbox_purged));
+        if deleted > max_rows {
+            tracing::warn!(
+                deleted,
+                "retention is behind: this run's cleanup reached its limit; later runs continue it, or run \
+                 `posthaste cleanup` with a high --limit"
+            );
+            return;
+        }
         tokio::time::sleep(BATCH_DELAY).await;
     }
 }
 
-/// Runs one step. Returns whether work remains.
-async fn step(shared: &Shared, store: Arc<dyn Store>, relay: RelayId, lease: Duration) -> bool {
+/// Runs one step. After an error, the report is empty.
+async fn step(shared: &Shared, store: Arc<dyn Store>, relay: RelayId, lease: Duration) -> UpkeepReport {
     let settings = &shared.config.settings;
     let request = UpkeepRequest {
         relay,
         lease,
-        keep_processed: match settings.retain {
-            Retain::For(duration) => Some(duration),
-            Retain::Forever | Retain::DeleteOnSettle => None,
-        },
+        keep_processed: settings.retain.cleanup_period(),
         keep_keys: Some(settings.keep_keys),
         keep_inbox: settings.keep_inbox,
         limit: BATCH_ROWS,
@@ -55,11 +73,11 @@ async fn step(shared: &Shared, store: Arc<dyn Store>, relay: RelayId, lease: Dur
     match done {
         Ok(report) => {
             shared.hooks.emit(&Event::Upkeep { report: &report });
-            report.ours && report.more
+            report
         }
         Err(error) => {
             shared.store_failed("upkeep", &error);
-            false
+            UpkeepReport::default()
         }
     }
 }

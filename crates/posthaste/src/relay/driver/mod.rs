@@ -61,7 +61,8 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
     background
         .spawn(supervise("lease", shared.clone(), move |shared| lease.clone().renew_periodically(shared)));
     background.spawn(supervise("pauses", shared.clone(), pause_polling::run));
-    background.spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay)));
+    background
+        .spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay, goal)));
     background.spawn(supervise("sampling", shared.clone(), sampling::run));
     supervise("loop", shared.clone(), |shared| EventLoop::new(shared, relay, heartbeat.clone(), goal).run())
         .await;

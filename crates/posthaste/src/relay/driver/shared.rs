@@ -204,6 +204,13 @@ impl Shared {
         } else if ["begin attempt", "settle"].contains(&operation) {
             // These two can cause duplicates.
             tracing::error!(operation, error = cause, "a database call failed; trying again");
+        } else if operation == "upkeep" {
+            tracing::warn!(
+                operation,
+                error = cause,
+                effect = "retention falls behind",
+                "a database call failed; trying again"
+            );
         } else {
             tracing::warn!(operation, error = cause, "a database call failed; trying again");
         }
@@ -239,6 +246,7 @@ impl Shared {
         let advance = |outage: &mut Outage| {
             (outage.duration, outage.retry_in) = (outage.duration + age, outage.retry_in.saturating_sub(age));
         };
+        report.retention = Some(self.config.settings.retain.cleanup_period().unwrap_or(Duration::MAX));
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
             destination.name.clone_from(&self.config.destinations[dest].name);

@@ -229,6 +229,7 @@ impl Engine {
         RelayReport {
             destinations: self.destinations().map(destination).collect(),
             unsettled: self.settler.report(),
+            ..RelayReport::default()
         }
     }
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use posthaste::dialect::checks::{self, Schema};
+use posthaste::dialect::growth::{self, LARGE_TABLE_ROWS, Size};
+use posthaste::internal::sweep::Sweeper;
 use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use rusqlite::Connection;
 use rusqlite::types::FromSql;
@@ -17,7 +19,12 @@ const INDEXES: [&str; 5] = ["id", "ready", "waiting", "held", "dead"];
 const MAX_FREE_MIB: i64 = 64;
 
 /// Checks the file, and runs the checks that all stores share through `store`.
-pub(crate) async fn run(table: &Arc<Table>, store: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
+pub(crate) async fn run(
+    table: &Arc<Table>,
+    processed: &Sweeper,
+    store: &dyn Admin,
+    options: &DiagnoseOptions,
+) -> Vec<Finding> {
     let connections = table.connections();
     let inspect =
         connections.run(Purpose::General, table, |table, session| File::inspect(table, session.connection()));
@@ -35,10 +42,28 @@ pub(crate) async fn run(table: &Arc<Table>, store: &dyn Admin, options: &Diagnos
             findings.extend(write_access(table).await);
         }
         findings.extend([file.journal(), file.vacuum()]);
+        findings.extend(growth::check(store, options, size(table).await, processed).await);
         findings.push(checks::relay_health(store).await);
         findings = checks::whole_outbox(store, options, findings).await;
     }
     findings
+}
+
+async fn size(table: &Arc<Table>) -> Result<Size, Error> {
+    let sql = table.name().fill(include_str!("size.sql"));
+    let read = table.connections().run(Purpose::General, table, move |table, session| {
+        table.read(session, OPERATION, |tx| {
+            tx.prepare(&sql)?.query_row([LARGE_TABLE_ROWS], |row| {
+                Ok(Size {
+                    counted: row.get(0)?,
+                    estimated: row.get(1)?,
+                    bytes: row.get(2)?,
+                    is_whole_file: true,
+                })
+            })
+        })
+    });
+    read.await
 }
 
 /// SQLite lists no transactions. A long writer shows as a busy lock, and a long reader as a growing log.

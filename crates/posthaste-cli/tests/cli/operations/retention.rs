@@ -1,0 +1,128 @@
+//! Retention on a table with history, and what `doctor` says about such a table.
+
+use super::doctor::doctor;
+use super::{enqueue, ok, run, words};
+use crate::database_faults::{Db, on_every_database, suggested_fix};
+use crate::sql::sql_at;
+use crate::support::{RunResult, until};
+
+on_every_database!(
+    a_short_run_cleans_up_only_with_an_explicit_retention,
+    one_cleanup_finds_expired_messages_behind_all_others,
+    a_limit_warns_only_if_it_leaves_expired_messages,
+    doctor_compares_the_oldest_message_with_the_retention_of_the_relays,
+    doctor_names_the_search_indexes_of_a_large_table,
+    branches_are_measured_and_cleaned
+);
+
+const PUBLISHED: i8 = 1;
+const DEAD: i8 = -1;
+
+/// Inserts hundreds of messages that were enqueued and settled some days ago. Their ids are new.
+fn insert(db: &Db, table: &str, hundreds: usize, status: i8, days: u32) {
+    let (settled_at, time) = match db.url().split(':').next().unwrap() {
+        "sqlite" => ("status_at", format!("(unixepoch() - {days} * 86400) * 1000")),
+        _ => ("processed_at", format!("now() - INTERVAL '{days}' DAY")),
+    };
+    db.sql(&format!(
+        "INSERT INTO {table} (event_type, payload, status, created_at, {settled_at})
+         WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 900)
+         SELECT 'e', '1', {status}, {time}, {time} FROM numbers a, numbers b WHERE a.n <= 100 AND b.n <= {hundreds}"
+    ));
+}
+
+fn count(db: &Db, table: &str) -> usize {
+    sql_at(&db.url(), &format!("SELECT concat(count(*), '') FROM {table}")).parse().unwrap()
+}
+
+/// Lock names are server-wide, so each MySQL test has its own.
+fn cleanup(db: &Db, command: &str) -> RunResult {
+    let is_mysql = db.url().starts_with("mysql");
+    let lock = if is_mysql { format!("--lock-name {}", db.mysql().name) } else { String::new() };
+    run(db, &format!("{command} {lock}"))
+}
+
+fn a_short_run_cleans_up_only_with_an_explicit_retention(db: &Db) {
+    for (published, mode) in [(1, "--drain"), (2, "--once")] {
+        insert(db, "outbox", 25, PUBLISHED, 30);
+        enqueue(db, "new");
+        ok(db, &format!("relay --to null {mode}"));
+        assert_eq!(count(db, "outbox"), 2_500 + published);
+        let result = run(db, &format!("relay --to null {mode} --retain 7d"));
+        assert!(result.code == 0 && !result.stderr.contains("retention"), "{result:?}");
+        assert_eq!(count(db, "outbox"), published);
+    }
+}
+
+fn one_cleanup_finds_expired_messages_behind_all_others(db: &Db) {
+    insert(db, "outbox", 120, DEAD, 300);
+    insert(db, "outbox", 25, PUBLISHED, 30);
+    insert(db, "outbox", 120, PUBLISHED, 0);
+    insert(db, "outbox", 1, PUBLISHED, 30);
+    let mut relay = db.start(&words("relay --to null --retain 1d --upkeep-every 1d"));
+    relay.wait_for_log("retention is behind");
+    until("the expired messages are gone", || count(db, "outbox") == 24_000);
+}
+
+fn a_limit_warns_only_if_it_leaves_expired_messages(db: &Db) {
+    insert(db, "outbox", 2, PUBLISHED, 30);
+    insert(db, "outbox", 2, DEAD, 30);
+    for (option, remain) in [("", true), ("", false), ("--include-dead", true), ("--include-dead", false)] {
+        let result = cleanup(db, &format!("cleanup --once --retention 1d --limit 100 --json {option}"));
+        assert_eq!(result.stderr.contains("expired messages remain"), remain, "{result:?}");
+        assert!(result.succeeded().contains(&format!(r#""expired_remain":{remain}"#)));
+    }
+    assert_eq!(count(db, "outbox"), 0);
+}
+
+fn doctor_compares_the_oldest_message_with_the_retention_of_the_relays(db: &Db) {
+    assert!(doctor(db, "").expect("size", "ok").contains("no published message"));
+    insert(db, "outbox", 1, DEAD, 300);
+    insert(db, "outbox", 1, PUBLISHED, 30);
+    let report = doctor(db, "");
+    let size = report.expect("size", "ok");
+    assert!(size.starts_with("200 rows in ") && size.contains("from 30d ago"), "{size}");
+    assert!(
+        !report.expect("retention", "warning").contains("cleanup"),
+        "it deletes nothing on an assumption"
+    );
+    assert_eq!(report.find("search_indexes", "info"), None);
+    doctor(db, "--retain forever").expect("retention", "ok");
+
+    let _relay = db.start(&words("relay --to null --quiet --retain 90d"));
+    until("the relay's retention applies", || doctor(db, "").find("retention", "ok").is_some());
+    let finding = doctor(db, "--retain 36h").expect("retention", "warning");
+    cleanup(db, suggested_fix(&finding).strip_prefix("posthaste ").unwrap()).succeeded();
+    doctor(db, "--retain 36h").expect("retention", "ok");
+}
+
+fn doctor_names_the_search_indexes_of_a_large_table(db: &Db) {
+    insert(db, "outbox", 500, PUBLISHED, 0);
+    for index in ["time-index", "aggregate-index", "idempotency-key-index"] {
+        let finding = doctor(db, "").expect("search_indexes", "info");
+        assert_eq!(suggested_fix(&finding), format!("posthaste migrate --add {index}"));
+        ok(db, &format!("migrate --add {index}"));
+    }
+    assert_eq!(doctor(db, "").find("search_indexes", "info"), None);
+}
+
+fn branches_are_measured_and_cleaned(db: &Db) {
+    let config = db.file(
+        "relay.toml",
+        "[relay]\nretain = '1d'\n[destinations.a]\nto = 'null'\n[destinations.b]\nto = 'null'\n\
+         [[routes]]\nevent_type = '*'\nto = ['a', 'b']",
+    );
+    ok(db, &format!("migrate --config {config}"));
+    ok(db, "migrate --add-branch departed");
+    let branches = ["outbox_to_a__branch", "outbox_to_departed__branch"];
+    for table in branches {
+        insert(db, table, 1, PUBLISHED, 3);
+    }
+    let report = ok(db, &format!("doctor --config {config}"));
+    for text in ["100 rows", "retention is behind"] {
+        assert!(report.lines().any(|line| line.contains(branches[0]) && line.contains(text)), "{report}");
+    }
+
+    ok(db, &format!("relay --drain --config {config}"));
+    assert_eq!(branches.map(|table| count(db, table)), [0, 0]);
+}
