@@ -40,6 +40,9 @@ pub(crate) trait Backend: Send + Sync {
     /// Deletes all rows of another table, by its unqualified name.
     async fn truncate(&self, table: &str) -> Result<(), Error>;
 
+    /// Inserts processed messages whose ids and times are in the past.
+    async fn insert_history(&self, rows: &HistoryRows) -> Result<(), Error>;
+
     /// Runs the maintenance that the server would otherwise start during the measurement.
     async fn analyze(&self, checkpoint: bool) -> Result<(), Error>;
 
@@ -80,6 +83,32 @@ pub(crate) type Batches<'a> = &'a mut (dyn Iterator<Item = Vec<Message>> + Send)
 
 /// A connection whose transaction is rolled back when it is dropped.
 pub(crate) type OpenTransaction = Box<dyn Any + Send>;
+
+/// [`HistoryRows::COUNT`] evenly spaced messages. Each has its number as aggregate id and as idempotency key.
+pub(crate) struct HistoryRows {
+    pub(crate) first: u64,
+    /// The time of message 0, in milliseconds since the Unix epoch.
+    pub(crate) start_millis: u64,
+    pub(crate) interval_millis: u64,
+    pub(crate) payload_bytes: usize,
+}
+
+impl HistoryRows {
+    /// MySQL and MariaDB allow no more iterations of a recursive query by default.
+    pub(crate) const COUNT: u64 = 1_000;
+
+    /// Completes an INSERT. `{rows}` defines the table `history (n, millis)`, and `{payload}` is a JSON string.
+    pub(crate) fn fill(&self, insert: &str) -> String {
+        let Self { first, start_millis, interval_millis, payload_bytes } = self;
+        let last_offset = Self::COUNT - 1;
+        let rows = format!(
+            "WITH RECURSIVE offsets (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM offsets WHERE i < {last_offset}),
+             history (n, millis) AS (SELECT {first} + i, {start_millis} + ({first} + i) * {interval_millis} FROM offsets)"
+        );
+        let payload = format!("'\"{}\"'", "x".repeat(payload_bytes.saturating_sub(2)));
+        insert.replace("{rows}", &rows).replace("{payload}", &payload)
+    }
+}
 
 /// The rows in the outbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

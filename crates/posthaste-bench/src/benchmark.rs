@@ -8,7 +8,7 @@ use posthaste_connect::pool::PasswordProvider;
 
 use crate::load::MAX_MESSAGES;
 use crate::round_trip::Network;
-use crate::scenario::{server_load, stand_in};
+use crate::scenario::{history, server_load, stand_in};
 use crate::trial::{Settings, Trial};
 use crate::{Database, Destination, Error, Generator, Load, Report, Reporter, Run, Scenario};
 
@@ -44,6 +44,9 @@ impl Benchmark {
         }
         if load.fan_out.is_some() && scenario != Scenario::Drain {
             return Err(Error::invalid("--fan-out applies only to `bench drain`"));
+        }
+        if let Scenario::History(rows) = scenario {
+            history::validate(rows, &load)?;
         }
         if let Scenario::ServerLoad(duration) = scenario {
             let messages = load.rates.iter().map(|rate| server_load::messages_in(duration, *rate).get());

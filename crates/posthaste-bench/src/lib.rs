@@ -46,6 +46,8 @@ pub use ledger::{Ledger, Violations};
 pub use load::{Content, Layout, Load, Partition};
 pub use producers::{Assignment, Writer, produce};
 pub use progress::{Reporter, watch};
+#[doc(hidden)]
+pub use report::HistoryStep;
 pub use report::{Baseline, Report, Run};
 #[doc(hidden)]
 pub use round_trip::RoundTrip;

@@ -88,6 +88,26 @@ pub struct Run {
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     #[doc(hidden)]
     pub rates: Vec<RateCost>,
+    /// Each step at both sizes of the table (history).
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    #[doc(hidden)]
+    pub history: Vec<HistoryStep>,
+}
+
+/// One kind of work, on a smaller and on a larger table.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HistoryStep {
+    /// What was measured.
+    pub what: String,
+    /// The retained messages.
+    pub rows: [u64; 2],
+    /// The elapsed time.
+    pub seconds: [f64; 2],
+    /// The time on the larger table, divided by that on the smaller one.
+    pub ratio: f64,
+    /// The peak resident memory of this process.
+    pub peak_rss_bytes: [Option<u64>; 2],
 }
 
 /// A throughput that a [`Run`] is compared with.

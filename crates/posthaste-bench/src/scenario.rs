@@ -2,6 +2,7 @@
 
 mod baseline;
 mod fan_out;
+pub(crate) mod history;
 mod outbox;
 pub(crate) mod server_load;
 pub(crate) mod stand_in;
@@ -28,6 +29,8 @@ pub enum Scenario {
     Idle(Duration),
     /// Producers run for the given time at each of the load's [rates](crate::Load::rates), with and without relays.
     ServerLoad(Duration),
+    /// An outbox retains a week of this many messages, and then ten times as many.
+    History(u64),
 }
 
 impl Scenario {
@@ -44,6 +47,7 @@ impl Scenario {
             Self::Baseline => "floor",
             Self::Idle(_) => "idle",
             Self::ServerLoad(_) => "load",
+            Self::History(_) => "history",
         }
     }
 
@@ -71,6 +75,7 @@ impl Scenario {
             Self::Mixed => outbox::mixed(trial).await,
             Self::Idle(duration) => outbox::idle(trial, duration).await,
             Self::ServerLoad(duration) => Box::pin(server_load::run(trial, duration, baselines_first)).await,
+            Self::History(rows) => Box::pin(history::run(trial, rows, baselines_first)).await,
             Self::Baseline => {
                 let gauge = Gauge::start();
                 let baselines = [baseline::insert(trial).await?, baseline::update(trial).await?];
@@ -97,7 +102,7 @@ impl Scenario {
             // At a fixed rate, throughput measures nothing.
             (Self::Mixed, _) if load.rate.is_some() => Vec::new(),
             (Self::Enqueue | Self::Mixed, _) => vec![baseline::insert(trial).await?],
-            (Self::Baseline | Self::Idle(_) | Self::ServerLoad(_), _) => Vec::new(),
+            (Self::Baseline | Self::Idle(_) | Self::ServerLoad(_) | Self::History(_), _) => Vec::new(),
         })
     }
 }

@@ -12,7 +12,7 @@ use posthaste_connect::with_database;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use tokio::sync::Mutex;
 
-use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{AdminStore, Backend, Batches, Count, Counters, HistoryRows, OpenTransaction, Table};
 use crate::latency::micros;
 use crate::server_cpu::cpu_with_children;
 use crate::{Error, Layout, Load, Partition, Writer};
@@ -163,6 +163,10 @@ impl Backend for MySqlBackend {
 
     async fn truncate(&self, table: &str) -> Result<(), Error> {
         self.execute(&format!("TRUNCATE {{db}}.{table}")).await
+    }
+
+    async fn insert_history(&self, rows: &HistoryRows) -> Result<(), Error> {
+        self.execute(&rows.fill(include_str!("history/mysql.sql"))).await
     }
 
     async fn analyze(&self, _checkpoint: bool) -> Result<(), Error> {

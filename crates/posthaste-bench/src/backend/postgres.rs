@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, IsolationLevel, Statement};
 
-use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{AdminStore, Backend, Batches, Count, Counters, HistoryRows, OpenTransaction, Table};
 use crate::latency::micros;
 use crate::server_cpu::{cpu_with_children, parent_of};
 use crate::{Error, Load, Partition, Writer};
@@ -184,6 +184,10 @@ impl Backend for PostgresBackend {
 
     async fn truncate(&self, table: &str) -> Result<(), Error> {
         self.execute(&format!("TRUNCATE {{schema}}.{table}")).await
+    }
+
+    async fn insert_history(&self, rows: &HistoryRows) -> Result<(), Error> {
+        self.execute(&rows.fill(include_str!("history/postgres.sql"))).await
     }
 
     async fn analyze(&self, checkpoint: bool) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, TransactionBehavior, params};
 use tokio::task::block_in_place;
 
-use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{AdminStore, Backend, Batches, Count, Counters, HistoryRows, OpenTransaction, Table};
 use crate::{Error, Writer};
 
 const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -96,6 +96,10 @@ impl Backend for SqliteBackend {
 
     async fn truncate(&self, table: &str) -> Result<(), Error> {
         self.with(|connection| connection.execute_batch(&format!("DELETE FROM {table}")))
+    }
+
+    async fn insert_history(&self, rows: &HistoryRows) -> Result<(), Error> {
+        self.with(|connection| connection.execute_batch(&rows.fill(include_str!("history/sqlite.sql"))))
     }
 
     async fn analyze(&self, _checkpoint: bool) -> Result<(), Error> {

@@ -27,6 +27,7 @@ pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration)
             Kind::Mixed(measure) => (Scenario::Mixed, measure),
             Kind::Floor(measure) => (Scenario::Baseline, measure),
             Kind::Idle(idle) => (Scenario::Idle(idle.duration), idle.measure),
+            Kind::History(args) => (Scenario::History(args.history), args.measure),
             Kind::Load(load) => load.into_benchmark(),
             Kind::Suite(mut suite) => {
                 suite.password_command =

@@ -45,7 +45,11 @@ fn check_all(fixture: &Fixture) -> Vec<Value> {
     }
     let baseline = bench(fixture, &["floor"]);
     assert_eq!(baseline["median"]["floors"].as_array().unwrap().len(), 2, "{baseline}");
-    vec![enqueue, drain, mixed, baseline, fan_out]
+    let history = bench(fixture, &["history", "--history", "1"]);
+    let steps = history["median"]["history"].as_array().unwrap();
+    assert_eq!(steps.len(), 7, "{history}");
+    assert!(steps.iter().all(|it| it["rows"][1] == 10_000 && it["ratio"].as_f64() > Some(0.0)), "{history}");
+    vec![enqueue, drain, mixed, baseline, fan_out, history]
 }
 
 fn backends(reports: &[Value]) -> Vec<String> {

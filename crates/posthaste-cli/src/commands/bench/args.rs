@@ -32,6 +32,8 @@ pub(super) enum Kind {
     Idle(IdleArgs),
     /// Measure the load on the database server at fixed message rates, with and without a relay
     Load(LoadArgs),
+    /// Compare enqueue, drain, search and cleanup with a week of history, and with ten times as many messages
+    History(HistoryArgs),
     /// Run all benchmarks at several sizes, and write a report with charts
     Suite(Suite),
 }
@@ -91,6 +93,16 @@ pub(super) struct IdleArgs {
     #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = durations::parse)]
     #[arg(allow_hyphen_values = true)]
     pub(super) duration: Duration,
+
+    #[command(flatten)]
+    pub(super) measure: Measure,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct HistoryArgs {
+    /// Number of retained messages in the smaller table, rounded up to thousands
+    #[arg(long, value_name = "N", default_value = "100000", allow_hyphen_values = true)]
+    pub(super) history: u64,
 
     #[command(flatten)]
     pub(super) measure: Measure,

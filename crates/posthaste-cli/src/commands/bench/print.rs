@@ -3,7 +3,7 @@
 use std::io;
 
 use clap::ValueEnum;
-use posthaste_bench::{Cost, RateCost, Report, Reporter, RoundTrip, Run, Usage, group_digits};
+use posthaste_bench::{Cost, HistoryStep, RateCost, Report, Reporter, RoundTrip, Run, Usage, group_digits};
 
 use crate::failure::{note, warn};
 use crate::output::{Output, Style, Table, counted};
@@ -54,6 +54,10 @@ pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
         output.line("")?;
         return output.table(&costs(&run.rates));
     }
+    if !run.history.is_empty() {
+        output.table(&table)?;
+        return output.table(&history(&run.history));
+    }
     if run.messages > 0 {
         table.field("  messages", format!("{} of {} bytes", run.messages, load.payload_bytes));
     }
@@ -97,6 +101,20 @@ fn add_resource_use(table: &mut Table, run: &Run) {
             table.field(name, format!("{value:.2} {unit}per {per}"));
         }
     }
+}
+
+/// Two rows for each step, one for each size of the table.
+fn history(steps: &[HistoryStep]) -> Table {
+    let mut table = Table::with_headings(&["step", "history", "ms", "ratio", "peak MiB"]);
+    for step in steps {
+        for (size, ratio) in [String::new(), number(step.ratio, 2)].into_iter().enumerate() {
+            let memory = step.peak_rss_bytes[size].map(|bytes| (bytes >> 20).to_string()).unwrap_or_default();
+            let millis = number(step.seconds[size] * 1e3, 1);
+            let cells = [step.what.clone(), step.rows[size].to_string(), millis, ratio, memory];
+            table.row(cells.into_iter().map(|cell| (cell, Style::Plain)).collect());
+        }
+    }
+    table
 }
 
 /// A heading, the number of decimal places, and the value.
