@@ -66,6 +66,11 @@ impl Failure {
             if error.code == 4025 && [".payload`", ".headers`"].iter().any(|name| error.message.contains(name)))
     }
 
+    /// Whether a column refused a string because of its characters or its length. The number depends on the server's version.
+    pub(crate) fn is_refused_text(&self) -> bool {
+        matches!(self.code(), Some(1300 | 1366 | 1406 | 3854 | 3988))
+    }
+
     /// The server's error number.
     pub(crate) fn code(&self) -> Option<u16> {
         match self {

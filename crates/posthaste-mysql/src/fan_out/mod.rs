@@ -17,10 +17,11 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
     let branches: Vec<_> = branches.collect::<Result<_, Error>>()?;
     let operation = format!("moving messages into {}", branches.join(", "));
     let mut attempts = 0;
+    let mut escapes_headers = false;
     loop {
         attempts += 1;
         let mut session = table.session(Purpose::Settle, &operation).await?;
-        let script = Script::new(table, &session, transfer, &branches)?;
+        let script = Script::new(table, &session, transfer, &branches, escapes_headers)?;
         let mut moved = run(table, &mut session, &script).await;
         // Otherwise the connection is closed, which frees the uploaded values.
         if !script.has_uploads() {
@@ -28,6 +29,8 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
         }
         match moved {
             Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
+            // MariaDB's JSON is text, whose character set may lack a character that the producer had escaped.
+            Err(failure) if failure.is_refused_text() && !escapes_headers => escapes_headers = true,
             moved => return moved.map_err(|failure| table.error(&operation, failure)),
         }
     }

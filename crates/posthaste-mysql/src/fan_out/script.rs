@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use posthaste::fan_out::Transfer;
+use posthaste::internal::stored_report::ascii_json;
 use posthaste::{Error, ErrorKind, Record};
 use serde_json::Value;
 use uuid::Uuid;
@@ -34,6 +35,8 @@ pub(super) struct Script {
     sql: Sql,
     max_packet: usize,
     is_mariadb: bool,
+    /// Whether headers are written in ASCII, with JSON escapes.
+    escapes_headers: bool,
     uploads: usize,
     statements: Vec<String>,
 }
@@ -54,11 +57,13 @@ impl Script {
         session: &Session,
         transfer: &Transfer,
         branches: &[String],
+        escapes_headers: bool,
     ) -> Result<Self, Error> {
         let mut script = Self {
             sql: Sql::new(&table.name),
             max_packet: session.max_packet().saturating_sub(PACKET_MARGIN),
             is_mariadb: session.server().is_mariadb,
+            escapes_headers,
             uploads: 0,
             statements: Vec::new(),
         };
@@ -101,6 +106,7 @@ impl Script {
         let mut stored = overflow::shorten(record);
         stored.headers.insert(Transfer::POSITION_HEADER.to_owned(), record.position.major.to_string());
         let json = Value::from_iter(stored.headers.clone()).to_string();
+        let json = if self.escapes_headers { ascii_json(&json) } else { json };
         let is_sorted = json.len() <= MAX_SORTED_HEADER_BYTES;
         let headers = if is_sorted { None } else { Some(self.large_headers(&stored, &json)?) };
 

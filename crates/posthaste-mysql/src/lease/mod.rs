@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mysql_async::Row;
 use posthaste::dialect::missing_rows;
+use posthaste::internal::repertoire::candidates;
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
-use posthaste::internal::truncate::truncate_chars;
+use posthaste::internal::truncate::{MAX_NAME_CHARS, truncate_chars};
 use posthaste::{
     DEFAULT_DESTINATION, Error, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
@@ -24,13 +25,12 @@ use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
 use crate::lease::acquire::{Acquirer, LeaseState};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
 use crate::schema::{Catalog, LaneRows, check_version};
+use crate::table::text_column::TextColumn;
 use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null, text, uuid};
 use crate::table::{Table, statements};
 
 const UNKNOWN_COLUMN: u16 = 1054;
 const OPERATION: &str = "renewing the lease";
-/// Maximum length of a relay's stored name.
-const MAX_NAME_CHARS: usize = 1_000;
 
 statements! {
     struct Sql {
@@ -49,6 +49,7 @@ pub(crate) struct Leaser {
     may_share_lanes: Arc<AtomicBool>,
     /// The generation of connections on which the table was last checked.
     generation: AtomicU64,
+    was_name_refused: AtomicBool,
 }
 
 impl Leaser {
@@ -61,6 +62,7 @@ impl Leaser {
             acquirer: Acquirer::new(&table.name),
             may_share_lanes: Arc::default(),
             generation: AtomicU64::default(),
+            was_name_refused: AtomicBool::default(),
         }
     }
 
@@ -89,6 +91,9 @@ impl Leaser {
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
                 // The column for reports may have been dropped just now.
                 Err(failure) if failure.code() == Some(UNKNOWN_COLUMN) && attempts == 1 => {}
+                Err(failure) if failure.is_refused_text() && attempts < MAX_ATTEMPTS => {
+                    self.was_name_refused.store(true, Ordering::Relaxed);
+                }
                 leased => return leased.map_err(|failure| self.table.error(OPERATION, failure)),
             }
         }
@@ -107,6 +112,7 @@ impl Leaser {
         if self.lane_rows.count() == 0 {
             self.lane_rows.load_count(session).await?;
         }
+        let name = self.stored_name(session, &request.name).await?;
         let state = self.load_state(session, request, report).await?;
         let relay_id = ("relay", uuid(request.relay.0));
         let json = report.and_then(|report| encode_report(report, request.duration));
@@ -114,7 +120,7 @@ impl Leaser {
         let renew = renew.bind(&[
             ("report", json.map_or_else(null, |json| bytes(json.as_bytes()))),
             relay_id.clone(),
-            ("name", text(truncate_chars(&request.name, MAX_NAME_CHARS))),
+            ("name", text(&name)),
             ("duration", int(micros(request.duration))),
             ("destinations", bytes(request.destinations.join(",").as_bytes())),
             ("unrouted", int(i64::try_from(request.unrouted).unwrap_or(i64::MAX))),
@@ -139,6 +145,15 @@ impl Leaser {
             }
         }
         Ok(Leases { lanes, shares: state.shares, total: state.total })
+    }
+
+    /// The relay's name in a form that its column accepts.
+    async fn stored_name(&self, session: &mut Session, name: &str) -> Result<String, Failure> {
+        if !self.was_name_refused.load(Ordering::Relaxed) {
+            return Ok(truncate_chars(name, MAX_NAME_CHARS).to_owned());
+        }
+        let repertoire = TextColumn::RELAY_NAME.repertoire(&self.table, session, &candidates([name])).await?;
+        Ok(repertoire.fit(name))
     }
 
     /// Reads the state that a renewal needs, and registers destinations that no relay has served before.

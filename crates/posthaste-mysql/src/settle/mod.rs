@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use posthaste::internal::repertoire::{Repertoire, candidates};
 use posthaste::internal::settle::{Tokens, encode, report, tokens};
 use posthaste::{
     BeginAttempt, Error, ErrorKind, Lane, Outcome, RecordRef, RelayId, SettleReport, SettleRequest,
@@ -13,6 +14,7 @@ use posthaste::{
 
 use crate::connection::{Purpose, Session, get};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, OUT_OF_RANGE, WITHOUT_CHECKS};
+use crate::table::text_column::TextColumn;
 use crate::table::value::{
     Literal, created_ts, int, lane, list, null, primary_keys, stored_attempts, text, uuid,
 };
@@ -67,8 +69,17 @@ impl Settler {
         let mut settlements: Vec<_> = request.settlements.iter().collect();
         settlements.retain(|it| held.contains(&(it.record.lane, it.record.token)) && is_valid(&it.record));
         settlements.sort_unstable_by_key(|it| it.record.id);
-        let statements = self.statements(&settlements, request.delete_processed);
-        let applied = self.fenced(session, request.relay, held, &statements).await?;
+        let statements = self.statements(&settlements, request.delete_processed, None);
+        let applied = match self.fenced(session, request.relay, held, &statements).await {
+            Err(failure) if failure.is_refused_text() => {
+                session.query("ROLLBACK").await?;
+                let candidates = candidates(settlements.iter().filter_map(|it| encode(&it.outcome).3));
+                let repertoire = TextColumn::LAST_ERROR.repertoire(&self.table, session, &candidates).await?;
+                let statements = self.statements(&settlements, request.delete_processed, Some(&repertoire));
+                self.fenced(session, request.relay, held, &statements).await?
+            }
+            applied => applied?,
+        };
         if applied.is_none() {
             let values = [("relay", uuid(request.relay.0)), ("lanes", lanes_of(held))];
             let rows = session.rows(&self.sql.current_tokens.bind(&values)).await?;
@@ -113,7 +124,12 @@ impl Settler {
     }
 
     /// The statements that write outcomes, each with its semicolon: first the processed records, then the others.
-    fn statements(&self, settlements: &[&Settlement], delete_processed: bool) -> Vec<String> {
+    fn statements(
+        &self,
+        settlements: &[&Settlement],
+        delete_processed: bool,
+        repertoire: Option<&Repertoire>,
+    ) -> Vec<String> {
         let (processed, others): (Vec<_>, Vec<_>) =
             settlements.iter().copied().partition(|it| it.outcome == Outcome::Processed);
         let statement = if delete_processed { &self.sql.delete_settled } else { &self.sql.mark_processed };
@@ -123,7 +139,7 @@ impl Settler {
         });
         let rest = others
             .chunks(MAX_ROWS_PER_STATEMENT)
-            .map(|chunk| self.sql.apply_outcomes.bind(&[("outcomes", outcomes(chunk))]) + ";");
+            .map(|chunk| self.sql.apply_outcomes.bind(&[("outcomes", outcomes(chunk, repertoire))]) + ";");
         processed_batches.chain(rest).collect()
     }
 
@@ -161,14 +177,19 @@ fn lanes_of(tokens: &Tokens) -> Literal {
 }
 
 /// The outcomes as a derived table. Its first row only sets the names and types of the columns.
-fn outcomes(settlements: &[&Settlement]) -> Literal {
+fn outcomes(settlements: &[&Settlement], repertoire: Option<&Repertoire>) -> Literal {
     let mut sql = String::from(
         "SELECT X'00000000000000000000000000000000' AS id, -1 AS created_ts, \
          0 AS kind, 0 AS attempts, 0 AS wait, _utf8mb4'' AS error",
     );
     for settlement in settlements {
         let (kind, attempts, wait, error) = encode(&settlement.outcome);
-        let (attempts, error) = (attempts.map_or_else(null, int), error.map_or_else(null, text));
+        let attempts = attempts.map_or_else(null, int);
+        let error = match (error, repertoire) {
+            (Some(error), Some(repertoire)) => text(&repertoire.fit(error)),
+            (Some(error), None) => text(error),
+            (None, _) => null(),
+        };
         let id = *settlement.record.id.as_uuid();
         let values = [uuid(id), int(created_ts(id)), int(kind), attempts, int(wait), error];
         sql.push_str(" UNION ALL SELECT ");

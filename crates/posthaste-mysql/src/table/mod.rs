@@ -8,6 +8,7 @@ mod backfill;
 mod order;
 pub(crate) mod overflow;
 mod sql;
+pub(crate) mod text_column;
 pub(crate) mod value;
 
 use std::sync::Mutex;

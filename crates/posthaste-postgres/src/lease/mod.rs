@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use posthaste::dialect::missing_rows;
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
+use posthaste::internal::truncate::MAX_NAME_CHARS;
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
 use posthaste_connect::pool::lease_time_limit;
 use tokio_postgres::error::SqlState;
@@ -154,9 +155,11 @@ impl Leaser {
         let (relay, destinations) = (request.relay.0, &request.destinations);
         let duration = micros(request.duration);
         let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
+        let mut name = request.name.clone();
+        self.table.fit(session, vec![&mut name], MAX_NAME_CHARS).await?;
         let renew: Params<'_> = &[
             (&relay, Type::UUID),
-            (&request.name, Type::TEXT),
+            (&name, Type::TEXT),
             (&duration, Type::INT8),
             (destinations, Type::TEXT_ARRAY),
             (&unrouted, Type::INT8),

@@ -28,6 +28,8 @@ pub(crate) fn migrations(table: &PostgresTable, options: &PostgresOptions) -> Ve
     };
     let migration = |version, name: &str, template: &str| {
         let template = template.replace("{partition}", partition_by).replace("{partitions}", partitions);
+        // A released comment has this character. The server refuses a script that its encoding cannot represent.
+        let template = template.replace('×', "*");
         // The braces of the empty JSON object are not a placeholder.
         let parts = template.split("'{}'").map(|part| table.fill_names(part, options.lanes));
         let mut sql = parts.collect::<Vec<_>>().join("'{}'");

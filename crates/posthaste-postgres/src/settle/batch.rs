@@ -35,8 +35,7 @@ impl Batch {
             batch.outcomes.push(code);
             batch.delays.push(delay);
             batch.attempts.push(attempts.unwrap_or(0));
-            // PostgreSQL does not allow NUL in `text`.
-            batch.errors.push(error.map(|error| error.replace('\0', "\u{FFFD}")));
+            batch.errors.push(error.map(str::to_owned));
         }
         (batch.fence_lanes, batch.fence_tokens) =
             tokens(settlements).into_iter().map(|(lane, token)| (stored_lane(lane), token)).unzip();

@@ -8,6 +8,7 @@ mod batch;
 use std::sync::Arc;
 
 use posthaste::internal::settle::report;
+use posthaste::internal::truncate::MAX_ERROR_CHARS;
 use posthaste::{BeginAttempt, Error, ErrorKind, Outcome, RecordRef, SettleReport, SettleRequest};
 use tokio_postgres::types::Type;
 
@@ -39,7 +40,8 @@ impl Settler {
         if request.settlements.is_empty() {
             return Ok(SettleReport::default());
         }
-        let batch = Batch::new(&request.settlements);
+        let mut batch = Batch::new(&request.settlements);
+        self.fit_errors(&mut batch).await?;
         let (all, found) = (batch.ids.len(), self.settle_by_ctid(request, &batch).await?);
         if found == all {
             return Ok(SettleReport { applied: all, ..SettleReport::default() });
@@ -52,6 +54,16 @@ impl Settler {
             self.check_gone(&batch).await?;
         }
         Ok(SettleReport { applied, stale, gone: all - applied - stale, ..rest })
+    }
+
+    async fn fit_errors(&self, batch: &mut Batch) -> Result<(), Error> {
+        let errors: Vec<_> = batch.errors.iter_mut().flatten().collect();
+        if errors.iter().all(|error| error.is_ascii() && !error.contains('\0')) {
+            return Ok(());
+        }
+        let session = self.table.session(Purpose::Outcomes, OPERATION).await?;
+        let fitted = self.table.fit(&session, errors, MAX_ERROR_CHARS).await;
+        self.table.finish(session, OPERATION, fitted)
     }
 
     /// Fails if the server skipped rows without an error. Reported as gone, they would be published again and again.

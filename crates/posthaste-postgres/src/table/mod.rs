@@ -3,6 +3,7 @@
 //! Every job runs its statements through a [`Table`]. `sql.rs` turns `.sql` files into statements, and `value.rs`
 //! converts values. The `.sql` files here are fragments that several jobs use.
 
+mod encoding;
 pub(crate) mod sql;
 pub(crate) mod value;
 
@@ -14,6 +15,7 @@ pub(crate) use sql::statements;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 
+use self::encoding::Encoding;
 use crate::connection::{Connections, Params, Purpose, Query, Session};
 use crate::error::Failure;
 
@@ -21,11 +23,12 @@ use crate::error::Failure;
 pub(crate) struct Table {
     name: PostgresTable,
     connections: Arc<Connections>,
+    encoding: Encoding,
 }
 
 impl Table {
     pub(crate) fn new(name: PostgresTable, connections: Arc<Connections>) -> Self {
-        Self { name, connections }
+        Self { encoding: Encoding::new(&name), name, connections }
     }
 
     pub(crate) fn name(&self) -> &PostgresTable {
@@ -34,6 +37,16 @@ impl Table {
 
     pub(crate) fn connections(&self) -> &Arc<Connections> {
         &self.connections
+    }
+
+    /// Makes texts storable, as [`Encoding::fit`] does.
+    pub(crate) async fn fit(
+        &self,
+        session: &Session,
+        texts: Vec<&mut String>,
+        max_chars: usize,
+    ) -> Result<(), Failure> {
+        self.encoding.fit(session, self.connections.begin_write(), texts, max_chars).await
     }
 
     /// Converts a failure, naming a relay's privileges if they are the cause.

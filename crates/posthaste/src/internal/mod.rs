@@ -5,6 +5,7 @@ pub mod grants;
 pub mod maintenance;
 pub mod ops;
 mod options;
+pub mod repertoire;
 pub mod schema;
 pub mod settle;
 pub mod sql;

@@ -74,7 +74,7 @@ pub fn shares(
 /// most 64 KiB; `None` if it does not fit without them.
 pub fn encode_report(report: &RelayReport, lease: Duration) -> Option<String> {
     let levels = [(RelayReport::MAX_LISTED, MAX_TEXT_CHARS), (3, 100), (0, 100), (0, 0)];
-    let encode = |(listed, chars)| ascii(&Encoder { listed, chars }.report(report, lease).to_string());
+    let encode = |(listed, chars)| ascii_json(&Encoder { listed, chars }.report(report, lease).to_string());
     levels.into_iter().map(encode).find(|json| json.len() <= MAX_BYTES)
 }
 
@@ -135,7 +135,7 @@ fn to_millis(duration: Duration) -> u64 {
 }
 
 /// Escapes non-ASCII characters, which in JSON occur only within strings.
-fn ascii(json: &str) -> String {
+pub fn ascii_json(json: &str) -> String {
     json.encode_utf16().fold(String::with_capacity(json.len()), |mut escaped, unit| {
         match u8::try_from(unit) {
             Ok(byte) if byte.is_ascii() => escaped.push(byte.into()),

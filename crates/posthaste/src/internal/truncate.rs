@@ -1,7 +1,9 @@
 //! Length limits of stored text.
 
 /// Maximum length of a message's stored error.
-const MAX_ERROR_CHARS: usize = 1_024;
+pub const MAX_ERROR_CHARS: usize = 1_024;
+/// Maximum length of a relay's stored name.
+pub const MAX_NAME_CHARS: usize = 1_000;
 
 /// The first `count` characters of `text`.
 pub fn truncate_chars(text: &str, count: usize) -> &str {
