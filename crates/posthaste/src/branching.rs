@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -43,6 +44,13 @@ pub trait Branching: Store + Admin {
         _notes: &mut Vec<String>,
     ) -> Result<Vec<Migration>, Error> {
         self.branch(destination)?.admin.migrate().await
+    }
+
+    /// Shortens the leases that a step of the database's clock has extended, as a renewal does. It is for callers that wait
+    /// for other relays without a lease of their own. `own_period` is the caller's lease setting.
+    #[doc(hidden)]
+    async fn posthaste_shorten_leases(&self, _own_period: Duration) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Makes these names known as destinations, as a relay's first lease does. Idempotent.

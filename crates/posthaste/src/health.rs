@@ -107,12 +107,14 @@ pub struct StoredReport {
     pub age: Duration,
     /// The report.
     pub report: RelayReport,
+    /// Whether the database's clock has stepped back since the report was stored.
+    pub(crate) is_postdated: bool,
 }
 
 impl StoredReport {
     /// Describes a report, for implementations of [`Admin::relay_reports`](crate::Admin::relay_reports).
     pub fn new(relay: String, name: String, age: Duration, report: RelayReport) -> Self {
-        Self { relay, name, age, report }
+        Self { relay, name, age, report, is_postdated: false }
     }
 }
 

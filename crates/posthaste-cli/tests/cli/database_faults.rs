@@ -19,6 +19,7 @@ macro_rules! on_every_database {
 pub(crate) use on_every_database;
 
 mod character_sets;
+mod clock_steps;
 mod dry_run;
 mod leaks;
 mod locked_rows;

@@ -9,9 +9,11 @@ mod lanes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::dialect::missing_rows;
+use posthaste::internal::lease_watch::{LeaseWatch, Overlong};
 use posthaste::internal::repertoire::candidates;
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::internal::truncate::{MAX_NAME_CHARS, truncate_chars};
@@ -31,11 +33,13 @@ use crate::table::{Table, statements};
 
 const UNKNOWN_COLUMN: u16 = 1054;
 const OPERATION: &str = "renewing the lease";
+const SHORTENING: &str = "shortening leases";
 
 statements! {
     struct Sql {
         lane_counts, owned_lanes, live_relays, registered_destinations, register_destination, create_lane_rows, renew,
         renew_with_report, release_lanes, lock_owned_lanes, release_all_lanes, delete_relay, paused_destinations,
+        shorten_lease,
     }
 }
 
@@ -43,6 +47,7 @@ statements! {
 pub(crate) struct Leaser {
     table: Arc<Table>,
     sql: Sql,
+    watch: LeaseWatch,
     catalog: Arc<Catalog>,
     lane_rows: Arc<LaneRows>,
     acquirer: Acquirer,
@@ -57,6 +62,7 @@ impl Leaser {
         Self {
             table: table.clone(),
             sql: Sql::new(&table.name),
+            watch: LeaseWatch::default(),
             catalog: catalog.clone(),
             lane_rows: lane_rows.clone(),
             acquirer: Acquirer::new(&table.name),
@@ -86,16 +92,40 @@ impl Leaser {
             attempts += 1;
             let session = self.table.connections.session(Purpose::Lease, limit).await;
             let mut session = session.map_err(|failure| self.table.error(OPERATION, failure))?;
-            let leased = self.renew(&mut session, request, report).await;
-            match session.finish(leased).await {
+            let renewed = self.renew(&mut session, request, report).await;
+            match session.finish(renewed).await {
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
                 // The column for reports may have been dropped just now.
                 Err(failure) if failure.code() == Some(UNKNOWN_COLUMN) && attempts == 1 => {}
                 Err(failure) if failure.is_refused_text() && attempts < MAX_ATTEMPTS => {
                     self.was_name_refused.store(true, Ordering::Relaxed);
                 }
-                leased => return leased.map_err(|failure| self.table.error(OPERATION, failure)),
+                Err(failure) => return Err(self.table.error(OPERATION, failure)),
+                Ok((leases, overlong)) => {
+                    self.shorten(overlong).await;
+                    return Ok(leases);
+                }
             }
+        }
+    }
+
+    /// Shortens the leases that a step of the clock has extended, without renewing one.
+    pub(crate) async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        let rows = self.table.query(Purpose::Lease, SHORTENING, &self.sql.live_relays.text()).await?;
+        let live = live_relays(&rows).map_err(|failure| self.table.error(SHORTENING, failure))?;
+        self.shorten(self.watch.check(&live, own_period)).await;
+        Ok(())
+    }
+
+    async fn shorten(&self, leases: Vec<Overlong>) {
+        for lease in leases {
+            let sql = self.sql.shorten_lease.bind(&[
+                ("relay", uuid(lease.relay)),
+                ("expiry", int(lease.expiry)),
+                ("period", int(micros(lease.period))),
+            ]);
+            let changed = self.table.execute(Purpose::Lease, SHORTENING, &sql).await;
+            lease.log(changed.map(|rows| rows > 0));
         }
     }
 
@@ -104,7 +134,7 @@ impl Leaser {
         session: &mut Session,
         request: &LeaseRequest,
         report: Option<&RelayReport>,
-    ) -> Result<Leases, Failure> {
+    ) -> Result<(Leases, Vec<Overlong>), Failure> {
         session.require_primary();
         if session.is_new_to(&self.generation) {
             self.catalog.check_table(session).await?;
@@ -113,7 +143,7 @@ impl Leaser {
             self.lane_rows.load_count(session).await?;
         }
         let name = self.stored_name(session, &request.name).await?;
-        let state = self.load_state(session, request, report).await?;
+        let (state, overlong) = self.load_state(session, request, report).await?;
         let relay_id = ("relay", uuid(request.relay.0));
         let json = report.and_then(|report| encode_report(report, request.duration));
         let renew = if state.has_reports { &self.sql.renew_with_report } else { &self.sql.renew };
@@ -144,7 +174,7 @@ impl Leaser {
                 lanes.push(LaneLease { lane, destination, token: get(row, "token")?, from_expired });
             }
         }
-        Ok(Leases { lanes, shares: state.shares, total: state.total })
+        Ok((Leases { lanes, shares: state.shares, total: state.total }, overlong))
     }
 
     /// The relay's name in a form that its column accepts.
@@ -162,7 +192,7 @@ impl Leaser {
         session: &mut Session,
         request: &LeaseRequest,
         report: Option<&RelayReport>,
-    ) -> Result<LeaseState, Failure> {
+    ) -> Result<(LeaseState, Vec<Overlong>), Failure> {
         let own = self.sql.owned_lanes.bind(&[("relay", uuid(request.relay.0))]);
         let names = list(request.destinations.iter().map(|name| bytes(name.as_bytes())));
         let names = self.sql.registered_destinations.bind(&[("names", names)]);
@@ -188,9 +218,11 @@ impl Leaser {
         let total = first(&counts, "total")?;
         let has_reports =
             live.first().is_some_and(|row| row.columns_ref().iter().any(|it| it.name_ref() == b"report"));
-        let shares = shares(request, report.filter(|_| has_reports), total, &live_relays(&live)?);
+        let relays = live_relays(&live)?;
+        let shares = shares(request, report.filter(|_| has_reports), total, &relays);
         let rows_per_lane = first(&counts, "rows_of_lane")?;
-        Ok(LeaseState { own, total, has_reports, live: list(ids.map(uuid)), shares, rows_per_lane })
+        let state = LeaseState { own, total, has_reports, live: list(ids.map(uuid)), shares, rows_per_lane };
+        Ok((state, self.watch.check(&relays, request.duration)))
     }
 
     /// Ends the lease, and releases all of the relay's lanes.
@@ -277,6 +309,7 @@ fn live_relays(rows: &[Row]) -> Result<Vec<LiveRelay>, Failure> {
             name: lossy(get(row, "name")?),
             destinations: get::<String>(row, "destinations")?.split(',').map(str::to_owned).collect(),
             lease_left: duration(lease_left),
+            expiry: get(row, "expiry")?,
             report: get(row, "report").ok().flatten(),
         });
     }

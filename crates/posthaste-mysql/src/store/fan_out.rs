@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::fan_out::{Branch, Branching, Transfer};
@@ -35,6 +36,10 @@ impl Branching for MySqlStore {
         let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(&self.0.table), notes).await?;
         relay_health::add_or_warn(&jobs.table, &jobs.catalog, jobs.options.migration_timeout).await;
         Ok(applied)
+    }
+
+    async fn posthaste_shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        self.0.leaser.shorten_leases(own_period).await
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

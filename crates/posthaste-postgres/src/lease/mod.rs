@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use posthaste::dialect::missing_rows;
+use posthaste::internal::lease_watch::{LeaseWatch, Overlong};
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::internal::truncate::MAX_NAME_CHARS;
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
@@ -27,11 +29,13 @@ use crate::wake::IdleFlag;
 
 statements! {
     renew, renew_with_report, lock_held_lanes, live_relays, register_destinations, release_lanes, lock_free_lanes,
-    acquire_lanes, held_lanes, release_all_lanes, delete_relay, paused_destinations;
+    acquire_lanes, held_lanes, release_all_lanes, delete_relay, paused_destinations,
+    shorten_lease;
     fragments: lane_conflict
 }
 
 const OPERATION: &str = "renewing the lease";
+const SHORTENING: &str = "shortening leases";
 
 /// Keys of the lane table, as parallel arrays of lanes and destination names.
 type LaneKeys = (Vec<i16>, Vec<String>);
@@ -39,6 +43,7 @@ type LaneKeys = (Vec<i16>, Vec<String>);
 pub(crate) struct Leaser {
     table: Arc<Table>,
     sql: Sql,
+    watch: LeaseWatch,
     row_security: Arc<RowSecurity>,
     idle_flag: Arc<IdleFlag>,
     /// Whether the relay table had the column for reports at the last renewal.
@@ -49,6 +54,7 @@ impl Leaser {
     pub(crate) fn new(table: Arc<Table>, row_security: Arc<RowSecurity>, idle_flag: Arc<IdleFlag>) -> Self {
         Self {
             sql: Sql::new(table.name()),
+            watch: LeaseWatch::default(),
             table,
             row_security,
             idle_flag,
@@ -70,7 +76,30 @@ impl Leaser {
             let leases = session.within(self.lease_on(&session, request, report)).await;
             session.finish_transaction(leases).await
         };
-        leases.await.map_err(|failure| self.table.error(OPERATION, failure))
+        let (leases, overlong) = leases.await.map_err(|failure| self.table.error(OPERATION, failure))?;
+        self.shorten(overlong).await;
+        Ok(leases)
+    }
+
+    /// Shortens the leases that a step of the clock has extended, without renewing one.
+    pub(crate) async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        let rows = self.table.query(Purpose::Lease, SHORTENING, &self.sql.live_relays, &[]).await?;
+        let live: Vec<_> = rows.iter().map(to_live_relay).collect();
+        self.shorten(self.watch.check(&live, own_period)).await;
+        Ok(())
+    }
+
+    async fn shorten(&self, leases: Vec<Overlong>) {
+        for lease in leases {
+            let params: Params<'_> = &[
+                (&lease.relay, Type::UUID),
+                (&lease.expiry, Type::INT8),
+                (&micros(lease.period), Type::INT8),
+            ];
+            let changed =
+                self.table.execute(Purpose::Lease, SHORTENING, &self.sql.shorten_lease, params).await;
+            lease.log(changed.map(|rows| rows > 0));
+        }
     }
 
     /// Releases all of a relay's lanes and deletes its row.
@@ -108,7 +137,7 @@ impl Leaser {
         session: &Session,
         request: &LeaseRequest,
         report: Option<&RelayReport>,
-    ) -> Result<Leases, Failure> {
+    ) -> Result<(Leases, Vec<Overlong>), Failure> {
         let client = session.client();
         let mut has_reports = self.has_reports.load(Ordering::Relaxed);
         let json = report.and_then(|report| encode_report(report, request.duration));
@@ -141,7 +170,7 @@ impl Leaser {
             self.rebalance_and_commit(client, request, &wanted).await?
         };
         lanes.sort_unstable_by_key(|lease| (lease.lane, lease.destination));
-        Ok(Leases { lanes, shares, total })
+        Ok((Leases { lanes, shares, total }, self.watch.check(&live, request.duration)))
     }
 
     /// Renews the lease and locks the relay's lanes. Returns a row for each of its destinations, and the live relays.
@@ -291,6 +320,7 @@ fn to_live_relay(row: &Row) -> LiveRelay {
         name: text(row.get("name")),
         destinations: row.get("destinations"),
         lease_left: duration(row.get("lease_left")),
+        expiry: row.get("expiry"),
         report: row.get::<_, Option<_>>("report").map(|json| text(json).into_bytes()),
     }
 }

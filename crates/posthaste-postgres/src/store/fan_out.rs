@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::fan_out::{Branch, Branching, Transfer};
@@ -37,6 +38,10 @@ impl Branching for PostgresStore {
         let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(outbox), notes).await?;
         additions::apply_defaults(&jobs.table, jobs.lock).await?;
         Ok(applied)
+    }
+
+    async fn posthaste_shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        self.jobs().await?.leaser.shorten_leases(own_period).await
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

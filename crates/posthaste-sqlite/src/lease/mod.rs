@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::internal::lease_watch::{LeaseWatch, Overlong};
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::{
     DEFAULT_DESTINATION, Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
@@ -19,17 +20,19 @@ use crate::table::{LANE, Table, Transaction, statements};
 statements! {
     renew_lease, store_report, live_relays, register_destination, lane_owners, set_owner, release_lanes, delete_relay,
     paused_destinations,
+    shorten_lease,
 }
 
 /// Acquires, renews and releases leases.
 pub(crate) struct Leaser {
     table: Arc<Table>,
     sql: Sql,
+    watch: LeaseWatch,
 }
 
 impl Leaser {
     pub(crate) fn new(table: Arc<Table>) -> Self {
-        Self { sql: Sql::new(table.name()), table }
+        Self { sql: Sql::new(table.name()), table, watch: LeaseWatch::default() }
     }
 
     /// Renews the relay's lease, and acquires the lane for each destination for which it is free.
@@ -51,7 +54,9 @@ impl Leaser {
                 let json = report.and_then(|report| encode_report(report, request.duration));
                 tx.execute(&self.sql.store_report, params![relay, json])?;
             }
-            let shares = shares(request, report.filter(|_| has_reports), 1, &self.live_relays(tx)?);
+            let live = self.live_relays(tx)?;
+            self.shorten(tx, &self.watch.check(&live, request.duration))?;
+            let shares = shares(request, report.filter(|_| has_reports), 1, &live);
             // The default destination's row holds the revision, whichever destinations are served.
             tx.create_lane(LANE.0.into(), DEFAULT_DESTINATION)?;
             for name in &request.destinations {
@@ -82,6 +87,26 @@ impl Leaser {
             }
             Ok(Leases { lanes, shares, total: 1 })
         })
+    }
+
+    /// Shortens the leases that a step of the clock has extended, without renewing one.
+    pub(crate) fn shorten_leases(&self, session: &mut Session, own_period: Duration) -> Result<(), Error> {
+        let operation = "shortening leases";
+        let live = self.table.read(session, operation, |tx| self.live_relays(tx))?;
+        let overlong = self.watch.check(&live, own_period);
+        if overlong.is_empty() {
+            return Ok(());
+        }
+        self.table.write(session, operation, |tx| self.shorten(tx, &overlong))
+    }
+
+    fn shorten(&self, tx: &Transaction<'_>, leases: &[Overlong]) -> rusqlite::Result<()> {
+        for lease in leases {
+            let values = params![lease.relay.to_string(), lease.expiry, tx.now.plus(lease.period)];
+            let changed = tx.execute(&self.sql.shorten_lease, values)?;
+            lease.log(Ok(changed > 0));
+        }
+        Ok(())
     }
 
     /// Releases everything that the relay owns, and deletes its row.
@@ -115,12 +140,14 @@ impl Leaser {
     fn live_relays(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<LiveRelay>> {
         tx.all(&self.sql.live_relays, [tx.now.millis], |row| {
             let names: String = row.get("destinations")?;
-            let remaining = row.get::<_, i64>("leased_until")?.saturating_sub(tx.now.millis);
+            let expiry: i64 = row.get("leased_until")?;
+            let remaining = expiry.saturating_sub(tx.now.millis);
             Ok(LiveRelay {
                 id: row.get("id")?,
                 name: row.get("name")?,
                 destinations: names.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect(),
                 lease_left: Duration::from_millis(remaining.unsigned_abs()),
+                expiry,
                 report: row.get_ref("report").ok().and_then(|value| Some(value.as_bytes().ok()?.to_vec())),
             })
         })

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::Error;
@@ -26,6 +27,10 @@ impl Branching for SqliteStore {
         let registered =
             |owner: String| self.run(move |jobs, session| destinations::names(&jobs.table, session, &owner));
         destinations_of(&outbox, &tables, registered).await.map(Some)
+    }
+
+    async fn posthaste_shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        self.run(move |jobs, session| jobs.leaser.shorten_leases(session, own_period)).await
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

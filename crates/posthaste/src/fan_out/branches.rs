@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::directory::{Directory, Identity};
 use super::names::{Milestone, marker};
@@ -168,6 +169,11 @@ impl Branches {
         let relays = self.outbox().stats(Some(0)).await?.relays;
         let stats = if is_gone { Stats::default() } else { branch.admin.stats(Some(1)).await? };
         if let Some(relay) = relays.iter().chain(&stats.relays).find(|relay| relay.lease_left.is_some()) {
+            // If it died before the clock stepped back, no other relay may be left to notice that.
+            self.support()?.posthaste_shorten_leases(Duration::MAX).await?;
+            if let Some(support) = branch.store.fan_out().filter(|_| !is_gone) {
+                support.store().posthaste_shorten_leases(Duration::MAX).await?;
+            }
             return Err(refuse(format!(
                 "the relay {} is running; stop the relays of this outbox first",
                 relay.name

@@ -2,6 +2,7 @@
 
 pub mod backoff;
 pub mod grants;
+pub mod lease_watch;
 pub mod maintenance;
 pub mod ops;
 mod options;

@@ -16,6 +16,8 @@ use crate::store::LeaseRequest;
 
 const MAX_BYTES: usize = 64 * 1024;
 const MAX_TEXT_CHARS: usize = 500;
+/// A lease can seem longer than its period if it was renewed after the reader took the time.
+const LEASE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// A row of the relay table whose lease has not expired.
 #[derive(Debug)]
@@ -28,11 +30,23 @@ pub struct LiveRelay {
     pub destinations: Vec<String>,
     /// Time until its lease expires.
     pub lease_left: Duration,
+    /// When its lease expires, in a unit of the store's choice.
+    pub expiry: i64,
     /// The result of [`encode_report`] at its last renewal.
     pub report: Option<Vec<u8>>,
 }
 
 impl LiveRelay {
+    /// Its lease setting, if it has stored a report.
+    pub(crate) fn period(&self) -> Option<Duration> {
+        read_period(&serde_json::from_slice(self.report.as_deref()?).ok()?)
+    }
+
+    /// Whether its lease has clearly more than `period` left.
+    pub(crate) fn outlasts(&self, period: Duration) -> bool {
+        self.lease_left > period.saturating_add(LEASE_TOLERANCE)
+    }
+
     /// Its report, unless it has none or that is unreadable.
     pub fn stored_report(&self) -> Option<StoredReport> {
         let json: Value = serde_json::from_slice(self.report.as_deref()?).ok()?;
@@ -50,7 +64,11 @@ impl LiveRelay {
         };
         // The report was stored when the lease began.
         let age = millis(&json["lease_ms"]).saturating_sub(self.lease_left);
-        Some(StoredReport::new(self.id.clone(), self.name.clone(), age, report))
+        let is_postdated = read_period(&json).is_some_and(|period| self.outlasts(period));
+        Some(StoredReport {
+            is_postdated,
+            ..StoredReport::new(self.id.clone(), self.name.clone(), age, report)
+        })
     }
 }
 
@@ -143,6 +161,11 @@ pub fn ascii_json(json: &str) -> String {
         }
         escaped
     })
+}
+
+/// The stored period is rounded down, so this rounds it up.
+fn read_period(report: &Value) -> Option<Duration> {
+    Some(Duration::from_millis(report["lease_ms"].as_u64()?.saturating_add(1)))
 }
 
 fn read_destination(json: &Value) -> Option<DestinationReport> {

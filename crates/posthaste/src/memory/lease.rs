@@ -14,6 +14,8 @@ use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 const TOKENS_PER_DESTINATION: i64 = 1 << 48;
 /// How long a relay stays registered after its lease has expired.
 const RELAY_RETENTION: Duration = Duration::from_hours(24);
+/// By how much the maintenance lease of a stopped relay may outlast a new one. More means that the clock has stepped back.
+const MAINTENANCE_TOLERANCE: Duration = Duration::from_mins(5);
 
 /// The relays of an outbox, and the lanes and destinations that they serve.
 #[derive(Default)]
@@ -44,6 +46,7 @@ impl Assignment {
 struct Relay {
     name: String,
     leased_until: SystemTime,
+    period: Duration,
     destinations: Vec<String>,
     unrouted: u64,
     /// Its latest report, and when that was stored.
@@ -70,11 +73,13 @@ impl LeaseTable {
         let renewed = Relay {
             name: request.name.clone(),
             leased_until: deadline(now, request.duration),
+            period: request.duration,
             destinations: request.destinations.clone(),
             unrouted: request.unrouted,
             report: report.map(|report| (report.clone(), now)),
         };
         self.relays.insert(request.relay, renewed);
+        self.shorten(now);
         for hold in &request.give_back {
             if let Some(name) = request.destinations.get(hold.destination)
                 && let Some(held) =
@@ -99,6 +104,13 @@ impl LeaseTable {
             shares.push(share);
         }
         Leases { lanes, shares, total: self.lanes.len() }
+    }
+
+    /// Limits each lease to one period from now, in case the clock has stepped back.
+    pub(super) fn shorten(&mut self, now: SystemTime) {
+        for relay in self.relays.values_mut() {
+            relay.leased_until = relay.leased_until.min(deadline(now, relay.period));
+        }
     }
 
     pub(super) fn register(&mut self, name: &str) {
@@ -240,7 +252,9 @@ impl LeaseTable {
 
     /// Acquires or renews the maintenance lease. Returns `false` if another relay holds it.
     pub(super) fn acquire_maintenance(&mut self, relay: RelayId, lease: Duration, now: SystemTime) -> bool {
-        if self.maintenance_lease.is_some_and(|(holder, until)| holder != relay && until > now) {
+        let latest = deadline(now, lease.saturating_add(MAINTENANCE_TOLERANCE));
+        let is_valid = |holder, until| until > now && (until <= latest || self.is_live(holder, now));
+        if self.maintenance_lease.is_some_and(|(holder, until)| holder != relay && is_valid(holder, until)) {
             return false;
         }
         self.maintenance_lease = Some((relay, deadline(now, lease)));

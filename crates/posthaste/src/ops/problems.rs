@@ -65,6 +65,10 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
     if !has_relay {
         let fix = "start one: `posthaste relay --to DESTINATION`";
         add(Kind::NoRelay, "no relay", Finding::warning("relays", "no relay is running", fix));
+    } else if live().all(|relay| health.reports.iter().any(|it| it.relay == relay.id && it.is_postdated)) {
+        let message = "no relay has renewed its lease since the database's clock stepped back";
+        let fix = "if none is running, start one: `posthaste relay --to DESTINATION`";
+        add(Kind::NoRelay, "no relay", Finding::warning("relays", message, fix));
     }
     for destination in &health.destinations {
         let name = &destination.name;

@@ -291,7 +291,7 @@ impl RelayBuilder {
     }
 
     /// Lease duration. Other relays take over a crashed relay's lanes when it expires. It is renewed three times per
-    /// period. Default: 10 s.
+    /// period, and at least every 30 s. Default: 10 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.settings.lease = lease;
         self

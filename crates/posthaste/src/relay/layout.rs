@@ -73,7 +73,8 @@ async fn without_routes(
     let directory = Directory::new(stats);
     let address = blueprint.served().find_map(Destination::address);
     let identity = directory.identify(address.as_deref(), blueprint.publisher_name.as_deref())?;
-    let single = Single::new(source.clone(), identity, &marked, blueprint.settings.on_dead);
+    let single = Single::new(source.clone(), identity, &marked, &blueprint.settings);
+    single.shorten_leases(&stats.relays).await?;
     let mode = single.mode(&stats.relays);
     if let Some(obstacle) = single.obstacle(mode).await? {
         let reason = match &blueprint.publisher_name {

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::settings::DeadPolicy;
+use super::settings::{DeadPolicy, Settings};
 use crate::admin::RelayInfo;
 use crate::branching::Branching;
 use crate::error::Error;
 use crate::fan_out::{COPIER, Identity, is_mover, is_mover_into, stranded_fix};
+
+/// A lease that ends this soon is not worth another query.
+const MAX_UNCHECKED_LEASE: Duration = Duration::from_mins(1);
 
 fn fills_branches(relay: &RelayInfo) -> bool {
     relay.destinations.iter().any(|name| name == COPIER)
@@ -44,6 +48,7 @@ pub(super) struct Single {
     /// The branches that may be its own.
     candidates: Vec<String>,
     on_dead: DeadPolicy,
+    lease: Duration,
 }
 
 impl Single {
@@ -51,10 +56,10 @@ impl Single {
         source: Arc<dyn Branching>,
         identity: Identity,
         marked: &BTreeSet<String>,
-        on_dead: DeadPolicy,
+        settings: &Settings,
     ) -> Self {
         let candidates = marked.iter().filter(|name| identity.may_be(name)).cloned().collect();
-        Self { source, identity, candidates, on_dead }
+        Self { source, identity, candidates, on_dead: settings.on_dead, lease: settings.lease }
     }
 
     /// The name of its destination, if that is known and has a branch.
@@ -70,6 +75,14 @@ impl Single {
             None if live().any(fills_branches) => Mode::Standby,
             None => Mode::Direct,
         }
+    }
+
+    /// Makes sure that a dead relay's lease expires while this relay renews none on the outbox.
+    pub(super) async fn shorten_leases(&self, relays: &[RelayInfo]) -> Result<(), Error> {
+        if relays.iter().any(|relay| relay.lease_left > Some(MAX_UNCHECKED_LEASE)) {
+            self.source.posthaste_shorten_leases(self.lease).await?;
+        }
+        Ok(())
     }
 
     /// Why the relay needs an operator to identify its destination, if it does.
@@ -121,6 +134,9 @@ impl Single {
         let relays = self.source.relays().await?;
         if self.mode(&relays) != mode {
             return Ok(Verdict::Outdated);
+        }
+        if mode == Mode::BranchOnly {
+            self.shorten_leases(&relays).await?;
         }
         if mode != Mode::Direct || !may_have_moved || self.candidates.is_empty() {
             return Ok(Verdict::Holds);

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use posthaste::{Clock, ErrorKind, FailureClass, MessageId, RetryPolicy, State, Store};
+use posthaste::{
+    Clock, ErrorKind, FailureClass, LeaseRequest, ManualClock, MemoryStore, MessageId, RelayId, RetryPolicy,
+    State, Store,
+};
 use posthaste_testkit::{End, Gate, ScriptedPublisher, Step, VirtualClock};
 use tokio::time::Instant;
 
@@ -510,7 +513,7 @@ async fn a_relay_whose_row_was_deleted_reacquires_its_lanes() {
     let running = start(relay(&store, &publisher));
     within(secs(1), store.until_settled()).await;
     let relays = posthaste::Admin::stats(store.memory(), None).await.unwrap().relays;
-    store.memory().leave(posthaste::RelayId(relays[0].id.parse().unwrap())).await.unwrap();
+    store.memory().leave(RelayId(relays[0].id.parse().unwrap())).await.unwrap();
     let after = enqueue_key(&store, 1, 3);
     within(secs(10), store.until_settled()).await;
     let all: BTreeSet<_> = publisher.log().published().into_iter().collect();
@@ -550,4 +553,27 @@ async fn a_late_renewal_acquires_no_lanes_after_the_relay_has_left() {
     pass(secs(4)).await;
     let stats = posthaste::Admin::stats(store.memory(), None).await.unwrap();
     assert_eq!((stats.lanes_leased, stats.relays.len()), (0, 0));
+}
+
+#[tokio::test]
+async fn a_lease_lasts_one_more_period_after_the_clock_steps_back() {
+    let clock = ManualClock::default();
+    let earlier = clock.now();
+    let store = MemoryStore::new(1).with_clock(clock.clone());
+    let [dead, rival] = [60, 10].map(|period| LeaseRequest::new(RelayId::random(), secs(period)));
+    clock.advance(secs(3_600));
+    store.lease(&dead).await.unwrap();
+
+    for (elapsed, lanes) in [(0, 0), (59, 0), (60, 1)] {
+        clock.set(earlier + secs(elapsed));
+        assert_eq!(store.lease(&rival).await.unwrap().lanes.len(), lanes, "after {elapsed} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_lease_is_renewed_twice_a_minute() {
+    let store = outbox(1);
+    let running = start(relay(&store, &ScriptedPublisher::default()).lease(secs(3_600)));
+    within(secs(125), store.until_calls(Op::Lease, 5)).await;
+    running.stop().await;
 }

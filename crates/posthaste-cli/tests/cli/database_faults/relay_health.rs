@@ -22,7 +22,7 @@ on_every_database!(
     only_the_key_of_a_refused_row_waits
 );
 
-fn open(db: &Db) -> (Arc<dyn Store>, Arc<dyn Admin>) {
+pub(super) fn open(db: &Db) -> (Arc<dyn Store>, Arc<dyn Admin>) {
     fn both(store: impl Store + Admin) -> (Arc<dyn Store>, Arc<dyn Admin>) {
         let store = Arc::new(store);
         (store.clone(), store)

@@ -11,6 +11,7 @@ use super::shared::Shared;
 use super::tasks::store_call;
 use crate::error::Error;
 use crate::failpoint;
+use crate::internal::lease_watch::MAX_RENEWAL_INTERVAL;
 use crate::retry::full_jitter;
 use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
@@ -77,7 +78,7 @@ impl Heartbeat {
                 let longest = shared.config.settings.lease / 6;
                 longest / 10 + full_jitter(longest / 20, longest, failures, &mut random)
             };
-            let _ = tokio::time::timeout(wait, self.renew_now.notified()).await;
+            let _ = tokio::time::timeout(wait.min(MAX_RENEWAL_INTERVAL), self.renew_now.notified()).await;
         }
     }
 
