@@ -13,5 +13,6 @@ mod outbox;
 pub(crate) mod select;
 mod set;
 
+pub(crate) use self::location::confirm_same_server;
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::set::Outboxes;

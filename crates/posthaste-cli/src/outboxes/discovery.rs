@@ -12,7 +12,7 @@ use posthaste_runtime::internal::{Catalog, Match, Pattern, catalog_filters};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use tokio::sync::OnceCell;
 
-use super::location::locate;
+use super::location::{confirm_same_server, locate};
 use super::lock::lock;
 use super::outbox::{Outbox, identity, url};
 use crate::database::{DatabaseUrl, Extras, Target, sqlite_store};
@@ -136,9 +136,15 @@ impl Finder {
         }
         let (own, others) =
             tokio::join!(locate(target), join_all(candidates.iter().map(|(_, other)| locate(other))));
-        for ((name, _), other) in candidates.into_iter().zip(others) {
-            if let (Some(own), Some(other)) = (&own, other) {
-                lock(&self.aliases).insert(name.clone(), (other.server == own.server).then_some(other.table));
+        for ((name, candidate), other) in candidates.into_iter().zip(others) {
+            let (Some(own), Some(other)) = (&own, other) else { continue };
+            let is_same = if other.server == own.server {
+                confirm_same_server(target, candidate).await
+            } else {
+                Some(false)
+            };
+            if let Some(is_same) = is_same {
+                lock(&self.aliases).insert(name.clone(), is_same.then_some(other.table));
             }
         }
     }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use posthaste::ErrorKind;
 use tokio::time::timeout;
 
 use super::lock::lock;
-use super::outbox::{identity, url};
+use super::outbox::{Outbox, identity, url};
 use crate::database::{DatabaseUrl, Extras, Target};
 use crate::failure::Failure;
 
@@ -17,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// A table, as its server describes it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location {
-    /// It changes when the server restarts, so that a copy of the data has another one.
+    /// It changes when the server restarts. Two servers can have the same one; see [`confirm_same_server`].
     pub(super) server: String,
     /// As in [`Identity`](super::outbox::Identity).
     pub(super) table: String,
@@ -37,10 +38,26 @@ pub(super) async fn locate(target: &Target) -> Option<Location> {
     Some(Location { server, table: identity(target, Some(&schema))?.table })
 }
 
+/// Whether two targets whose servers describe themselves alike are on one server. Returns `None` if one does not answer.
+pub(crate) async fn confirm_same_server(target: &Target, other: &Target) -> Option<bool> {
+    let extras = |target: &Target| target.open_unchecked().ok()?.extras;
+    let (Extras::MySql(store), Extras::MySql(other)) = (extras(target)?, extras(other)?) else {
+        // PostgreSQL's description has its start time in microseconds.
+        return Some(true);
+    };
+    match timeout(TIMEOUT, store.shares_server_with(&other)).await.ok()? {
+        Ok(is_same) => Some(is_same),
+        Err(error) if error.kind() == ErrorKind::Unavailable => None,
+        // If the server refuses named locks, the description is the only evidence.
+        Err(_) => Some(true),
+    }
+}
+
 /// The named outboxes that have been opened.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    by_location: Mutex<BTreeMap<Location, String>>,
+    /// In the order of their first claims.
+    by_location: Mutex<BTreeMap<Location, Vec<Outbox>>>,
     /// The owner of the table that a name and its URL have led to. This outlasts a restart of the server.
     duplicates: Mutex<BTreeMap<(String, Option<String>), String>>,
 }
@@ -52,18 +69,33 @@ impl Owners {
         let known = lock(&self.duplicates).get(&key).cloned();
         let owner = match known {
             Some(owner) => owner,
-            None => match locate(target).await {
-                Some(location) => {
-                    lock(&self.by_location).entry(location).or_insert_with(|| name.to_owned()).clone()
-                }
+            None => match self.earlier_claim(name, target).await {
+                Some(owner) => owner,
                 None => return Ok(()),
             },
         };
-        if owner == name {
-            return Ok(());
-        }
         let text = format!("the outboxes {owner} and {name} are the same table, {:?}", target.table);
         lock(&self.duplicates).insert(key, owner);
         Err(Failure::bad_input(text).hint("give one of them another `table` or `url`, or remove it"))
+    }
+
+    /// Records a claim, and returns the name that has claimed the same table before.
+    async fn earlier_claim(&self, name: &str, target: &Target) -> Option<String> {
+        let location = locate(target).await?;
+        let earlier = {
+            let mut by_location = lock(&self.by_location);
+            let claims = by_location.entry(location).or_default();
+            let earlier: Vec<_> = claims.iter().take_while(|claim| claim.name != name).cloned().collect();
+            if earlier.len() == claims.len() {
+                claims.push(Outbox { name: name.to_owned(), target: target.clone() });
+            }
+            earlier
+        };
+        for claim in earlier {
+            if confirm_same_server(target, &claim.target).await == Some(true) {
+                return Some(claim.name);
+            }
+        }
+        None
     }
 }

@@ -33,6 +33,7 @@ mod renames;
 mod rewinds;
 mod search_path;
 mod side_tables;
+mod twin_servers;
 mod typed_keys;
 mod velmie;
 

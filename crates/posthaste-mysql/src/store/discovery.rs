@@ -1,16 +1,18 @@
 //! The catalog query with which the command-line tool finds outboxes by pattern.
 
+use mysql_async::prelude::Queryable;
 use posthaste::Error;
+use uuid::Uuid;
 
 use super::MySqlStore;
-use crate::connection::{Purpose, get};
+use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
 use crate::table::statements;
 use crate::table::value::text;
 
 const OPERATION: &str = "finding outboxes";
 
-statements! { struct Sql { discovery, locate } }
+statements! { struct Sql { discovery, locate, take_probe_lock, sees_probe_lock } }
 
 impl MySqlStore {
     /// Lists the databases, each with `None`, and their tables, whose names match two regular expressions. The store's
@@ -31,7 +33,25 @@ impl MySqlStore {
         Ok((table.database.clone(), names.map_err(|failure| table.error(OPERATION, failure))?))
     }
 
-    /// Identifies the running server, whichever address leads to it, and returns the store's database.
+    /// Whether both stores reach the same running server: the other must see a lock with a random name that this one holds.
+    /// The caller sets the time limit.
+    #[doc(hidden)]
+    pub async fn shares_server_with(&self, other: &Self) -> Result<bool, Error> {
+        let table = &self.0.table;
+        let operation = "comparing servers";
+        let error = |failure| table.error(operation, failure);
+        let sql = Sql::new(&table.name);
+        let name = [("name", text(&format!("posthaste:probe:{}", Uuid::new_v4())))];
+
+        // Both stores may share a pool that has only one connection to spare.
+        let mut holder = table.connections.client().await.map_err(error)?;
+        holder.query_drop(sql.take_probe_lock.bind(&name)).await.map_err(|cause| error(cause.into()))?;
+        let rows = other.0.table.query(Purpose::Other, operation, &sql.sees_probe_lock.bind(&name)).await;
+        let _ = holder.disconnect().await;
+        first(&rows?, "is_held").map_err(error)
+    }
+
+    /// Describes the running server, whichever address leads to it, and returns the store's database.
     #[doc(hidden)]
     pub async fn locate(&self) -> Result<(String, String), Error> {
         let (table, operation) = (&self.0.table, "identifying the server");

@@ -13,7 +13,7 @@ use crate::config::Configuration;
 use crate::database::{Database, DatabaseUrl, Extras, Target};
 use crate::failure::{Failure, diagnostic, warn};
 use crate::outboxes::batch::{self, Missing};
-use crate::outboxes::{Outbox, Outboxes};
+use crate::outboxes::{Outbox, Outboxes, confirm_same_server};
 use crate::output::{name_list, print_script};
 
 const MAX_LISTED: usize = 5;
@@ -71,7 +71,7 @@ impl Grants<'_> {
             return Err(Failure::bad_input(format!("--grant is for PostgreSQL and MySQL; {NO_ROLES}"))
                 .hint("set the permissions of the file and its directory instead"));
         }
-        check_one_database(&scripts)?;
+        check_one_database(&scripts).await?;
 
         let mut printed = BTreeSet::new();
         let statements = scripts.iter().flat_map(|script| &script.statements);
@@ -199,13 +199,21 @@ async fn add_existing_branches(database: &Database, names: &mut BTreeSet<String>
 }
 
 /// Refuses scripts that one connection cannot run.
-fn check_one_database(scripts: &[Script]) -> Result<(), Failure> {
+async fn check_one_database(scripts: &[Script]) -> Result<(), Failure> {
     let Some(first) = scripts.first() else { return Ok(()) };
-    let is_with_first = |script: &&Script| {
-        script.outbox.shares_database_with(&first.outbox)
-            || (script.server.is_some() && script.server == first.server)
-    };
-    let (together, elsewhere): (Vec<_>, Vec<_>) = scripts.iter().partition(is_with_first);
+    let mut together = Vec::new();
+    let mut elsewhere = Vec::new();
+    for script in scripts {
+        let is_alike = script.server.is_some() && script.server == first.server;
+        let is_with_first = script.outbox.shares_database_with(&first.outbox)
+            || (is_alike
+                && confirm_same_server(&script.outbox.target, &first.outbox.target).await != Some(false));
+        if is_with_first {
+            together.push(script);
+        } else {
+            elsewhere.push(script);
+        }
+    }
     if elsewhere.is_empty() {
         return Ok(());
     }
