@@ -172,6 +172,9 @@ SET @posthaste_refusal = CONVERT(CASE
     WHEN @posthaste_table = 'foreign'
     THEN 'DO `a table has the name of the outbox, but is not a Posthaste outbox`'
     WHEN EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox_adopted')
+        OR EXISTS (SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = DATABASE()
+            AND LOCATE('posthaste_rows', ACTION_STATEMENT)
+            AND LOCATE(CAST(CONCAT('INTO `', 'outbox_key', '`') AS BINARY), CAST(ACTION_STATEMENT AS BINARY)))
     THEN 'DO `a table is adopted, so run posthaste adopt with the undo option first`'
     WHEN @posthaste_table = 'adopted' AND NOT @posthaste_has_lanes AND EXISTS (SELECT 1 FROM information_schema.TABLES
         WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME IN ('outbox_relay', 'outbox_destination', 'outbox_key', 'outbox_inbox', 'outbox_migrations', 'outbox_lane'))

@@ -29,7 +29,8 @@ BEGIN
     IF to_regclass(''"public"."outbox"'') IS NOT NULL AND to_regclass(''"public"."outbox_lane"'') IS NULL THEN
         RAISE EXCEPTION ''a table has the name of the outbox, but is not a Posthaste outbox''\x3B
     END IF\x3B
-    IF to_regclass(''"public"."outbox_adopted"'') IS NOT NULL THEN
+    IF to_regclass(''"public"."outbox_adopted"'') IS NOT NULL OR EXISTS (SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
+        WHERE strpos(prosrc, ''INTO '' || ''"public"."outbox_key"'' || '' (key) VALUES ((''''posthaste'') > 0) THEN
         RAISE EXCEPTION ''a table is adopted, so run posthaste adopt with the undo option first''\x3B
     END IF\x3B
     message_tables := ARRAY(

@@ -1,26 +1,34 @@
 //! Forwarding of another outbox's table into ours. See `docs/adr/adoption.md`.
 //!
 //! A [`Mapping`] of columns is resolved against the [`catalog`] into a [`Plan`], which generates the SQL that [`switch`]
-//! runs. The [`registry`] records the adoption for [`check`] and [`results`].
+//! runs. The [`registry`] records the adoption for [`check`] and [`results`]. What is installed is found again
+//! through [`triggers`].
 
 mod catalog;
 mod check;
 mod dialect;
 mod doubts;
 mod expressions;
+mod health;
+mod identify;
 mod mapping;
 mod missed;
 mod obstacles;
 mod plan;
 mod registry;
+mod removal;
 mod results;
 mod session;
 mod support;
 mod switch;
+mod triggers;
+mod undo;
 mod values;
+mod visibility;
 
 pub(crate) use self::check::diagnose;
 pub(crate) use self::mapping::Mapping;
 pub(crate) use self::plan::{Backlog, Plan};
 pub(crate) use self::session::Session;
-pub(crate) use self::switch::{Undo, install};
+pub(crate) use self::switch::install;
+pub(crate) use self::undo::Undo;

@@ -1,6 +1,6 @@
 //! What the database's catalog says about a table.
 
-use super::dialect::{Dialect, fill, sql};
+use super::dialect::{Dialect, Values, fill, sql};
 use super::session::{Fault, Name, Row, Session, unquote};
 
 /// The kinds of column that need different conversions.
@@ -45,14 +45,6 @@ pub(super) struct Table {
     pub(super) columns: Vec<Column>,
 }
 
-pub(super) struct Trigger {
-    pub(super) name: String,
-    pub(super) is_enabled: bool,
-    /// The user whose privileges it has.
-    pub(super) owner: String,
-    pub(super) code: String,
-}
-
 impl Table {
     /// `None` if there is no such table, or MySQL hides it from the user.
     pub(super) async fn describe(session: &mut Session, name: &Name) -> Result<Option<Self>, Fault> {
@@ -78,6 +70,10 @@ impl Table {
         Ok(Some(Self { unsupported_kind, is_referenced: is_true(&table[1]), columns }))
     }
 
+    pub(super) fn is_view(&self) -> bool {
+        self.unsupported_kind.as_deref() == Some("a view")
+    }
+
     /// The column with this name, or else one that differs only in case and underscores.
     pub(super) fn column(&self, name: &str) -> Option<&Column> {
         let (name, fold) = (unquote(name), |name: &str| name.to_lowercase().replace('_', ""));
@@ -86,22 +82,16 @@ impl Table {
     }
 }
 
-pub(super) async fn triggers(session: &mut Session, name: &Name) -> Result<Vec<Trigger>, Fault> {
-    let trigger = |row: Row| Trigger {
-        name: row[0].clone(),
-        is_enabled: is_true(&row[1]),
-        owner: row[2].clone(),
-        code: row[3].clone(),
-    };
-    Ok(about(session, sql!(session.dialect, "triggers"), name).await?.into_iter().map(trigger).collect())
-}
-
 pub(super) async fn about(session: &mut Session, template: &str, name: &Name) -> Result<Vec<Row>, Fault> {
     let literal = |text| Some(session.dialect.literal(text));
     let values = vec![("schema", literal(&name.schema)), ("table", literal(&name.table))];
+    query(session, template, &values).await
+}
+
+pub(super) async fn query(session: &mut Session, template: &str, values: &Values) -> Result<Vec<Row>, Fault> {
     // PostgreSQL overestimates the cost of recursive queries, and would take seconds to compile them.
     let settings = if session.dialect == Dialect::Postgres { "SET LOCAL jit = off; " } else { "" };
-    session.query(&format!("{settings}{}", fill(template, &values).concat())).await
+    session.query(&format!("{settings}{}", fill(template, values).concat())).await
 }
 
 /// The words of an SQLite statement in lower case, without its comments, strings and quoted names.
@@ -154,7 +144,7 @@ fn allowed_values(definition: &str, column: &str) -> String {
     checks(definition).find_map(list).unwrap_or_default()
 }
 
-fn is_true(value: &str) -> bool {
+pub(super) fn is_true(value: &str) -> bool {
     matches!(value, "t" | "1")
 }
 

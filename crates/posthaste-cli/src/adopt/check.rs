@@ -1,28 +1,22 @@
 //! Checks that each adopted table is still forwarded.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use posthaste::Finding;
 use tokio::time::timeout;
 
-use super::catalog::{Table, triggers};
-use super::dialect::{Dialect, fill};
+use super::catalog::Table;
+use super::dialect::Dialect;
+use super::health::{Health, health};
 use super::registry::{Adoption, RECEIPT, REGISTRY};
 use super::results::{CHECK, Results};
-use super::session::{Fault, Name, Session};
+use super::session::{Fault, Session};
+use super::triggers::{Role, Trigger};
 use crate::database::Target;
 use crate::failure::Failure;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The state of an adoption.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Health {
-    Working,
-    /// The triggers exist, but the user may not see this.
-    Unverified(&'static str),
-    Broken(String),
-}
 
 /// The findings of `posthaste doctor`: at least one per adopted table.
 pub(crate) async fn diagnose(target: &Target) -> Vec<Finding> {
@@ -39,13 +33,23 @@ pub(crate) async fn diagnose(target: &Target) -> Vec<Finding> {
 
 async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
-    for adoption in Adoption::all(session).await? {
+    let all = Adoption::all(session).await?;
+    for adoption in &all {
         let source = adoption.source(session);
-        let (mut health, mut results) = (health(session, &adoption).await?, Results::default());
-        if !matches!(health, Health::Broken(_))
+        let mut health = health(session, adoption).await?;
+        if matches!(health, Health::Broken(_))
+            && let Some(finding) = renamed(session, adoption).await?
+        {
+            findings.push(finding);
+            continue;
+        }
+
+        let mut results = Results::default();
+        if matches!(health, Health::Working | Health::Unverified(_) | Health::Unknown(_))
             && let Some(table) = Table::describe(session, &source).await?
         {
-            match results.check(session, adoption, &table).await {
+            match results.check(session, adoption.clone(), &table).await {
+                Err(fault) if fault.is_denied() && matches!(health, Health::Unknown(_)) => {}
                 Err(fault) if fault.is_denied() => health = Health::Unverified("its rows"),
                 Err(fault) if fault.is_late() || fault.is_busy() => {
                     let message =
@@ -76,7 +80,17 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
                 format!("{source} has its triggers, but this user cannot check {what}"),
                 format!("run doctor as an administrator, or grant SELECT on {source} to check its rows"),
             ),
-            Health::Broken(problem) => Finding::error(
+            Health::Unknown(_) if results.has_checked_rows => Finding::info(
+                CHECK,
+                format!("no row of {source} was missed, but this user cannot check its triggers"),
+                "run doctor as a user with the TRIGGER privilege",
+            ),
+            Health::Unknown(name) => Finding::warning(
+                CHECK,
+                format!("the trigger {name} of {source} is missing or was renamed, and this user cannot see which"),
+                format!("run doctor as a user with the TRIGGER privilege, or grant SELECT on {source} to check its rows"),
+            ),
+            Health::Unpruned(problem) | Health::Duplicated(problem) | Health::Unmarked(problem) | Health::Broken(problem) => Finding::error(
                 CHECK,
                 format!("{source} is adopted, but {problem}"),
                 format!(
@@ -85,114 +99,72 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
             ),
         });
     }
-    if findings.is_empty() && session.dialect == Dialect::MySql && is_registry_hidden(session).await {
+
+    // MariaDB visits every table to list the triggers, which is too slow to repeat for many outboxes without a reason.
+    let is_mysql = session.dialect == Dialect::MySql;
+    if is_mysql && !has_receipts(session).await {
+        return Ok(findings);
+    }
+    if is_mysql && is_registry_hidden(session).await {
         let message = "rows were forwarded from an adopted table, which this user cannot check";
         findings.push(Finding::info(CHECK, message, format!("grant SELECT on {}", session.own(REGISTRY))));
+    } else {
+        findings.extend(unrecorded(session, &all).await?);
     }
     Ok(findings)
 }
 
-/// MySQL does not tell a user without privileges whether the registry exists, but receipts do.
-async fn is_registry_hidden(session: &mut Session) -> bool {
-    let [registry, keys] = [REGISTRY, "key"].map(|suffix| session.own(suffix).qualified(Dialect::MySql));
-    let receipts = format!("SELECT 1 FROM {keys} WHERE idempotency_key LIKE '{RECEIPT}%' LIMIT 1");
-    session.query(&format!("SELECT 1 FROM {registry}")).await.is_err_and(|fault| fault.is_denied())
-        && session.count(&receipts).await.is_ok_and(|found| found > 0)
-}
+/// Reports an adopted table that has taken its triggers to another name.
+async fn renamed(session: &mut Session, adoption: &Adoption) -> Result<Option<Finding>, Fault> {
+    let source = adoption.source(session);
+    if Table::describe(session, &source).await?.is_some_and(|table| !table.is_view()) {
+        return Ok(None);
+    }
 
-pub(super) async fn health(session: &mut Session, adoption: &Adoption) -> Result<Health, Fault> {
-    let (source, is_mysql) = (adoption.source(session), session.dialect == Dialect::MySql);
-    let table = Table::describe(session, &source).await?;
-    if table.is_none() && !(is_mysql && is_denied(session, &source).await) {
-        return Ok(Health::Broken("the table does not exist".to_owned()));
-    }
-    let mut expected = vec![("forward", source.clone(), "new rows are not published")];
-    if is_mysql && adoption.marks_rows {
-        expected.push(("mark", source, "forwarded rows are not marked as sent"));
-    }
-    if !adoption.keeps_rows {
-        expected.push(("prune", session.own("key"), "the table keeps growing"));
-    }
-    let mut health = Health::Working;
-    for (suffix, table, effect) in expected {
-        let name = adoption.object(suffix);
-        let found = triggers(session, &table).await?.into_iter().find(|trigger| trigger.name == name);
-        let state = match found {
-            Some(trigger) if trigger.is_enabled => owner_health(session, &trigger.owner).await?,
-            Some(_) => Health::Broken(format!("the trigger {name} is disabled, so {effect}")),
-            None if is_mysql && is_hidden(session, &table.schema, &name).await => {
-                Health::Unverified("their definer")
-            }
-            None => Health::Broken(format!("the trigger {name} is missing, so {effect}")),
-        };
-        match state {
-            Health::Working => {}
-            Health::Unverified(_) => health = state,
-            Health::Broken(_) => return Ok(state),
-        }
-    }
-    let Some(table) = table else { return Ok(Health::Unverified("its columns")) };
-    let is_missing = |name: &&String| table.columns.iter().all(|column| column.name != **name);
-    if let Some(name) = adoption.columns.iter().find(is_missing) {
-        return Ok(Health::Broken(format!("its column {name:?} was renamed or dropped")));
-    }
-    if !has_routine(session, adoption).await? {
-        return Ok(Health::Broken(format!(
-            "{} is missing, so every INSERT fails",
-            adoption.object("enqueue")
-        )));
-    }
-    Ok(health)
-}
-
-/// Whether the routine of `enqueue.sql` exists.
-pub(super) async fn has_routine(session: &mut Session, adoption: &Adoption) -> Result<bool, Fault> {
-    let name = Name { table: adoption.object("enqueue"), ..session.own("") };
-    if session.dialect == Dialect::Sqlite {
-        return Ok(!triggers(session, &name).await?.is_empty());
-    }
-    // For a row that was sent, it returns at once.
-    let call = format!("SELECT {{enqueue}}(1{})", ", NULL".repeat(12));
-    match session.query(&fill(&call, &adoption.names(session)).concat()).await {
-        Err(fault) if ["42883", "1305"].contains(&fault.code.as_str()) => Ok(false),
-        Err(fault) if !fault.is_denied() && fault.code != "1290" => Err(fault),
-        _ => Ok(true),
-    }
-}
-
-async fn owner_health(session: &mut Session, owner: &str) -> Result<Health, Fault> {
-    let (dialect, user) = (session.dialect, session.dialect.literal(owner));
-    let (sql, problem) = match dialect {
-        Dialect::Sqlite => return Ok(Health::Working),
-        Dialect::MySql => (
-            format!("SELECT COUNT(*) FROM mysql.user WHERE CONCAT(User, '@', Host) = {user}"),
-            "does not exist",
-        ),
-        Dialect::Postgres => {
-            let may = [("", "INSERT"), ("key", "INSERT"), ("wake", "SELECT")].map(|(suffix, privilege)| {
-                let table = dialect.literal(&session.own(suffix).qualified(dialect));
-                format!("has_table_privilege({user}, {table}, '{privilege}')")
-            });
-            (format!("SELECT ({})::int", may.join(" AND ")), "may not enqueue")
-        }
+    let triggers = Trigger::of(session, adoption).await?;
+    let forwarding = triggers.iter().filter(|(role, _)| *role == Role::Forward);
+    let tables = Vec::from_iter(forwarding.map(|(_, it)| it.table.to_string()).collect::<BTreeSet<_>>());
+    let table = match &tables[..] {
+        [] => return Ok(None),
+        [only] => only.as_str(),
+        _ => "TABLE",
     };
-    match session.count(&sql).await {
-        Ok(0) => {
-            Ok(Health::Broken(format!("the trigger's definer {owner} {problem}, so every INSERT fails")))
-        }
-        Ok(_) => Ok(Health::Working),
-        Err(fault) if fault.is_denied() => Ok(Health::Unverified("their definer")),
-        Err(fault) => Err(fault),
-    }
+    let effect = match session.dialect {
+        Dialect::Postgres if adoption.marks_rows => ", so its INSERTs can fail",
+        Dialect::Postgres | Dialect::MySql if !adoption.keeps_rows => ", so its old rows may not be deleted",
+        _ => "",
+    };
+    Ok(Some(Finding::error(
+        CHECK,
+        format!("{source} is adopted, but it was renamed to {}{effect}", tables.join(" or ")),
+        format!("run `posthaste adopt --from {table}` with the table's columns, or with --undo"),
+    )))
 }
 
-async fn is_denied(session: &mut Session, table: &Name) -> bool {
-    let sql = format!("SELECT 1 FROM {} LIMIT 0", table.qualified(session.dialect));
-    session.query(&sql).await.is_err_and(|fault| fault.is_denied())
+/// Reports the triggers that have outlived the record of their adoption.
+async fn unrecorded(session: &mut Session, all: &[Adoption]) -> Result<Vec<Finding>, Fault> {
+    let mut triggers = Trigger::in_schema(session, &session.own("").schema).await?;
+    triggers.retain(|it| {
+        it.feeds_outbox(session) && all.iter().all(|adoption| it.role(session, adoption).is_none())
+    });
+    let finding = |Trigger { name, table, .. }| {
+        Finding::error(
+            CHECK,
+            format!("{table} is not adopted, but still has the trigger {name}, so its INSERTs can fail"),
+            format!("run `posthaste adopt --from {table}` with the table's columns, or with --undo"),
+        )
+    };
+    Ok(triggers.into_iter().map(finding).collect())
 }
 
-/// Whether a MySQL trigger exists that the user may not see. A missing one gives another error.
-async fn is_hidden(session: &mut Session, schema: &str, trigger: &str) -> bool {
-    let name = Name { schema: schema.to_owned(), table: trigger.to_owned() }.qualified(Dialect::MySql);
-    session.query(&format!("SHOW CREATE TRIGGER {name}")).await.is_err_and(|fault| fault.is_denied())
+/// MySQL does not tell a user without privileges whether the registry exists, but receipts do.
+async fn has_receipts(session: &mut Session) -> bool {
+    let keys = session.own("key").qualified(Dialect::MySql);
+    let receipts = format!("SELECT 1 FROM {keys} WHERE idempotency_key LIKE '{RECEIPT}%' LIMIT 1");
+    session.count(&receipts).await.is_ok_and(|found| found > 0)
+}
+
+async fn is_registry_hidden(session: &mut Session) -> bool {
+    let registry = session.own(REGISTRY).qualified(Dialect::MySql);
+    session.query(&format!("SELECT 1 FROM {registry}")).await.is_err_and(|fault| fault.is_denied())
 }

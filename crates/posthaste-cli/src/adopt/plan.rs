@@ -1,17 +1,21 @@
 //! A validated adoption, and the SQL that carries it out.
 
-use super::catalog::{Kind, Table, triggers};
-use super::check::{Health, has_routine, health};
+use super::catalog::{Kind, Table};
 use super::dialect::{Dialect, Values, fill, owned, sql};
 use super::doubts;
 use super::expressions::Expressions;
+use super::health::{Health, has_routine, health};
+use super::identify::{Relation, identify};
 use super::mapping::{Columns, Layout, Mapping};
 use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::{Adoption, REGISTRY, Skipped, VERSION, hash, is_same};
+use super::removal::Removal;
 use super::session::{Name, Session};
 use super::support::{check_columns, check_payload, check_type};
+use super::triggers::{Role, Trigger};
 use super::values::{layout_values, row_values, rule_values};
+use super::visibility::require_triggers;
 use crate::database::Target;
 use crate::failure::Failure;
 use crate::output::counted;
@@ -45,6 +49,9 @@ pub(crate) struct Plan {
     /// What may refuse to let the backlog be marked.
     pub(super) obstacle: Option<String>,
     earlier: Option<Adoption>,
+    /// Whether the table had another name in the earlier adoption.
+    is_renamed: bool,
+    removal: Removal,
     dialect: Dialect,
     values: Values,
     replaces_routine: bool,
@@ -69,16 +76,22 @@ impl Plan {
         refuse_unsupported(session, &source, &table, &columns)
             .await
             .map_err(|failure| failure.at(&source))?;
-        let (earlier, others): (Vec<_>, Vec<_>) =
-            Adoption::all(session).await?.into_iter().partition(|it| it.is_of(session, &source));
-        let mut adoption = earlier.first().cloned().unwrap_or_else(|| Adoption::new(session, &source));
-        refuse_other_outbox(session, &source, &adoption).await?;
+        let mut others = Adoption::all(session).await?;
+        let (mut adoption, relation) = choose_adoption(session, &source, &others).await?;
+        others.retain(|other| other.name != adoption.name);
+        let earlier =
+            matches!(relation, Some(Relation::Recorded | Relation::Renamed)).then(|| adoption.clone());
+        let state = match &earlier {
+            Some(earlier) => Some(health(session, earlier).await?),
+            None => None,
+        };
+        let removal = Removal::find(session, &adoption).await?;
         let mut warnings = Vec::new();
         let expressions = Expressions { dialect, columns: &columns };
         adoption.has_integer_ids = columns.id.as_ref().is_some_and(|id| id.kind == Kind::Integer);
         if let Some(prefix) = &mapping.id_prefix {
             adoption.id_prefix.clone_from(prefix);
-        } else if earlier.is_empty() && adoption.has_integer_ids && others.iter().any(|it| it.has_integer_ids)
+        } else if earlier.is_none() && adoption.has_integer_ids && others.iter().any(|it| it.has_integer_ids)
         {
             let is_namesake = others.iter().any(|other| other.source(session).table == source.table);
             adoption.id_prefix =
@@ -98,6 +111,8 @@ impl Plan {
         let obstacles = Obstacles::find(session, &source, &table, &columns).await?;
         obstacles.record(&mut adoption, &table);
         adoption.may_stay_unmarked |= adoption.marks_rows && earlier.iter().any(|it| !it.marks_rows);
+        adoption.may_stay_unmarked |= matches!(state, Some(Health::Unmarked(_)));
+        adoption.may_stay_undeleted |= matches!(state, Some(Health::Unpruned(_)));
         adoption.version = VERSION;
         let (choice, is_undecided) = (backlog, backlog.is_none() && !adoption.marks_rows);
         let backlog = choice.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
@@ -129,25 +144,16 @@ impl Plan {
             replaces_routine: dialect != Dialect::MySql || !has_routine(session, &adoption).await?,
             count_skipped: None,
             obstacle: obstacles.against_mark().cloned(),
-            earlier: earlier.first().cloned(),
+            earlier,
+            is_renamed: relation == Some(Relation::Renamed),
+            removal,
             recent: if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" },
             adoption,
             dialect,
             values,
         };
-        plan.adoption.fingerprint = hash(&plan.triggers().concat());
-        let is_working = match earlier.first() {
-            Some(earlier) => !matches!(health(session, earlier).await?, Health::Broken(_)),
-            None => false,
-        };
-        let is_repair = match earlier.first().filter(|it| is_working && it.fingerprint != 0) {
-            Some(earlier) => plan.follow(session, earlier, &expressions, choice).await?,
-            None => false,
-        };
-        if !is_repair {
-            plan.settle_skipped(session, &expressions, choice);
-        }
-        plan.is_installed = is_working && earlier.first() == Some(&plan.adoption);
+        let is_working = !matches!(state, None | Some(Health::Broken(_)));
+        let is_repair = plan.compare(session, state, &expressions, choice).await?;
         plan.survey(session, &columns, mapping.layout).await?;
         if plan.unsent > 0 && !is_repair {
             plan.check_backlog(&expressions, is_working, is_undecided, mapping.layout)?;
@@ -156,6 +162,37 @@ impl Plan {
             plan.warnings.extend(doubts::order(session, &table, &expressions, &plan.values).await?);
         }
         Ok(plan)
+    }
+
+    /// Decides what must change, given the state of the earlier adoption. Returns the result of [`follow`](Self::follow).
+    async fn compare(
+        &mut self,
+        session: &mut Session,
+        state: Option<Health>,
+        row: &Expressions<'_>,
+        choice: Option<Backlog>,
+    ) -> Result<bool, Failure> {
+        let statements = [self.fill(sql!(self.dialect, "drop_forward")), self.triggers()].concat();
+        self.adoption.fingerprint = hash(&statements.concat());
+
+        let is_broken = matches!(state, Some(Health::Broken(_)));
+        let is_repair = match self.earlier.clone().filter(|it| !is_broken && it.fingerprint != 0) {
+            Some(earlier) => self.follow(session, &earlier, row, choice).await?,
+            None => false,
+        };
+        if !is_repair {
+            self.settle_skipped(session, row, choice);
+        }
+
+        self.is_installed = matches!(state, Some(Health::Working | Health::Unverified(_)))
+            && self.earlier.as_ref() == Some(&self.adoption);
+        if !self.is_installed {
+            self.warnings.extend(self.removal.warnings(&self.adoption.source(session)));
+        }
+        if let Some(Health::Duplicated(problem)) = state {
+            self.warnings.push(format!("until this command replaces them, {problem}"));
+        }
+        Ok(is_repair)
     }
 
     /// Takes a working adoption of the table into account. Returns whether only the rows that it missed are imported.
@@ -169,7 +206,9 @@ impl Plan {
         let dropped: Vec<_> =
             earlier.columns.iter().filter(|it| !self.adoption.columns.contains(it)).collect();
         if !dropped.is_empty()
-            || earlier.fingerprint != self.adoption.fingerprint && earlier.version == VERSION
+            || earlier.fingerprint != self.adoption.fingerprint
+                && earlier.version == VERSION
+                && !self.is_renamed
         {
             let detail =
                 if dropped.is_empty() { String::new() } else { format!(", and no longer use {dropped:?}") };
@@ -354,7 +393,7 @@ impl Plan {
         if self.replaces_routine {
             statements.extend(self.fill(sql!(dialect, "enqueue")));
         }
-        statements.extend(self.fill(sql!(dialect, "drop_prune")));
+        statements.extend(self.removal.drop_pruning());
         if !self.adoption.keeps_rows {
             statements.extend([self.fill(sql!(dialect, "prune")), self.revoke("{prune}")].concat());
         }
@@ -392,19 +431,23 @@ impl Plan {
     }
 
     /// Waits for open transactions on the adopted table, and keeps new ones out.
-    pub(super) fn lock(&self) -> Vec<String> {
-        self.fill(match self.dialect {
+    pub(super) fn lock(&self, session: &Session, removal: &Removal) -> Vec<String> {
+        let others = removal.other_tables(&self.adoption.source(session));
+        let others: String = others.into_iter().map(|table| removal.write_lock(table) + ", ").collect();
+        let template = match self.dialect {
             // Dropping a trigger needs this lock. Taking it later could deadlock with a producer that has read the table.
             Dialect::Postgres if self.earlier.is_some() => "LOCK TABLE {source} IN ACCESS EXCLUSIVE MODE",
             Dialect::Postgres => "LOCK TABLE {source} IN SHARE ROW EXCLUSIVE MODE",
-            Dialect::MySql => "LOCK TABLES {source} WRITE, {source} AS NEW WRITE, {outbox} WRITE, {keys} WRITE, {registry} WRITE",
+            Dialect::MySql => {
+                "LOCK TABLES {others}{source} WRITE, {source} AS NEW WRITE, {outbox} WRITE, {keys} WRITE, {registry} WRITE"
+            }
             Dialect::Sqlite => "",
-        })
+        };
+        self.fill_with(template, &[("others", &others)])
     }
 
     pub(super) fn triggers(&self) -> Vec<String> {
-        let (drop, create) = (sql!(self.dialect, "drop_forward"), sql!(self.dialect, "forward"));
-        [self.fill(drop), self.fill(create), self.revoke("{forward}")].concat()
+        [self.fill(sql!(self.dialect, "forward")), self.revoke("{forward}")].concat()
     }
 
     /// A script that does everything. Unlike the command, it imports the whole backlog while it holds the lock.
@@ -416,8 +459,9 @@ impl Plan {
             session.select_database(),
             dialect.begin(),
             self.prepare(session),
-            self.lock(),
+            self.lock(session, &self.removal),
             import,
+            self.removal.drop_forwarding(),
             self.triggers(),
             vec![self.adoption.save(session)],
             dialect.end("COMMIT"),
@@ -493,22 +537,37 @@ fn refuse_unsafe(
     Ok(())
 }
 
-/// Two triggers would publish each row twice.
-async fn refuse_other_outbox(
+/// The adoption that the table already belongs to, or a new one. `all` are the recorded adoptions.
+async fn choose_adoption(
     session: &mut Session,
     source: &Name,
-    adoption: &Adoption,
-) -> Result<(), Failure> {
-    let is_other = |name: &str| {
-        name.starts_with("posthaste_") && name.ends_with("_forward") && name != adoption.object("forward")
-    };
-    match triggers(session, source).await?.iter().find(|trigger| is_other(&trigger.name)) {
-        Some(trigger) => {
-            Err(Failure::bad_input(format!("the trigger {} already forwards {source}", trigger.name))
-                .hint("run `posthaste adopt --undo` with the --table and --from that created it"))
+    all: &[Adoption],
+) -> Result<(Adoption, Option<Relation>), Failure> {
+    let (found, relation) = identify(session, source, all).await?.unzip();
+    let mut adoption = found.unwrap_or_else(|| Adoption::new(session, source, all));
+    match relation {
+        Some(Relation::Recorded) => require_triggers(session, source).await?,
+        Some(Relation::Renamed) => adoption.rename(session, source),
+        Some(Relation::Leftover) => {
+            let text = format!("a trigger of {} already forwards {source}", adoption.source(session));
+            return Err(
+                Failure::bad_input(text).hint(format!("run `posthaste adopt --from {source} --undo` first"))
+            );
         }
-        None => Ok(()),
+        Some(Relation::Unrecorded) | None => {}
     }
+
+    // Two triggers would publish each row twice.
+    let triggers = Trigger::on(session, source).await?;
+    let is_other = |trigger: &&Trigger| {
+        matches!(trigger.adoption(), Some((_, Role::Forward | Role::Mark)))
+            && trigger.role(session, &adoption).is_none()
+    };
+    if let Some(trigger) = triggers.iter().find(is_other) {
+        return Err(Failure::bad_input(format!("the trigger {} already forwards {source}", trigger.name))
+            .hint("run `posthaste adopt --undo` with the --table and --from that created it"));
+    }
+    Ok((adoption, relation))
 }
 
 fn advice(layout: Option<Layout>, marks_rows: bool) -> &'static str {

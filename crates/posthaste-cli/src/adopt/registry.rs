@@ -31,6 +31,9 @@ pub(super) struct Adoption {
     /// Empty if the table is beside the outbox on MySQL or SQLite, so that a copy of the database refers to itself.
     schema: String,
     table: String,
+    /// The name that a renamed table was adopted under. It is part of the ordering keys, so it must not change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    original_table: Option<String>,
     /// The columns that the triggers use, once for each use. The last is the key.
     pub(super) columns: Vec<String>,
     /// Distinguishes its receipts from those of an earlier adoption of the table.
@@ -58,21 +61,40 @@ pub(super) struct Adoption {
 }
 
 impl Adoption {
-    pub(super) fn new(session: &Session, source: &Name) -> Self {
+    /// A new adoption, beside those in `all`.
+    pub(super) fn new(session: &Session, source: &Name, all: &[Self]) -> Self {
         let outbox = session.own("");
-        let is_local = session.dialect != Dialect::Postgres && source.schema == outbox.schema;
-        let schemas = if is_local { ["", ""] } else { [source.schema.as_str(), outbox.schema.as_str()] };
+        let schema = recorded_schema(session, source);
+        let home = if schema.is_empty() { "" } else { &outbox.schema };
+        let name_from = |text: &str| format!("posthaste_{:08x}", hash(text));
+        let mut name = name_from(&[schema, &source.table, home, &outbox.table].join("\0"));
+
+        // The adoption of a renamed table keeps its name.
+        while all.iter().any(|other| other.name == name) {
+            name = name_from(&name);
+        }
+        Self::named(session, source, &name, &format!("{:08x}", uuid::Uuid::new_v4().as_fields().0))
+    }
+
+    pub(super) fn named(session: &Session, source: &Name, name: &str, token: &str) -> Self {
         Self {
-            name: format!(
-                "posthaste_{:08x}",
-                hash(&[schemas[0], &source.table, schemas[1], &outbox.table].join("\0"))
-            ),
-            schema: schemas[0].to_owned(),
+            name: name.to_owned(),
+            schema: recorded_schema(session, source).to_owned(),
             table: source.table.clone(),
-            token: format!("{:08x}", uuid::Uuid::new_v4().as_fields().0),
+            token: token.to_owned(),
             version: VERSION,
             ..Self::default()
         }
+    }
+
+    /// Follows its table to a new name.
+    pub(super) fn rename(&mut self, session: &Session, source: &Name) {
+        let previous = std::mem::replace(&mut self.table, source.table.clone());
+        self.original_table.get_or_insert(previous);
+        recorded_schema(session, source).clone_into(&mut self.schema);
+
+        // Only SQLite has kept deleting the rows whose receipts expired meanwhile.
+        self.may_stay_undeleted |= session.dialect != Dialect::Sqlite;
     }
 
     pub(super) async fn all(session: &mut Session) -> Result<Vec<Self>, Fault> {
@@ -158,11 +180,16 @@ impl Adoption {
             ("mark_trigger", name(&self.schema, self.object("mark"))),
             ("variable", self.marks_rows.then(|| format!("@{}", dialect.quote(&self.name)))),
             ("name", Some(dialect.literal(&self.name))),
-            ("from", Some(dialect.literal(&self.table))),
+            ("from", Some(dialect.literal(self.original_table.as_ref().unwrap_or(&self.table)))),
             ("prefix", Some(dialect.literal(&self.receipt_prefix()))),
             ("channel", session.channel().map(|channel| dialect.literal(&channel))),
         ]
     }
+}
+
+fn recorded_schema<'a>(session: &Session, source: &'a Name) -> &'a str {
+    let is_local = session.dialect != Dialect::Postgres && source.schema == session.own("").schema;
+    if is_local { "" } else { &source.schema }
 }
 
 pub(super) fn is_same(dialect: Dialect, one: &Name, other: &Name) -> bool {

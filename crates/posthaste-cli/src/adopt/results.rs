@@ -2,7 +2,7 @@
 
 use posthaste::Finding;
 
-use super::catalog::{Column, Kind, Table, triggers};
+use super::catalog::{Column, Kind, Table};
 use super::dialect::Dialect;
 use super::expressions::Expressions;
 use super::mapping::{Columns, Status, TRACE_CONTEXT, status_literal};
@@ -11,6 +11,7 @@ use super::obstacles::Obstacles;
 use super::registry::Adoption;
 use super::session::{Fault, Name, Session};
 use super::support::{check_payload, check_type};
+use super::triggers::{Role, Trigger};
 use crate::output::counted;
 
 pub(super) const CHECK: &str = "adoption";
@@ -33,8 +34,8 @@ impl Results {
     ) -> Result<(), Fault> {
         let (dialect, source) = (session.dialect, adoption.source(session));
         let again = format!("run `posthaste adopt --from {source}` again with the table's columns");
-        let forward =
-            triggers(session, &source).await?.into_iter().find(|it| it.name == adoption.object("forward"));
+        let triggers = Trigger::on(session, &source).await?;
+        let forward = triggers.into_iter().find(|it| it.role(session, &adoption) == Some(Role::Forward));
         let code = forward.map(|trigger| trigger.code).unwrap_or_default();
         let Some(columns) = recorded_columns(&adoption, table, dialect, &code) else { return Ok(()) };
         let obstacles = Obstacles::find(session, &source, table, &columns).await?;

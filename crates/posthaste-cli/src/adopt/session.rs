@@ -18,7 +18,7 @@ const GRANTS: &str = "the privileges in docs/migrating.md";
 const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A table, and its schema or database. The schema is empty on SQLite.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) schema: String,
     pub(super) table: String,

@@ -1,14 +1,14 @@
-//! Installs and removes the triggers while producers keep writing.
+//! Installs the triggers while producers keep writing.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::catalog::{Table, triggers};
-use super::dialect::{Dialect, fill, owned, sql};
+use super::dialect::Dialect;
 use super::plan::{Backlog, Plan};
-use super::registry::{Adoption, REGISTRY, Skipped};
+use super::registry::Skipped;
+use super::removal::Removal;
 use super::session::{Fault, Session};
 use crate::failure::Failure;
 use crate::progress::Progress;
@@ -117,14 +117,18 @@ async fn catch_up(
 /// Under the table's lock, imports the last rows and creates the triggers. Returns `None` if too many rows are left.
 async fn switch(session: &mut Session, plan: &Plan) -> Result<Option<u64>, Fault> {
     let dialect = session.dialect;
-    session.execute(&[dialect.begin(), plan.lock()].concat()).await?;
+    // A schema tool may have replaced the table during the import.
+    let removal = Removal::find(session, &plan.adoption).await?;
+    session.execute(&[dialect.begin(), plan.lock(session, &removal)].concat()).await?;
     let keys = backlog(session, plan, false).await?;
     if keys.len() > MAX_LOCKED_ROWS {
         return Ok(None);
     }
     let import = keys.chunks(BATCH_ROWS).flat_map(|batch| plan.import(Some(batch))).collect();
     let save = vec![plan.adoption.save(session)];
-    session.execute(&[import, plan.triggers(), save, dialect.end("COMMIT")].concat()).await?;
+    session
+        .execute(&[import, removal.drop_forwarding(), plan.triggers(), save, dialect.end("COMMIT")].concat())
+        .await?;
     Ok(Some(keys.len() as u64))
 }
 
@@ -144,7 +148,11 @@ async fn backlog(session: &mut Session, plan: &Plan, is_first: bool) -> Result<V
 }
 
 /// Runs statements in a transaction, and repeats them while they do not get their locks.
-async fn transact(session: &mut Session, statements: &[String], wait: Duration) -> Result<(), Failure> {
+pub(super) async fn transact(
+    session: &mut Session,
+    statements: &[String],
+    wait: Duration,
+) -> Result<(), Failure> {
     let (dialect, deadline) = (session.dialect, Instant::now() + wait);
     let statements = [dialect.begin(), statements.to_vec(), dialect.end("COMMIT")].concat();
     while let Err(fault) = session.execute(&statements).await {
@@ -169,58 +177,4 @@ const UNFINISHED: &str = "nothing is lost; run the command again, or with a long
 
 fn busy() -> Failure {
     Failure::failed("a long transaction holds a lock on the table or the outbox").hint(UNFINISHED)
-}
-
-/// The removal of an adoption.
-pub(crate) struct Undo {
-    pub(crate) from: String,
-    pub(crate) into: String,
-    /// Whether forwarded rows were marked as sent.
-    pub(crate) marks_rows: bool,
-    statements: Vec<String>,
-}
-
-impl Undo {
-    /// Also works if the table or the record of the adoption is gone. Changes nothing.
-    pub(crate) async fn new(session: &mut Session, from: &str) -> Result<Self, Failure> {
-        let (dialect, all) = (session.dialect, Adoption::all(session).await?);
-        for source in session.candidates(from)? {
-            let recorded = all.iter().find(|it| it.is_of(session, &source));
-            let adoption = recorded.cloned().unwrap_or_else(|| Adoption::new(session, &source));
-            let forward = adoption.object("forward");
-            if recorded.is_none() && triggers(session, &source).await?.iter().all(|it| it.name != forward) {
-                continue;
-            }
-            let names = adoption.names(session);
-            let mut statements = fill(sql!(dialect, "drop_forward"), &names);
-            if dialect == Dialect::MySql && Table::describe(session, &source).await?.is_some() {
-                // No row may be written between the two triggers' removal.
-                statements =
-                    [fill("LOCK TABLES {source} WRITE", &names), statements, owned(&["UNLOCK TABLES"])]
-                        .concat();
-            }
-            statements.extend(fill(sql!(dialect, "drop_prune"), &names));
-            statements.extend(fill(sql!(dialect, "drop_enqueue"), &names));
-            let registry = session.own(REGISTRY).qualified(dialect);
-            statements.push(if all.iter().all(|other| other.name == adoption.name) {
-                format!("DROP TABLE IF EXISTS {registry}")
-            } else {
-                format!("DELETE FROM {registry} WHERE name = {}", dialect.literal(&adoption.name))
-            });
-            let (from, into) = (source.to_string(), session.own("").to_string());
-            return Ok(Self { from, into, marks_rows: adoption.marks_rows, statements });
-        }
-        Err(Failure::failed(format!("{from:?} is not adopted by the outbox {}", session.own("")))
-            .hint("`posthaste doctor` lists the adopted tables"))
-    }
-
-    pub(crate) fn script(&self, session: &Session) -> String {
-        let dialect = session.dialect;
-        let start = [owned(dialect.settings()), session.select_database(), dialect.begin()].concat();
-        dialect.script(&[start, self.statements.clone(), dialect.end("COMMIT")].concat())
-    }
-
-    pub(crate) async fn apply(&self, session: &mut Session, wait: Duration) -> Result<(), Failure> {
-        transact(session, &self.statements, wait).await
-    }
 }

@@ -116,6 +116,7 @@ async fn adopt(session: &mut Session, target: &Target, args: &Args) -> Result<()
 
 async fn undo(session: &mut Session, args: &Args) -> Result<(), Failure> {
     let undo = Undo::new(session, &args.from).await?;
+    undo.warnings.iter().for_each(|warning| warn(warning));
     let Undo { from, into, .. } = &undo;
     let advice = format!(
         "Messages that were forwarded stay in {into}. To keep their order, let the relay publish them before you start \
@@ -132,7 +133,8 @@ async fn undo(session: &mut Session, args: &Args) -> Result<(), Failure> {
     }
     if !args.dry_run {
         ask(args, &format!("{advice}\nThis will stop forwarding {from} into {into}."))?;
-        undo.apply(session, args.wait).await?;
+        // The triggers may have changed while the question was open.
+        Undo::new(session, &args.from).await?.apply(session, args.wait).await?;
     }
     let verb = if args.dry_run { "would stop" } else { "stopped" };
     let result = json!({

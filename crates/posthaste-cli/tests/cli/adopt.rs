@@ -6,6 +6,7 @@ mod forwarding;
 mod go_outbox;
 mod lifecycle;
 mod missed;
+pub(crate) mod renames;
 mod rules;
 mod types;
 
@@ -51,6 +52,13 @@ on_every_database! {
     missed::doctor_finds_a_missed_row_and_adopt_publishes_it,
     missed::skipped_and_expired_rows_are_not_missed,
     missed::missed_rows_among_skipped_random_ids_are_counted,
+    renames::renamed_triggers_are_recognized_and_replaced,
+    renames::a_swapped_table_publishes_each_row_once,
+    renames::a_leftover_table_is_undone_alone_or_with_the_adopted_one,
+    renames::duplicate_triggers_are_reported_and_removed,
+    renames::a_renamed_table_keeps_its_adoption_and_its_keys,
+    renames::triggers_without_a_record_stop_the_uninstall_and_are_repaired,
+    renames::a_trigger_of_the_user_is_neither_dropped_nor_broken,
     rules::a_trigger_that_ignores_updates_causes_no_duplicates,
     rules::a_trigger_that_refuses_deletes_stops_no_retention,
     types::unsupported_columns_are_refused_by_name,

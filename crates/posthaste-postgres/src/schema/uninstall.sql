@@ -31,7 +31,8 @@ BEGIN
         RAISE EXCEPTION 'a table has the name of the outbox, but is not a Posthaste outbox';
     END IF;
     -- The trigger of an adopted table would make its INSERTs fail.
-    IF to_regclass({text:outbox_adopted}) IS NOT NULL THEN
+    IF to_regclass({text:outbox_adopted}) IS NOT NULL OR EXISTS (SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
+        WHERE strpos(prosrc, 'INTO ' || {text:outbox_key} || ' (key) VALUES ((''posthaste') > 0) THEN
         RAISE EXCEPTION 'a table is adopted, so run posthaste adopt with the undo option first';
     END IF;
 

@@ -29,7 +29,8 @@ SELECT EXISTS (SELECT 1 FROM claims WHERE branch IN own) AS is_branch, CASE
     THEN 'a table has the name of the outbox, but is not a Posthaste outbox'
     WHEN EXISTS (SELECT 1 FROM listed WHERE name COLLATE NOCASE IN ({names}) AND name NOT IN installed)
     THEN 'a table has the name of a branch, but is not one, so print this script without that branch'
-    WHEN own.name || '_adopted' IN listed
+    WHEN own.name || '_adopted' IN listed OR EXISTS (SELECT 1 FROM main.sqlite_master WHERE type = 'trigger'
+        AND instr(lower(sql), 'into "' || own.name || '_key" (idempotency_key) select (''posthaste'))
     THEN 'a table is adopted, so run posthaste adopt with the undo option first'
     WHEN EXISTS (SELECT 1 FROM owned WHERE is_shortened AND NOT is_named)
     THEN 'this script does not name every branch, so first run the SQL from posthaste migrate -' || '-print -' || '-uninstall -' || '-table '

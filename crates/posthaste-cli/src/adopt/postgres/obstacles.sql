@@ -8,7 +8,7 @@ WITH RECURSIVE root AS (
     SELECT * FROM pg_catalog.pg_constraint WHERE conrelid = (SELECT oid FROM root) OR conislocal AND conrelid IN (TABLE tree)
 ), triggers AS (
     SELECT tgname, tgtype, pronamespace, prosrc FROM pg_catalog.pg_trigger JOIN pg_catalog.pg_proc p ON p.oid = tgfoid
-    WHERE tgrelid IN (TABLE tree) AND NOT tgisinternal AND tgname !~ '^posthaste_[0-9a-f]+_forward$'
+    WHERE tgrelid IN (TABLE tree) AND NOT tgisinternal AND strpos(prosrc, 'posthaste:adopted:') = 0
 ), parts (class, id) AS (
     -- An UPDATE evaluates all CHECK constraints, and may evaluate indexes, generated columns, policies and partition keys.
     SELECT 'pg_constraint'::regclass, oid FROM constraints

@@ -1,2 +1,3 @@
--- Each trigger's name, whether it fires, and its code.
-SELECT name, 1, NULL, sql FROM sqlite_master WHERE type = 'trigger' AND tbl_name = {table} COLLATE NOCASE
+-- The triggers of a table, or of the whole database. The columns are those of postgres/triggers.sql.
+SELECT name, 1, NULL, sql, '', tbl_name, '', '', 0 FROM sqlite_master WHERE type = 'trigger'
+  AND tbl_name = {table} COLLATE NOCASE

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{has_adoption, load, recorded, releases};
 use crate::adopt::client::{Db, EVENTS, Engine, field};
+use crate::adopt::renames::rename_triggers;
 use crate::server::Schema;
 use crate::support::{Fixture, until};
 
@@ -79,11 +80,15 @@ fn check(engine: Engine, database: &str) {
         assert_eq!(db.findings().contains("SQLite reuses that id"), reuses_ids);
         check_forwarding(&db, if reuses_ids { "1" } else { db.pick("2", "1", "1") });
         check_missed_row(&db);
+        let findings = db.findings();
+        rename_triggers(&db, "_gho");
+        assert_eq!(db.findings(), findings);
         check_undo(&db);
         drop(db);
 
         let db = restore(engine, database, &release);
         db.run("migrate").succeeded();
+        rename_triggers(&db, "_gho");
         assert_eq!(db.adopt(EVENTS)["imported"], 0);
         assert_eq!(adoption_severity(&db), "ok");
         check_forwarding(&db, db.pick("2", "1", "1"));

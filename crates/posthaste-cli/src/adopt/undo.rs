@@ -1,0 +1,98 @@
+//! Removes an adoption.
+
+use std::time::Duration;
+
+use super::catalog::Table;
+use super::dialect::{Dialect, fill, owned, sql};
+use super::identify::{Relation, identify};
+use super::registry::{Adoption, REGISTRY};
+use super::removal::Removal;
+use super::session::Session;
+use super::switch::transact;
+use super::visibility::require_triggers;
+use crate::failure::Failure;
+
+/// The removal of an adoption, or of the triggers that a leftover table has kept.
+pub(crate) struct Undo {
+    pub(crate) from: String,
+    pub(crate) into: String,
+    /// Whether forwarded rows were marked as sent.
+    pub(crate) marks_rows: bool,
+    pub(crate) warnings: Vec<String>,
+    statements: Vec<String>,
+}
+
+impl Undo {
+    /// Also works if the table or the record of the adoption is gone. Changes nothing.
+    pub(crate) async fn new(session: &mut Session, from: &str) -> Result<Self, Failure> {
+        let dialect = session.dialect;
+        let all = Adoption::all(session).await?;
+        for source in session.candidates(from)? {
+            let Some((adoption, relation)) = identify(session, &source, &all).await? else { continue };
+            require_triggers(session, &source).await?;
+            let removal = Removal::find(session, &adoption).await?;
+            let mut tables = removal.other_tables(&source);
+            let is_complete = match relation {
+                Relation::Recorded => true,
+                Relation::Renamed => tables.is_empty(),
+                Relation::Leftover => false,
+                Relation::Unrecorded => {
+                    tables.is_empty() || adoption.name == Adoption::new(session, &source, &all).name
+                }
+            };
+
+            let mut statements =
+                if is_complete { removal.drop_forwarding() } else { removal.drop_from(&source) };
+            if !is_complete {
+                tables.clear();
+            }
+            if Table::describe(session, &source).await?.is_some_and(|table| !table.is_view()) {
+                tables.insert(&source);
+            }
+            if dialect == Dialect::MySql && !tables.is_empty() {
+                // No row may be written between the two triggers' removal.
+                let locks: Vec<_> = tables.into_iter().map(|table| removal.write_lock(table)).collect();
+                statements.insert(0, format!("LOCK TABLES {}", locks.join(", ")));
+                statements.push("UNLOCK TABLES".to_owned());
+            }
+
+            let mut warnings = Vec::new();
+            if is_complete {
+                warnings = removal.warnings(&source);
+                statements.extend(removal.drop_pruning());
+                statements.extend(fill(sql!(dialect, "drop_enqueue"), &adoption.names(session)));
+                statements.push(forget(session, &adoption, &all));
+            }
+            let into = session.own("").to_string();
+            return Ok(Self {
+                from: source.to_string(),
+                into,
+                marks_rows: adoption.marks_rows,
+                warnings,
+                statements,
+            });
+        }
+        Err(Failure::failed(format!("{from:?} is not adopted by the outbox {}", session.own("")))
+            .hint("`posthaste doctor` lists the adopted tables"))
+    }
+
+    pub(crate) fn script(&self, session: &Session) -> String {
+        let dialect = session.dialect;
+        let start = [owned(dialect.settings()), session.select_database(), dialect.begin()].concat();
+        dialect.script(&[start, self.statements.clone(), dialect.end("COMMIT")].concat())
+    }
+
+    pub(crate) async fn apply(&self, session: &mut Session, wait: Duration) -> Result<(), Failure> {
+        transact(session, &self.statements, wait).await
+    }
+}
+
+/// The statement that removes an adoption from the registry.
+fn forget(session: &Session, adoption: &Adoption, all: &[Adoption]) -> String {
+    let registry = session.own(REGISTRY).qualified(session.dialect);
+    if all.iter().all(|other| other.name == adoption.name) {
+        format!("DROP TABLE IF EXISTS {registry}")
+    } else {
+        format!("DELETE FROM {registry} WHERE name = {}", session.dialect.literal(&adoption.name))
+    }
+}
