@@ -56,12 +56,24 @@ impl SecretCommand {
     /// mark are removed.
     ///
     /// # Errors
-    /// It fails, or does not print exactly one line. The error never quotes its output.
+    /// It fails, or does not print exactly one line. The error says how to see the cause, and never quotes its output.
     ///
     /// # Cancel safety
     /// Dropping the future kills the command and its children.
     #[cfg(unix)]
     pub async fn run(&self, variables: &[(&str, &str)]) -> Result<Secret, String> {
+        self.read_secret(variables).await.map_err(|problem| {
+            let names: Vec<_> = variables.iter().map(|(name, _)| *name).collect();
+            let with = if names.is_empty() { String::new() } else { format!(" with {} set", names.join(", ")) };
+            format!(
+                "{problem}; to see the cause, run it by hand{with}, or begin it with `exec 2>>FILE;` to save its stderr, \
+                 which is not logged because it may contain a secret"
+            )
+        })
+    }
+
+    #[cfg(unix)]
+    async fn read_secret(&self, variables: &[(&str, &str)]) -> Result<Secret, String> {
         let name = self.name;
         let mut command = Command::new("sh");
         command.args(["-c", SUPERVISOR, "sh", &self.text]).envs(variables.iter().copied()).process_group(0);
@@ -83,7 +95,12 @@ impl SecretCommand {
         }
         let status = child.wait().await.map_err(failed)?;
         if !status.success() {
-            return Err(format!("{name} failed with {status}"));
+            let meaning = match status.code() {
+                Some(126) => " (a program is not executable)",
+                Some(127) => " (a program was not found)",
+                _ => "",
+            };
+            return Err(format!("{name} failed with {status}{meaning}"));
         }
         match decode_text(&output)
             .map_err(|error| format!("the output of {name} is unusable: {error}"))?
@@ -134,6 +151,8 @@ mod tests {
     async fn errors_name_the_cause_and_omit_the_output() {
         for (command, cause) in [
             ("echo Geh3im; echo Geh3im >&2; exit 3", "exit status: 3"),
+            ("/missing/Geh3im", "not found"),
+            ("/dev/null Geh3im", "not executable"),
             ("yes Geh3im", "more than 64 KiB"),
             ("echo Geh3im; echo Geh3im", "more than one line"),
             ("printf 'Geh3im\\377'", "not valid UTF-8"),
@@ -144,6 +163,17 @@ mod tests {
             let error = run(command).await.unwrap_err();
             assert!(error.contains(cause) && !error.contains("Geh3im"), "{command}: {error}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_advice_in_an_error_reveals_the_cause() {
+        let command = "echo expired >&2; false";
+        let error = run(command).await.unwrap_err();
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let start = error.split('`').nth(1).unwrap().replace("FILE", &format!("'{}'", log.path().display()));
+
+        run(&format!("{start} {command}")).await.unwrap_err();
+        assert_eq!(std::fs::read_to_string(log.path()).unwrap(), "expired\n");
     }
 
     /// The child holds a FIFO open, so the end of that file shows that it has ended.

@@ -34,7 +34,7 @@ fn mysql_commands_get_their_password_from_the_command() {
     assert!(with(&script, &["relay", "--drain", "--to", "stdout"], "").succeeded().contains("sent"));
     with(&script, &BENCH, "").succeeded();
     with(&format!("{script}; exit 7"), &["status"], "")
-        .failed_with(1, &["password command", "exit status: 7"]);
+        .failed_with(1, &["password command", "exit status: 7", "to see the cause", "POSTHASTE_LOGIN_HOST"]);
     run_at(&format!("{url}?password_command=true"), &["status"]).failed_with(2, &["unknown parameter"]);
 }
 
