@@ -46,7 +46,7 @@ need_tools() {
   step "tools and dependencies"
   cargo --version
   cargo nextest --version >/dev/null 2>&1 || retry_download cargo install --locked cargo-nextest
-  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3
+  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3 sqlite3:sqlite3
   retry_download cargo fetch
 }
 

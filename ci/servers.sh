@@ -80,6 +80,9 @@ need_servers() {
   need_script_packages
   local server port pooled
   for server in postgres mysql mariadb rabbitmq; do retry_download "ci/$server-server" install; done
+  # The programs of docs/backup.md.
+  need_programs pg_dump:postgresql-client mariadb-dump:mariadb-client awk:mawk
+  need_programs mysqldump:mariadb-client-compat mysql:mariadb-client-compat
   port=$(free_ports)
   local innodb=(--innodb-flush-method=fsync --innodb-doublewrite=0 --innodb-use-native-aio=0)
   if [ -z "${POSTHASTE_TEST_MYSQL:-}" ]; then

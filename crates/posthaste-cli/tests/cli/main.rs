@@ -3,6 +3,7 @@
 
 mod admin;
 mod adopt;
+mod backup;
 mod bad_input;
 mod bench;
 mod broker;
