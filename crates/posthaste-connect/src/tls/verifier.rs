@@ -1,6 +1,6 @@
 //! Verifies servers with webpki, and with [`legacy`] where a private CA's certificates are outside webpki's profile.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -41,21 +41,37 @@ impl Verifier {
             }
             return Ok(verifier);
         }
-        let roots = options.roots()?;
-        let mut store = RootCertStore::empty();
-        store.add_parsable_certificates(roots.iter().cloned());
-        let mut builder = WebPkiServerVerifier::builder_with_provider(Arc::new(store), provider.clone());
+        let store = if options.ca_file.is_some() {
+            verifier.private_roots = options.roots()?;
+            root_store(&verifier.private_roots)
+        } else {
+            system_store()?
+        };
+        let mut builder = WebPkiServerVerifier::builder_with_provider(store, provider.clone());
         if let Some(path) = &options.crl_file {
             builder =
                 builder.with_crls(files::objects("revocation list", path)?).enforce_revocation_expiration();
         }
         verifier.webpki =
             Some(builder.build().map_err(|error| invalid(format!("TLS cannot be set up: {error}")))?);
-        if options.ca_file.is_some() {
-            verifier.private_roots = roots;
-        }
         Ok(verifier)
     }
+}
+
+fn root_store(roots: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(roots.iter().cloned());
+    Arc::new(store)
+}
+
+/// A process can have a destination for each tenant, so they share the parsed roots.
+fn system_store() -> Result<Arc<RootCertStore>, posthaste::Error> {
+    static STORE: OnceLock<Arc<RootCertStore>> = OnceLock::new();
+    if let Some(store) = STORE.get() {
+        return Ok(store.clone());
+    }
+    let roots = files::roots(None)?;
+    Ok(STORE.get_or_init(|| root_store(&roots)).clone())
 }
 
 impl ServerCertVerifier for Verifier {
