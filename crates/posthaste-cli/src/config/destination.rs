@@ -3,8 +3,10 @@
 //! They are parsed like a command's options. The file's values are defaults, which variables and then `--set` override.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue};
@@ -88,15 +90,48 @@ pub(crate) struct Destination {
     url_file: Option<PathBuf>,
 }
 
+/// The options of [`DestinationArgs`], which the destination of `--to` lacks.
+fn common_options(name: &str) -> &'static [Arg] {
+    static OPTIONS: LazyLock<Vec<Arg>> = LazyLock::new(|| {
+        DestinationArgs::augment_args(Command::new("destination")).get_arguments().cloned().collect()
+    });
+    if name == DEFAULT_DESTINATION { &[] } else { &OPTIONS }
+}
+
+static KIND_OPTIONS: LazyLock<Vec<Arg>> = LazyLock::new(|| destination_keys::options().collect());
+
 /// A destination's options, other than tables such as `headers`.
-pub(super) fn command(name: &str) -> Command {
-    let command = Command::new("destination").no_binary_name(true).disable_help_flag(true);
-    let command = if name == DEFAULT_DESTINATION { command } else { DestinationArgs::augment_args(command) };
-    command.args(destination_keys::options())
+pub(super) fn options(name: &str) -> impl Iterator<Item = &'static Arg> + use<> {
+    common_options(name).iter().chain(&*KIND_OPTIONS)
 }
 
 pub(super) fn keys(name: &str) -> Vec<String> {
-    command(name).get_arguments().map(|option| option.get_id().to_string()).collect()
+    options(name).map(|option| option.get_id().to_string()).collect()
+}
+
+/// The variables with a prefix: the rest of each name, and the value.
+fn variables_after(prefix: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    static VARIABLES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
+        let lossy = |text: OsString| text.to_string_lossy().into_owned();
+        std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect()
+    });
+    let rest = VARIABLES.range(prefix.to_owned()..);
+    rest.map_while(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
+}
+
+/// The parser of a destination's settings. Each option adds to its cost, so it omits the kinds' options that are not set.
+fn parser(name: &str, in_file: &BTreeMap<String, String>, sets: &[(String, String)]) -> Command {
+    let mut set: Vec<_> = variables_after(&variable(name, "")).map(|(key, _)| key.to_lowercase()).collect();
+    set.extend(in_file.keys().cloned());
+    set.extend(sets.iter().map(|(key, _)| key.replace('-', "_")));
+    let is_set = |option: &&Arg| set.iter().any(|key| option.get_id() == key);
+
+    let prepare = |option: &Arg| {
+        let key = option.get_id().as_str();
+        in_file.get(key).into_iter().fold(option.clone().env(variable(name, key)), Arg::default_value)
+    };
+    let options = common_options(name).iter().chain(KIND_OPTIONS.iter().filter(is_set));
+    Command::new("destination").no_binary_name(true).disable_help_flag(true).args(options.map(prepare))
 }
 
 /// The destination and key that an entry of the file sets, if any.
@@ -114,8 +149,7 @@ pub(super) fn check_entry(file: &File, entry: &Entry, name: &str, key: &str) -> 
     if destination_keys::table_entry(key).is_some() {
         return Ok(());
     }
-    let command = command(name);
-    let Some(option) = command.get_arguments().find(|option| option.get_id() == key) else {
+    let Some(option) = options(name).find(|option| option.get_id() == key) else {
         return Err(unknown_key(name, key, |text| file.error_at(entry.key_offset, &text)));
     };
     check_value(option, entry)
@@ -153,16 +187,14 @@ impl Destination {
     }
 
     /// Merges the file's entries, the environment, and the keys and values of `--set`.
-    pub(super) fn load(name: &str, entries: &[Entry], sets: &[(String, String)]) -> Result<Self, Failure> {
-        let in_file: BTreeMap<_, _> = entries
-            .iter()
-            .filter_map(|entry| {
-                Some((locate(entry).filter(|(owner, _)| *owner == name)?.1, entry.value.text()))
-            })
-            .collect();
-        let keys = keys(name);
+    pub(super) fn load(
+        name: &str,
+        in_file: &BTreeMap<String, String>,
+        sets: &[(String, String)],
+    ) -> Result<Self, Failure> {
         let mut arguments = Vec::new();
         for (key, value) in sets.iter().filter(|(key, _)| destination_keys::table_entry(key).is_none()) {
+            let keys = keys(name);
             if !keys.contains(&key.replace('-', "_")) {
                 return Err(unknown_key(name, key, Failure::bad_input));
             }
@@ -174,14 +206,10 @@ impl Destination {
             }
             arguments.push(format!("--{}={value}", key.replace('_', "-")));
         }
-        let prepare = |option: Arg| {
-            let key = option.get_id().to_string();
-            in_file.get(&key).into_iter().fold(option.env(variable(name, &key)), Arg::default_value)
-        };
         let invalid = |error| invalid_value(name, &error);
-        let matches = command(name).mut_args(prepare).try_get_matches_from(arguments).map_err(invalid)?;
-        let mut values = table_entries(name, &in_file, sets);
-        values.extend(keys.into_iter().filter_map(|key| {
+        let matches = parser(name, in_file, sets).try_get_matches_from(arguments).map_err(invalid)?;
+        let mut values = table_entries(name, in_file, sets);
+        values.extend(matches.ids().map(ToString::to_string).filter_map(|key| {
             SourcedValue::find(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
         }));
         let sources = Sources { values, destination: Some(name.to_owned()) };
@@ -266,12 +294,9 @@ fn table_entries(
     in_file.iter().for_each(|(key, text)| add(key, text, Source::File));
     for (table, separator) in destination_keys::tables() {
         let prefix = variable(name, &format!("{table}_"));
-        for (variable, text) in std::env::vars_os() {
-            // `TABLE_file` is a setting of its own.
-            if let Some(key) = variable.to_string_lossy().strip_prefix(&prefix).filter(|key| *key != "FILE") {
-                let key = format!("{table}.{}", key.replace('_', separator));
-                add(&key, &text.to_string_lossy(), Source::Environment);
-            }
+        // `TABLE_file` is a setting of its own.
+        for (key, text) in variables_after(&prefix).filter(|(key, _)| *key != "FILE") {
+            add(&format!("{table}.{}", key.replace('_', separator)), text, Source::Environment);
         }
     }
     sets.iter().for_each(|(key, text)| add(key, text, Source::CommandLine));

@@ -1,6 +1,7 @@
 //! Lookups in the configuration keys of all kinds of destination.
 
 use std::collections::HashSet;
+use std::sync::LazyLock;
 
 use clap::{Arg, ArgAction};
 use posthaste_connect::is_secret_name;
@@ -10,8 +11,11 @@ use crate::durations;
 
 /// The settings of all kinds, each once.
 fn all() -> impl Iterator<Item = Setting> {
-    let mut seen = HashSet::new();
-    kinds().flat_map(Kind::keys).copied().filter(move |(name, _)| seen.insert(*name))
+    static ALL: LazyLock<Vec<Setting>> = LazyLock::new(|| {
+        let mut seen = HashSet::new();
+        kinds().flat_map(Kind::keys).copied().filter(|(name, _)| seen.insert(*name)).collect()
+    });
+    ALL.iter().copied()
 }
 
 /// The setting that a key belongs to: itself, the table of `TABLE.KEY`, or the secret of `NAME_file`.

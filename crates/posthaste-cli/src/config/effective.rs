@@ -160,7 +160,7 @@ fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
 }
 
 fn print_destination(output: &mut Output, destination: &Destination) -> io::Result<()> {
-    for option in destination::command(&destination.name).get_arguments() {
+    for option in destination::options(&destination.name) {
         if let Some(line) = setting(option.get_id().as_str(), option, &destination.sources) {
             output.line(line)?;
         }

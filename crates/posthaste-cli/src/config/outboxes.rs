@@ -1,6 +1,6 @@
 //! The settings of named outboxes: `[outboxes.NAME]`, which takes keys of `[database]`, and their variables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Command;
 
@@ -73,8 +73,9 @@ pub(super) fn load(
     sources: &mut Sources,
 ) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
+    let mut seen = BTreeSet::new();
     for entry in entries.iter().filter(|entry| entry.path[0] == "outboxes") {
-        if !names.contains(&entry.path[1]) {
+        if seen.insert(&entry.path[1]) {
             names.push(entry.path[1].clone());
         }
         sources.values.insert(entry.name(), SourcedValue { text: entry.value.text(), source: Source::File });

@@ -9,9 +9,12 @@ const CHECK: &str = "routes";
 impl Routes {
     /// Describes each route that an earlier one hides completely.
     pub(crate) fn hidden(&self) -> Vec<Finding> {
-        let routes: Vec<_> = self.iter().zip(1..).collect();
-        let describe = |&(route, number): &(&Route, usize)| {
-            let (earlier, first) = routes[..number - 1].iter().find(|(earlier, _)| hides(earlier, route))?;
+        let describe = |(route, number): (&Route, usize)| {
+            let (first, earlier) = self
+                .candidates(route.outbox.as_deref().unwrap_or_default())
+                .map(|(index, earlier)| (index + 1, earlier))
+                .take_while(|(first, _)| *first < number)
+                .find(|(_, earlier)| hides(earlier, route))?;
             let message = format!(
                 "route {number} (to {}) never applies, because route {first} (to {}) matches all its messages first",
                 route.to.join(", "),
@@ -30,19 +33,18 @@ impl Routes {
             };
             Some(Finding::warning(CHECK, message, fix))
         };
-        routes.iter().filter_map(describe).collect()
+        self.iter().zip(1..).filter_map(describe).collect()
     }
 
     /// Describes each route whose `outbox` matches none of these names, and no name that these patterns could find.
     pub(crate) fn unmatched(&self, names: &[String], patterns: &[&str]) -> Vec<Finding> {
-        let describe = |(route, number): (&Route, usize)| {
+        let describe = |((route, matched), number): ((&Route, Vec<&String>), usize)| {
             let wanted = route.outbox.as_ref()?;
-            let glob = posthaste::Glob::new(wanted);
             // SQLite ignores the case of a pattern.
             let may_find = |pattern: &&str| {
                 overlap(&wanted.to_lowercase(), &pattern.replace(['"', '`'], "").to_lowercase())
             };
-            if names.iter().any(|name| glob.matches(name)) || patterns.iter().any(may_find) {
+            if !matched.is_empty() || patterns.iter().any(may_find) {
                 return None;
             }
             let longer = format!("{wanted}.*");
@@ -60,19 +62,20 @@ impl Routes {
             );
             Some(Finding::warning(CHECK, message, fix))
         };
-        self.iter().zip(1..).filter_map(describe).collect()
+        self.with_outboxes(names).into_iter().zip(1..).filter_map(describe).collect()
     }
 
     /// Describes each route with `{outbox}` that is skipped for all of these outboxes, if there can be no others, or whose
     /// other destinations lose the messages of one of them.
     pub(crate) fn skipped(&self, names: &[String], are_all: bool) -> Vec<Finding> {
-        let describe = |(route, number): (&Route, usize)| {
-            let (skipped, applied): (Vec<_>, Vec<_>) = names
-                .iter()
-                .filter(|name| route.is_for(name))
-                .partition(|name| self.apply(route, name).is_none());
+        let describe = |((route, matched), number): ((&Route, Vec<&String>), usize)| {
+            if route.to.iter().all(|to| !to.contains(OUTBOX)) {
+                return None;
+            }
+            let (skipped, applied): (Vec<_>, Vec<_>) =
+                matched.into_iter().partition(|name| self.apply(route, name).is_none());
             let is_left_out = |name: &&&String| {
-                let routes = self.resolve(name);
+                let routes: Vec<_> = self.resolve(name).collect();
                 let reaches = |to| routes.iter().any(|other| other.to.contains(to) && includes(other, route));
                 !route.to.iter().filter(|to| !to.contains(OUTBOX)).all(reaches)
             };
@@ -92,7 +95,7 @@ impl Routes {
                 "define that destination, or add a later route for this outbox",
             ))
         };
-        self.iter().zip(1..).filter_map(describe).collect()
+        self.with_outboxes(names).into_iter().zip(1..).filter_map(describe).collect()
     }
 }
 
@@ -131,6 +134,13 @@ fn overlap(a: &str, b: &str) -> bool {
 
 /// Whether two patterns can be consumed together. An asterisk of `a` takes any part of `b`, and the reverse if `is_mutual`.
 fn align(a: &str, b: &str, is_mutual: bool, pairs: impl Fn(char, char) -> bool) -> bool {
+    // Most patterns differ before their first wildcard.
+    let is_literal = |byte| !matches!(byte, b'*' | b'?');
+    let mut literals = a.bytes().zip(b.bytes()).take_while(|&(a, b)| is_literal(a) && is_literal(b));
+    if literals.any(|(a, b)| a != b) {
+        return false;
+    }
+
     // `*?` and `?*` are the same pattern.
     let normal = |text: &str| {
         let mut chars: Vec<_> = text.chars().collect();

@@ -25,24 +25,34 @@ pub(crate) struct Route {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Routes {
     all: Vec<Route>,
+    /// The indexes of the routes, by the [`literal_prefix`] of their `outbox`.
+    by_prefix: BTreeMap<String, Vec<usize>>,
     /// The names of the named destinations.
-    destinations: Vec<String>,
+    destinations: BTreeSet<String>,
+    /// Those that a route names for some outbox.
+    named: BTreeSet<String>,
     /// Those that have `branch = true`.
-    with_branch: Vec<String>,
+    with_branch: BTreeSet<String>,
 }
 
 impl Routes {
     pub(super) fn new(
         routes: Vec<Route>,
-        destinations: Vec<String>,
-        with_branch: Vec<String>,
+        destinations: BTreeSet<String>,
+        with_branch: BTreeSet<String>,
     ) -> Result<Self, Failure> {
-        let names = || destinations.iter().map(String::as_str);
-        let mut targets = routes.iter().flat_map(|route| &route.to);
-        if let Some(to) = targets.find(|to| !names().any(|name| may_name(to, name))) {
-            return Err(Failure::bad_input(format!("a route refers to {to}, which is not a destination"))
+        let mut named = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        for to in routes.iter().flat_map(|route| &route.to).filter(|to| seen.insert(*to)) {
+            let found = named_by(to, &destinations);
+            if found.is_empty() {
+                return Err(Failure::bad_input(format!(
+                    "a route refers to {to}, which is not a destination"
+                ))
                 .hint("define it in a [destinations.NAME] table")
-                .suggest("destination", nearest(to, names())));
+                .suggest("destination", nearest(to, destinations.iter().map(String::as_str))));
+            }
+            named.extend(found);
         }
         if routes.is_empty() && destinations.len() > 1 {
             let failure = Failure::bad_input("there are several destinations but no routes");
@@ -50,7 +60,13 @@ impl Routes {
                 "add a [[routes]] table with `to`, and optionally `event_type`, `aggregate_type` or `outbox`",
             ));
         }
-        Ok(Self { all: routes, destinations, with_branch })
+
+        let mut by_prefix = BTreeMap::<_, Vec<_>>::new();
+        for (index, route) in routes.iter().enumerate() {
+            let prefix = literal_prefix(route.outbox.as_deref().unwrap_or_default());
+            by_prefix.entry(prefix.to_owned()).or_default().push(index);
+        }
+        Ok(Self { all: routes, by_prefix, destinations, named, with_branch })
     }
 
     /// The routes as they are configured.
@@ -58,8 +74,28 @@ impl Routes {
         self.all.iter()
     }
 
+    /// The routes that could match the name or the pattern of an outbox, in order and with their indexes.
+    pub(super) fn candidates(&self, outbox: &str) -> impl Iterator<Item = (usize, &Route)> {
+        let prefixes = (0..=outbox.len()).filter_map(|length| outbox.get(..length));
+        let mut indexes: Vec<_> =
+            prefixes.filter_map(|prefix| self.by_prefix.get(prefix)).flatten().copied().collect();
+        indexes.sort_unstable();
+        indexes.into_iter().map(|index| (index, &self.all[index]))
+    }
+
+    /// Each route, with those of the outboxes that it matches.
+    pub(super) fn with_outboxes<'a>(&self, names: &'a [String]) -> Vec<(&Route, Vec<&'a String>)> {
+        let mut routes: Vec<_> = self.iter().map(|route| (route, Vec::new())).collect();
+        for name in names {
+            for (index, _) in self.candidates(name).filter(|(_, route)| route.is_for(name)) {
+                routes[index].1.push(name);
+            }
+        }
+        routes
+    }
+
     pub(super) fn is_defined(&self, destination: &str) -> bool {
-        self.destinations.iter().any(|name| name == destination)
+        self.destinations.contains(destination)
     }
 
     /// A route with its destinations for an outbox, unless `{outbox}` results in an unknown one.
@@ -69,19 +105,16 @@ impl Routes {
     }
 
     /// The routes that apply to an outbox, each with its destinations.
-    pub(super) fn resolve(&self, outbox: &str) -> Vec<Route> {
-        if let ([only], []) = (self.destinations.as_slice(), self.all.as_slice()) {
-            return vec![Route { to: vec![only.clone()], ..Route::default() }];
-        }
-        self.iter()
-            .filter(|route| route.is_for(outbox))
-            .filter_map(|route| self.apply(route, outbox))
-            .collect()
+    pub(crate) fn resolve(&self, outbox: &str) -> impl Iterator<Item = Route> {
+        let only = self.destinations.first().filter(|_| self.all.is_empty());
+        let implied = only.map(|only| Route { to: vec![only.clone()], ..Route::default() });
+        let matching = self.candidates(outbox).filter(|(_, route)| route.is_for(outbox));
+        matching.filter_map(|(_, route)| self.apply(route, outbox)).chain(implied)
     }
 
     /// The routes of an outbox, as a relay applies them.
     pub(crate) fn of(&self, outbox: &str) -> Vec<posthaste::Route> {
-        self.resolve(outbox).iter().map(Route::convert).collect()
+        self.resolve(outbox).map(|route| route.convert()).collect()
     }
 
     /// A route to each destination that some outbox could use.
@@ -91,15 +124,7 @@ impl Routes {
 
     /// Whether a route names a destination for some outbox.
     pub(crate) fn is_named(&self, destination: &str) -> bool {
-        self.all.is_empty() || self.iter().flat_map(|route| &route.to).any(|to| may_name(to, destination))
-    }
-
-    /// Whether an outbox uses a destination. One that no route names counts as used, so that a relay rejects it or
-    /// serves its branch.
-    pub(crate) fn may_reach(&self, outbox: &str, destination: &str) -> bool {
-        self.all.is_empty()
-            || self.resolve(outbox).iter().any(|route| route.to.iter().any(|to| to == destination))
-            || !self.is_named(destination)
+        self.all.is_empty() || self.named.contains(destination)
     }
 
     /// The destinations that need a branch of an outbox.
@@ -114,7 +139,7 @@ impl Routes {
 }
 
 impl Route {
-    pub(super) fn is_for(&self, outbox: &str) -> bool {
+    fn is_for(&self, outbox: &str) -> bool {
         self.outbox.as_ref().is_none_or(|pattern| Glob::new(pattern).matches(outbox))
     }
 
@@ -131,7 +156,16 @@ impl Route {
     }
 }
 
-/// Whether `to` names a destination for some outbox.
-fn may_name(to: &str, destination: &str) -> bool {
-    !to.contains(['*', '?']) && Glob::new(to.replace(OUTBOX, "?*")).matches(destination)
+/// The destinations that `to` names for some outbox.
+fn named_by(to: &str, destinations: &BTreeSet<String>) -> Vec<String> {
+    if !to.contains(OUTBOX) || to.contains(['*', '?']) {
+        return destinations.get(to).into_iter().cloned().collect();
+    }
+    let pattern = Glob::new(to.replace(OUTBOX, "?*"));
+    destinations.iter().filter(|name| pattern.matches(name)).cloned().collect()
+}
+
+/// The part of a pattern before its first wildcard.
+fn literal_prefix(pattern: &str) -> &str {
+    pattern.split(['*', '?']).next().unwrap_or_default()
 }

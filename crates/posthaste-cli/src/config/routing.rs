@@ -85,13 +85,16 @@ impl Routing {
     /// Merges the file, the environment and the command line.
     pub(super) fn load(entries: &[Entry], matches: &ArgMatches) -> Result<Self, Failure> {
         let sets = sets(matches)?;
-        let in_file = entries.iter().filter_map(locate).map(|(name, _)| name);
-        let mut names: Vec<&str> = Vec::new();
-        for name in in_file.chain(sets.keys().map(String::as_str)) {
-            if !names.contains(&name) {
+        let mut in_file = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let mut names = Vec::new();
+        for entry in entries {
+            let Some((name, key)) = locate(entry) else { continue };
+            if !in_file.contains_key(name) {
                 names.push(name);
             }
+            in_file.entry(name).or_default().insert(key, entry.value.text());
         }
+        names.extend(sets.keys().map(String::as_str).filter(|name| !in_file.contains_key(name)));
         if names.contains(&DEFAULT_DESTINATION) && names.len() > 1 {
             let failure =
                 Failure::bad_input("[destination] and --set KEY=VALUE apply only to the destination of --to");
@@ -101,7 +104,11 @@ impl Routing {
         }
         names.retain(|name| *name != DEFAULT_DESTINATION);
         check_variables(&names)?;
-        let load = |name: &str| Destination::load(name, entries, sets.get(name).map_or(&[], Vec::as_slice));
+        let no_values = BTreeMap::new();
+        let load = |name: &str| {
+            let values = in_file.get(name).unwrap_or(&no_values);
+            Destination::load(name, values, sets.get(name).map_or(&[], Vec::as_slice))
+        };
         let unnamed = names.is_empty().then(|| load(DEFAULT_DESTINATION)).transpose()?;
         let destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
         let overrides = parse_routes(&option_values(matches, "route"))?;

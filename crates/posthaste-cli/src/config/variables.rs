@@ -1,5 +1,7 @@
 //! Rejects unknown `POSTHASTE_` variables, because a misspelled setting would otherwise be ignored silently.
 
+use std::collections::BTreeSet;
+
 use clap::{ArgMatches, Command};
 
 use super::destination::DESTINATION_VARIABLE;
@@ -19,16 +21,27 @@ pub(super) fn check(
     routing: &Routing,
     outboxes: &[String],
 ) -> Result<(), Failure> {
-    let mut known = option_variables(command);
-    known.extend(routing.variables().chain(outboxes::variables(outboxes)));
     // Destinations are for relays only; other commands may run in the same environment without their file.
     let has_destinations = matches!(matches.subcommand_name(), Some("relay" | "config" | "doctor"));
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let unknown = names
-        .filter(|name| name.starts_with(PREFIX) && !is_foreign(name) && !known.contains(name))
+    let mut unknown: BTreeSet<_> = names
+        .filter(|name| name.starts_with(PREFIX) && !is_foreign(name))
         .filter(|name| has_destinations || !name.starts_with(DESTINATION_VARIABLE))
-        .filter(|name| has_destinations || !outboxes.is_empty() || !name.starts_with(OUTBOX_VARIABLE));
-    unknown.min().map_or(Ok(()), |name| Err(unknown_variable(&name, &known, routing)))
+        .filter(|name| has_destinations || !outboxes.is_empty() || !name.starts_with(OUTBOX_VARIABLE))
+        .collect();
+
+    // Each destination has about a hundred variables, so their names are built only while one is sought.
+    let mut known = Vec::new();
+    for name in
+        option_variables(command).into_iter().chain(routing.variables()).chain(outboxes::variables(outboxes))
+    {
+        if unknown.is_empty() {
+            break;
+        }
+        unknown.remove(&name);
+        known.push(name);
+    }
+    unknown.first().map_or(Ok(()), |name| Err(unknown_variable(name, &known, routing)))
 }
 
 /// The variables of all options of all commands.

@@ -36,6 +36,12 @@ pub(super) struct Identity {
     user: String,
 }
 
+/// Whether the table is on a server, and a store accepts its name.
+pub(super) fn has_valid_server_table(target: &Target) -> bool {
+    !matches!(url(target), Some(DatabaseUrl::Sqlite(_)))
+        && identity(target, None).is_some_and(|it| posthaste::Outbox::new(&it.table).is_ok())
+}
+
 /// Whether two targets spell the same table, for any user.
 pub(super) fn is_same_table(a: &Target, b: &Target) -> bool {
     let [a, b] = [a, b].map(|target| identity(target, None).map(|it| (it.database, it.table)));

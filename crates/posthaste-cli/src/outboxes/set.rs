@@ -9,7 +9,7 @@ use super::discovery::{Claim, Finder, Matches};
 use super::location::Owners;
 use super::lock::lock;
 use super::named;
-use super::outbox::{Outbox, url};
+use super::outbox::{Outbox, has_valid_server_table, url};
 use crate::config::{Configuration, Sources};
 use crate::database::{DatabaseUrl, ListenArgs, Settings, Target};
 use crate::failure::{Failure, sanitize};
@@ -177,7 +177,14 @@ impl Outboxes {
         if let Some((_, failure)) = self.invalid.first() {
             return Err(failure.clone());
         }
+
+        // A full check builds every statement of a store, so outboxes that differ only in their table share one.
+        let mut checked = BTreeSet::new();
         for Outbox { name, target } in self.named() {
+            let is_repeated = !checked.insert((&target.url, target.settings.listen.url()));
+            if is_repeated && has_valid_server_table(target) {
+                continue;
+            }
             target.check().map_err(|failure| failure.at(format_args!("outboxes.{name}")))?;
         }
         if self.has_patterns() { self.server.check() } else { Ok(()) }

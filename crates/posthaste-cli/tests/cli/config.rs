@@ -213,3 +213,38 @@ fn a_printed_configuration_sets_the_linger_only_if_it_was_set() {
         assert!(printed.lines().any(|printed| printed == line), "no {line} in {printed}");
     }
 }
+
+/// Work for every combination of an outbox, a destination and a route would outlast the test's watchdog.
+#[test]
+fn a_thousand_tenants_are_checked_with_their_routes_and_variables() {
+    let tenant = |number| {
+        format!(
+            "[outboxes.t{number}]\ntable = 't{number}'\n[destinations.d{number}]\nto = 'null'\n\
+             [[routes]]\noutbox = 't{number}'\nto = 'd{number}'\n"
+        )
+    };
+    let tenants: String = (0..1000).map(tenant).collect();
+    let fixture = Fixture::bare();
+    let text = format!(
+        "[database]\nurl = 'sqlite:outbox.db'\n[[routes]]\noutbox = 't99?'\nto = 'd0'\n{tenants}\
+         [[routes]]\noutbox = 't1000'\nto = 'd0'"
+    );
+    let result = check(&fixture, &fixture.file("tenants.toml", text), |command| {
+        command.env("POSTHASTE_DESTINATION_D999_RATE_LIMIT", "7");
+    });
+
+    assert_eq!(result.stderr.matches("never applies, because route 1 ").count(), 10, "{}", result.stderr);
+    assert_eq!(result.stderr.matches("matches no outbox").count(), 1, "{}", result.stderr);
+    assert_eq!(result.succeeded().matches("rate_limit = 7  # environment").count(), 1);
+}
+
+#[test]
+fn the_table_of_every_outbox_in_a_database_is_checked() {
+    let fixture = Fixture::bare();
+    for (url, table) in [("postgres://u@127.0.0.1/d", "a.b.c"), ("mysql://u@127.0.0.1/d", "a.b.c")] {
+        let text = format!(
+            "[database]\nurl = '{url}'\n[outboxes.a]\ntable = 'd.a'\n[outboxes.b]\ntable = '{table}'"
+        );
+        check(&fixture, &fixture.file("two.toml", text), |_| {}).failed_with(2, &["outboxes.b"]);
+    }
+}

@@ -1,5 +1,6 @@
 //! Connects the configured destinations and routes to a relay.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,12 @@ use crate::traces::Traces;
 /// A relay's validated destinations and routes.
 pub(crate) struct Plan {
     destinations: Vec<Planned>,
+    /// The index of each destination, by its name.
+    indexes: BTreeMap<String, usize>,
+    /// The indexes of those that no route names. Every outbox uses them, so that a relay rejects them or serves their branches.
+    unrouted: Vec<usize>,
+    /// Whether a destination has a publisher for each outbox.
+    has_own_publishers: bool,
     /// Empty if everything goes to `--to`.
     routes: Routes,
     /// Whether the configuration has several outboxes, even if this process serves only one.
@@ -58,9 +65,18 @@ impl Plan {
                 .hint("remove relay.to_name, which applies only to --to"));
         }
         let all = routing.unnamed.iter().chain(&routing.destinations);
-        let destinations =
+        let destinations: Vec<_> =
             all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
+        let names = destinations.iter().map(|planned| planned.name.clone());
+        let is_unrouted = |name: &str| name == DEFAULT_DESTINATION || !routing.routes.is_named(name);
         let plan = Self {
+            indexes: names.zip(0..).collect(),
+            unrouted: (0..destinations.len())
+                .filter(|index| is_unrouted(&destinations[*index].name))
+                .collect(),
+            has_own_publishers: destinations
+                .iter()
+                .any(|it| matches!(it.publishers, Publishers::PerOutbox(_))),
             destinations,
             routes: routing.routes.clone(),
             has_outboxes: config.has_outboxes(),
@@ -76,7 +92,7 @@ impl Plan {
     fn check_serve(&self, serve: &[String]) -> Result<(), Failure> {
         let names = || self.destinations.iter().map(|planned| planned.name.as_str());
         // An empty variable counts as not set.
-        let is_unknown = |name: &&String| !name.is_empty() && !names().any(|known| known == *name);
+        let is_unknown = |name: &&String| !name.is_empty() && !self.indexes.contains_key(*name);
         let Some(unknown) = serve.iter().find(is_unknown) else { return Ok(()) };
         let failure = Failure::bad_input(format!("relay.serve names {unknown}, which is not a destination"));
         let hint = "define it as [destinations.NAME] in the --config file, or omit --serve";
@@ -85,7 +101,15 @@ impl Plan {
     }
 
     fn served(&self) -> impl Iterator<Item = &Planned> {
-        self.destinations.iter().filter(|planned| !matches!(planned.publishers, Publishers::None))
+        self.destinations.iter().filter(|planned| planned.is_served())
+    }
+
+    /// The destinations that an outbox uses, in the order of the configuration.
+    fn used_by(&self, outbox: &str) -> impl Iterator<Item = &Planned> {
+        let routed = self.routes.resolve(outbox).flat_map(|route| route.to);
+        let indexes: BTreeSet<_> =
+            routed.filter_map(|name| self.indexes.get(&name)).chain(&self.unrouted).collect();
+        indexes.into_iter().map(|index| &self.destinations[*index])
     }
 
     /// The destinations that have one publisher for all outboxes.
@@ -98,10 +122,9 @@ impl Plan {
 
     /// The destinations for which an outbox needs a publisher of its own, configured from its files.
     fn own(&self, outbox: &str) -> impl Iterator<Item = (&Planned, Result<Box<dyn Config>, Failure>)> {
-        self.served().filter_map(move |planned| match &planned.publishers {
-            Publishers::PerOutbox(recipe) if self.routes.may_reach(outbox, &planned.name) => {
-                Some((planned, recipe.configure_for(outbox)))
-            }
+        let used = self.has_own_publishers.then(|| self.used_by(outbox));
+        used.into_iter().flatten().filter_map(move |planned| match &planned.publishers {
+            Publishers::PerOutbox(recipe) => Some((planned, recipe.configure_for(outbox))),
             _ => None,
         })
     }
@@ -114,10 +137,9 @@ impl Plan {
     /// The names of the destinations to which this relay publishes the messages of an outbox.
     pub(super) fn names(&self, outbox: &str) -> Result<Vec<String>, Failure> {
         let names: Vec<_> = self
-            .served()
-            .map(|planned| &planned.name)
-            .filter(|name| self.routes.may_reach(outbox, name))
-            .cloned()
+            .used_by(outbox)
+            .filter(|planned| planned.is_served())
+            .map(|planned| planned.name.clone())
             .collect();
         if !names.is_empty() {
             return Ok(names);
@@ -135,7 +157,7 @@ impl Plan {
 
     /// Checks that an outbox has a route, even if other relays serve its destination.
     pub(crate) fn check_route(&self, outbox: &str) -> Result<(), Failure> {
-        if self.is_served_elsewhere(outbox) { Ok(()) } else { self.names(outbox).map(drop) }
+        if self.routes.resolve(outbox).next().is_some() { Ok(()) } else { self.names(outbox).map(drop) }
     }
 
     /// Whether other relays serve every destination to which an outbox has a route.
@@ -195,7 +217,7 @@ impl Plan {
         let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
         let publishers: Vec<_> =
             self.served().map(|planned| Running::new(self, planned, Arc::new(Null))).collect();
-        self.attach(builder, &publishers.iter().collect::<Vec<_>>(), settings, None).build()?;
+        self.attach(builder, &Running::by_name(publishers), &[], settings, None).build()?;
         Ok(())
     }
 
@@ -203,22 +225,26 @@ impl Plan {
     pub(super) fn start(&self) -> Result<Served<'_>, Failure> {
         let shared = self.shared().map(|(planned, config)| Ok(Running::new(self, planned, config.start()?)));
         let shared: Vec<_> = shared.collect::<Result<_, Failure>>()?;
-        Ok(Served { plan: self, shared })
+        Ok(Served { plan: self, shared: Running::by_name(shared) })
     }
 
     /// Adds the destinations and routes of an outbox, or those of any outbox.
     fn attach(
         &self,
         mut builder: RelayBuilder,
-        publishers: &[&Running<'_>],
+        shared: &BTreeMap<&str, Running<'_>>,
+        own: &[Running<'_>],
         settings: &RelayArgs,
         outbox: Option<&str>,
     ) -> RelayBuilder {
+        let used: Option<BTreeSet<_>> =
+            outbox.map(|outbox| self.used_by(outbox).map(|it| &it.name).collect());
         let is_used = |planned: &&Planned| {
-            planned.has_branch() || outbox.is_none_or(|outbox| self.routes.may_reach(outbox, &planned.name))
+            planned.has_branch() || used.as_ref().is_none_or(|used| used.contains(&planned.name))
         };
         for planned in self.destinations.iter().filter(is_used) {
-            let running = publishers.iter().find(|running| running.planned.name == planned.name);
+            let running =
+                shared.get(&*planned.name).or(own.iter().find(|it| it.planned.name == planned.name));
             builder = match running.map(|running| running.traced.clone()) {
                 Some(publisher) if planned.name == DEFAULT_DESTINATION => {
                     let named =
@@ -281,6 +307,10 @@ impl Planned {
         }
     }
 
+    fn is_served(&self) -> bool {
+        !matches!(self.publishers, Publishers::None)
+    }
+
     fn has_branch(&self) -> bool {
         self.args.branch == Some(true)
     }
@@ -330,6 +360,10 @@ impl<'a> Running<'a> {
         Self { planned, traced: plan.traces.wrap(client.clone(), &planned.name, planned.kind), client }
     }
 
+    fn by_name(all: Vec<Self>) -> BTreeMap<&'a str, Self> {
+        all.into_iter().map(|running| (running.planned.name.as_str(), running)).collect()
+    }
+
     /// Waits until the destination is reachable, or is known not to be.
     async fn check(&self) -> Result<(), Failure> {
         let Planned { name, kind, .. } = self.planned;
@@ -348,7 +382,7 @@ impl<'a> Running<'a> {
 /// The publishers that all outboxes share.
 pub(super) struct Served<'a> {
     pub(super) plan: &'a Plan,
-    shared: Vec<Running<'a>>,
+    shared: BTreeMap<&'a str, Running<'a>>,
 }
 
 impl Served<'_> {
@@ -375,8 +409,7 @@ impl Served<'_> {
         let builder = if self.plan.has_outboxes { builder.one_of_several() } else { builder };
         #[cfg(feature = "failpoints")]
         let builder = with_test_maintenance_interval(builder);
-        let publishers: Vec<_> = self.shared.iter().chain(&own).collect();
-        let relay = self.plan.attach(builder, &publishers, settings, Some(outbox));
+        let relay = self.plan.attach(builder, &self.shared, &own, settings, Some(outbox));
         let checks = own.iter().map(Running::fault_check).collect();
         let clients: Vec<_> = own.into_iter().map(|running| running.client).collect();
         let close = async move { _ = join_all(clients.iter().map(Publisher::close)).await };
@@ -385,7 +418,7 @@ impl Served<'_> {
 
     /// Waits until every destination is reachable, or one is known not to be.
     pub(super) async fn check(&self) -> Result<(), Failure> {
-        for running in &self.shared {
+        for running in self.shared.values() {
             running.check().await?;
         }
         Ok(())
@@ -393,11 +426,11 @@ impl Served<'_> {
 
     /// The health check of each destination.
     pub(super) fn fault_checks(&self) -> Vec<(String, FaultCheck)> {
-        self.shared.iter().map(Running::fault_check).collect()
+        self.shared.values().map(Running::fault_check).collect()
     }
 
     pub(super) async fn close(&self) {
-        join_all(self.shared.iter().map(|running| running.client.close())).await;
+        join_all(self.shared.values().map(|running| running.client.close())).await;
     }
 }
 
