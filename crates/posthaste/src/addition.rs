@@ -20,6 +20,9 @@ impl Addition {
     /// The name of the index for finding the messages of one aggregate.
     pub const AGGREGATE_INDEX: &'static str = "aggregate-index";
 
+    /// The name of the index for finding messages by the time at which they were enqueued.
+    pub const TIME_INDEX: &'static str = "time-index";
+
     /// The name of the SQL function (on MySQL, the procedure) `<table>_enqueue`. Unlike the other additions, it is applied by
     /// [`Admin::migrate`](crate::Admin::migrate) if the user may create routines. SQLite does not offer it.
     pub const ENQUEUE_FUNCTION: &'static str = "enqueue-function";

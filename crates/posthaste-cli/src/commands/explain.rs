@@ -134,14 +134,13 @@ async fn explain(
         for entry in page.messages.iter().filter(|entry| seen.insert(entry.info.id)) {
             explanations.extend(operations.explain(entry.info.id).await?);
         }
-        if page.timed_out {
-            warn_incomplete(page.suggested_index);
-        } else if page.next.is_some() {
+        filter::report_cost(&page);
+        if !page.timed_out && page.next.is_some() {
             diagnostic("note", "more messages match; raise --limit to explain them");
         }
     }
     if explanations.iter().any(|explanation| explanation.timed_out) {
-        warn_incomplete(None);
+        warn_incomplete(operations.missing_index(filter).await);
     }
     Ok(explanations)
 }

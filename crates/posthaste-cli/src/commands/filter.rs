@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
-use posthaste::ops::{Filter, Operations, StateFilter, parse_aggregate, parse_time};
+use posthaste::ops::{Filter, Operations, SearchPage, StateFilter, parse_aggregate, parse_time};
 use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 
 use crate::config::Configuration;
@@ -176,6 +176,25 @@ pub(super) struct Timeout {
 impl Timeout {
     pub(super) fn operations(&self, database: &Database) -> Operations {
         Operations::new(database.admin.clone()).with_time_limit(self.timeout.0.unwrap_or(Duration::MAX))
+    }
+}
+
+/// Reports a search that timed out or was slow.
+pub(super) fn report_cost(page: &SearchPage) {
+    if page.timed_out {
+        warn_incomplete(page.suggested_index);
+    } else {
+        suggest_index(page.suggested_index);
+    }
+}
+
+/// Names the addition that would have avoided a slow scan.
+pub(super) fn suggest_index(index: Option<&str>) {
+    if let Some(name) = index {
+        diagnostic(
+            "hint",
+            &format!("the search had to scan the table; add an index with `posthaste migrate --add {name}`"),
+        );
     }
 }
 

@@ -73,8 +73,11 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let (filter, limit) = (Filter::from(filter), limit.get());
         if group_by.is_some() {
             let work = async |_: &Outbox, database| {
-                let groups = timeout.operations(&database).dead_letters(&filter, limit).await?;
-                groups.timed_out.then(|| warn_incomplete(None));
+                let operations = timeout.operations(&database);
+                let groups = operations.dead_letters(&filter, limit).await?;
+                if groups.timed_out {
+                    warn_incomplete(operations.missing_index(&filter).await);
+                }
                 Ok(groups)
             };
             let (groups, checked) =
@@ -87,7 +90,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             let mut search = Search::new(filter.clone());
             (search.limit, search.newest_first, search.after) = (limit, newest_first, cursor.cloned());
             let page = timeout.operations(&database).search(&search).await?;
-            page.timed_out.then(|| warn_incomplete(page.suggested_index));
+            filter::report_cost(&page);
             Ok(Some(page))
         };
         let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);

@@ -98,9 +98,10 @@ Examples:
   posthaste migrate --print > migrations/0042_outbox.sql
   posthaste migrate --print --portable --uninstall --table billing.events";
 
-const ADDITIONS: [&str; 5] = [
+const ADDITIONS: [&str; 6] = [
     Addition::AGGREGATE_INDEX,
     Addition::IDEMPOTENCY_KEY_INDEX,
+    Addition::TIME_INDEX,
     Addition::ENQUEUE_FUNCTION,
     Addition::SEQUENCE,
     Addition::RELAY_HEALTH,

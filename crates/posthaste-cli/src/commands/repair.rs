@@ -137,6 +137,7 @@ async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) 
     // An id that one of many outboxes lacks may be in another.
     plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
     plan.warnings().iter().for_each(|warning| warn(warning));
+    filter::suggest_index(plan.suggested_index());
     Ok(Job {
         report: Report::planned(repair, &plan),
         work: Box::new(plan),

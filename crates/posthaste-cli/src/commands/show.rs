@@ -7,7 +7,7 @@ use posthaste::{MessageDetails, State};
 use serde::Serialize;
 
 use super::CommandFuture;
-use super::filter::{self, FilterArgs, Timeout, not_found, warn_incomplete};
+use super::filter::{self, FilterArgs, Timeout, not_found};
 use super::message::{InfoJson, key_text, remark, state_style};
 use crate::config::Configuration;
 use crate::database::Database;
@@ -57,7 +57,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             // This suffices to find a second message.
             search.limit = tables.len() + 1;
             let page = args.timeout.operations(&database).search(&search).await?;
-            page.timed_out.then(|| warn_incomplete(page.suggested_index));
+            filter::report_cost(&page);
             let mut copies = BTreeMap::<_, Vec<_>>::new();
             page.messages.into_iter().for_each(|entry| copies.entry(entry.info.id).or_default().push(entry));
             let mut messages = Vec::new();

@@ -37,6 +37,7 @@ mod twin_servers;
 mod typed_keys;
 mod velmie;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -97,6 +98,40 @@ impl Db {
                 }
                 conn.disconnect().await.unwrap();
             }),
+        }
+    }
+
+    /// Inserts up to a million rows. Each column's expression can use `n`, which counts from 0. The ids are in no order.
+    pub(crate) fn generate(&self, rows: usize, columns: &[(&str, &str)]) {
+        let id = match self.engine {
+            Engine::Sqlite => "printf('%08x-0000-4000-8000-%012x', n * 7919 % 10007, n)",
+            Engine::Postgres => "md5(n::text)::uuid",
+            Engine::MySql | Engine::MariaDb => "UNHEX(CONCAT('01', LEFT(SHA2(n, 256), 30)))",
+        };
+        let mut values = BTreeMap::from([
+            ("id", id),
+            ("event_type", "n"),
+            ("aggregate_type", "'order'"),
+            ("aggregate_id", "n"),
+            ("payload", "'1'"),
+        ]);
+        values.extend(columns.iter().copied());
+        let (names, values): (Vec<_>, Vec<_>) = values.into_iter().unzip();
+        self.sql(&format!(
+            "INSERT INTO outbox ({}) WITH RECURSIVE d (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM d WHERE i < 999)
+             SELECT {} FROM (SELECT a.i * 1000 + b.i AS n FROM d a, d b WHERE a.i * 1000 < {rows}) numbers
+             WHERE n < {rows} ORDER BY n",
+            names.join(", "),
+            values.join(", ")
+        ));
+    }
+
+    /// Converts an expression in Unix seconds to a stored time.
+    pub(crate) fn time(&self, seconds: &str) -> String {
+        match self.engine {
+            Engine::Sqlite => format!("({seconds}) * 1000"),
+            Engine::Postgres => format!("to_timestamp({seconds})"),
+            Engine::MySql | Engine::MariaDb => format!("FROM_UNIXTIME({seconds})"),
         }
     }
 

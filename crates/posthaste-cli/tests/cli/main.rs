@@ -51,6 +51,7 @@ mod rabbitmq;
 mod relay;
 mod rotation;
 mod scripted;
+mod search_indexes;
 mod secrets;
 mod server;
 mod service;

@@ -17,7 +17,7 @@ pub(crate) struct Ui {
 }
 
 impl Ui {
-    fn start(fixture: &Fixture, options: &[&str]) -> Self {
+    pub(crate) fn start(fixture: &Fixture, options: &[&str]) -> Self {
         let defaults =
             ["ui", "--listen", "0", "--refresh", "100ms", "--time-limit", "2m", "--log-format", "json"];
         Self::new(fixture.start(&[&defaults, options].concat()))

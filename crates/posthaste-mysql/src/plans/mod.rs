@@ -80,7 +80,10 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
-        order.bind(&load("ops/search/search"), &crate::ops::search::values(&request, Some(ids()[7]), false))
+        order.bind(
+            &load("ops/search/search"),
+            &crate::ops::search::values(&request, Some(position(1_700_000_000_000_000, ids()[7])), false),
+        )
     };
     let mut all = vec![
         one("read/snapshot/probe_lanes", 0, &["posthaste_ready"]),
@@ -95,6 +98,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
         one("read/rows/load_rows", 0, &["PRIMARY", "posthaste_held"]),
         one("maintenance/settled_rows", 1_000, &["idx_status_id"]),
         ("list", scan_of(Source::All), &["PRIMARY", "posthaste_held"]),
+        ("list by time", scan_of(Source::TimeIndex), &["posthaste_by_time", "posthaste_held"]),
         ("list dead", scan_of(Source::Dead), &["idx_status_id", "posthaste_held"]),
     ];
     all.extend(LOCKING.map(|path| one(path, 0, &["PRIMARY"])));
@@ -168,6 +172,7 @@ async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
         for statement in scripts.iter().flat_map(|script| layout::statements(script)) {
             conn.query_drop(statement).await.unwrap();
         }
+        conn.query_drop("CREATE INDEX posthaste_by_time ON outbox (created_at, id)").await.unwrap();
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
         check(&mut conn, order, "an empty").await;
         let values = ids().into_iter().enumerate().map(|(n, id)| {

@@ -17,7 +17,7 @@ struct Index {
     columns: &'static str,
 }
 
-const INDEXES: [Index; 2] = [
+const INDEXES: [Index; 3] = [
     Index {
         addition: Addition::IDEMPOTENCY_KEY_INDEX,
         name: "posthaste_by_idempotency_key",
@@ -28,6 +28,7 @@ const INDEXES: [Index; 2] = [
         name: "posthaste_by_aggregate",
         columns: "aggregate_type, aggregate_id, id",
     },
+    Index { addition: Addition::TIME_INDEX, name: "posthaste_by_time", columns: "created_at, id" },
 ];
 
 const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
@@ -36,7 +37,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) fn index_names() -> [&'static str; 2] {
+pub(super) fn index_names() -> [&'static str; 3] {
     INDEXES.map(|index| index.name)
 }
 

@@ -8,7 +8,8 @@ use tokio_postgres::types::FromSqlOwned;
 use uuid::Uuid;
 
 use super::fixture::{Fixture, Param, Values};
-use crate::read::{Ctid, Timestamp};
+use crate::read::Ctid;
+use crate::table::Timestamp;
 
 /// The pages for one row, including those of the catalog that a new session reads.
 const FEW_PAGES: u64 = 400;
@@ -142,6 +143,19 @@ async fn check_scans(fixture: &Fixture, state: &str) {
     {
         fixture.check(state, &format!("edge_{source}"), &[range[0], &100_i64, &false], max_buffers).await;
         fixture.check(state, &format!("scan_{source}"), &[range, filter].concat(), max_buffers).await;
+    }
+}
+
+/// Steps in both directions from the middle of the rows with one time.
+pub(super) async fn check_time_scan(fixture: &Fixture, state: &str) {
+    let middle = format!("SELECT created_at, id FROM {}.outbox WHERE seq = 25000", fixture.schema);
+    let middle = fixture.client.query_one(&middle, &[]).await.unwrap();
+    let time: Timestamp = middle.get(0);
+    let start: Values<'_> = &[&time, &middle.get::<_, Uuid>(1)];
+    let filter: Values<'_> = &[&NO_TEXT, &NO_TEXT, &NO_TEXT, &NO_TEXT, &time, &time, &true, &false, &1_i64];
+    for descending in [false, true] {
+        let step: Values<'_> = &[&time, &10_i64, &descending, &false];
+        fixture.check(state, "scan_time", &[start, filter, step].concat(), 50).await;
     }
 }
 

@@ -180,6 +180,7 @@ fn check_plan(state: &str, name: &str, plan: &str, max_buffers: u64) {
     for large in ["Seq Scan on outbox_key", "Seq Scan on outbox_inbox"] {
         assert!(!plan.contains(large), "{state}: {name} must not do a {large}:\n{plan}");
     }
+    assert_eq!(plan.contains("_by_time on"), name.starts_with("scan_time"), "{state}: {name}:\n{plan}");
     let buffers = buffers(plan);
     assert!(buffers <= max_buffers, "{state}: {name} touched {buffers} pages:\n{plan}");
 }

@@ -3,11 +3,13 @@
 mod cases;
 mod fixture;
 
-use posthaste::{ReadRequest, Store};
+use posthaste::{Addition, Admin, ReadRequest, Store};
 use posthaste_testkit::helpers::read_request;
 use uuid::Uuid;
 
-use self::cases::{check_all, check_search, check_side_tables, fetch_params, lanes, pending};
+use self::cases::{
+    check_all, check_search, check_side_tables, check_time_scan, fetch_params, lanes, pending,
+};
 use self::fixture::{Fixture, Values, buffers};
 use crate::options::Partition;
 use crate::read::Ctid;
@@ -123,6 +125,23 @@ async fn table_analysed_while_drained_is_read_by_index_as_it_grows() {
     fixture.insert(100_000).await;
     check_all(&fixture, "grown since it was analysed drained", relay, i64::MIN).await;
     fixture.drop_schema().await;
+}
+
+#[tokio::test]
+async fn only_a_search_by_time_reads_the_time_index() {
+    for partition in [None, Some(Partition::Month)] {
+        let fixture = Fixture::new(partition).await;
+        fixture.store.apply_addition(Addition::TIME_INDEX).await.unwrap();
+        let relay = fixture.lease_all().await;
+        fixture.execute("VACUUM ANALYZE {}outbox").await;
+        check_all(&fixture, "empty", relay, i64::MIN).await;
+        fixture.insert(50_000).await;
+        check_time_scan(&fixture, "grown since it was analysed").await;
+        fixture.execute("ANALYZE {}outbox").await;
+        check_time_scan(&fixture, "analysed").await;
+        check_all(&fixture, "analysed", relay, i64::MIN).await;
+        fixture.drop_schema().await;
+    }
 }
 
 async fn days_with_a_backlog() -> Fixture {

@@ -31,8 +31,4 @@ mod watermark;
 pub(crate) use ctid_cache::CtidCache;
 pub(crate) use reader::Reader;
 #[cfg(test)]
-pub(crate) use {
-    ctid_cache::Ctid,
-    reader::Sql as FetchSql,
-    schedule::{Sql as ScheduleSql, Timestamp},
-};
+pub(crate) use {ctid_cache::Ctid, reader::Sql as FetchSql, schedule::Sql as ScheduleSql};

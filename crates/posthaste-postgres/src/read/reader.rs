@@ -15,12 +15,12 @@ use super::ctid_cache::CtidCache;
 use super::page::{Decoder, payload_of};
 use super::ranges::{Range, ranges};
 use super::rewind::{OVERLAP, Rewinds, lock};
-use super::schedule::{self, Cursor, Schedule, Timestamp};
+use super::schedule::{self, Cursor, Schedule};
 use super::watermark::LockSnapshot;
 use crate::connection::{Params, Purpose, Query, Session};
 use crate::schema::Sequence;
 use crate::table::value::{limit, sequence, sequences, stored_lane};
-use crate::table::{Table, statements};
+use crate::table::{Table, Timestamp, statements};
 
 statements! {
     fetch, fetch_due, payloads, lock_holders;

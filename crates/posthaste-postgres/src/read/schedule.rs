@@ -6,59 +6,22 @@
 
 use std::collections::HashMap;
 
-use bytes::BytesMut;
 use posthaste::dialect::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow, Selection};
-use posthaste::{BoxError, Key, Position};
+use posthaste::{Key, Position};
 use tokio_postgres::Row;
-use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use super::page::ordinal;
 use crate::connection::{Begin, Params, Session};
 use crate::error::Failure;
-use crate::table::statements;
 use crate::table::value::{Text, lane, limit, sequence, sequences, stored_lane};
+use crate::table::{Timestamp, statements};
 
 statements! { due_by_time, scheduled_by_key }
 
 /// The number of entries that the first pass skips in a row before the second takes over.
 const MAX_SKIPPED: usize = 4_096;
-
-/// A `timestamptz` in its wire format, microseconds since 2000, which can also express the infinities.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Timestamp(i64);
-
-impl Timestamp {
-    pub(crate) const NEGATIVE_INFINITY: Self = Self(i64::MIN);
-    /// 4714-11-24 BC.
-    const MIN_FINITE: Self = Self(-211_813_488_000_000_000);
-
-    fn successor(self) -> Self {
-        Self(self.0.saturating_add(1)).max(Self::MIN_FINITE)
-    }
-}
-
-impl FromSql<'_> for Timestamp {
-    fn from_sql(_: &Type, raw: &[u8]) -> Result<Self, BoxError> {
-        Ok(Self(i64::from_be_bytes(raw.try_into()?)))
-    }
-
-    fn accepts(ty: &Type) -> bool {
-        *ty == Type::TIMESTAMPTZ
-    }
-}
-
-impl ToSql for Timestamp {
-    fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> Result<IsNull, BoxError> {
-        self.0.to_sql(ty, out)
-    }
-
-    fn accepts(ty: &Type) -> bool {
-        *ty == Type::TIMESTAMPTZ
-    }
-
-    to_sql_checked!();
-}
 
 /// How the rows with the cursor's time are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

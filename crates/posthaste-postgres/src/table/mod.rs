@@ -5,6 +5,7 @@
 
 mod encoding;
 pub(crate) mod sql;
+mod timestamp;
 pub(crate) mod value;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use posthaste::Error;
 use posthaste::dialect::PostgresTable;
 pub(crate) use sql::statements;
+pub(crate) use timestamp::Timestamp;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 

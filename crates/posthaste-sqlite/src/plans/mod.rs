@@ -62,6 +62,26 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("ops/repair/retry", &[BY_SEQ]),
     ("ops/repair/replay", &[BY_SEQ]),
     ("ops/search/scan_all", &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]),
+    (
+        "ops/search/scan_time_forward",
+        &[
+            "MERGE (UNION ALL)",
+            "LEFT",
+            "SEARCH outbox USING INDEX outbox_by_time (created_at=? AND rowid>?)",
+            "RIGHT",
+            "SEARCH outbox USING INDEX outbox_by_time (created_at>? AND created_at<?)",
+        ],
+    ),
+    (
+        "ops/search/scan_time_backward",
+        &[
+            "MERGE (UNION ALL)",
+            "LEFT",
+            "SEARCH outbox USING INDEX outbox_by_time (created_at=? AND rowid<?)",
+            "RIGHT",
+            "SEARCH outbox USING INDEX outbox_by_time (created_at>? AND created_at<?)",
+        ],
+    ),
     ("ops/dead_letters/list_dead", &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"]),
     ("ops/inspect/find_by_id", &["SEARCH outbox USING INDEX outbox_id (id=?)"]),
 ];
@@ -91,6 +111,7 @@ fn migrated() -> Connection {
     for migration in schema::migrations(&table()) {
         connection.execute_batch(&migration.sql).unwrap();
     }
+    connection.execute_batch("CREATE INDEX outbox_by_time ON outbox (created_at)").unwrap();
     connection
 }
 

@@ -1,4 +1,4 @@
-//! Optional parts of the schema: two indexes, and `relay-health`, the column in which relays store their reports.
+//! Optional parts of the schema: search indexes, and `relay-health`, the column in which relays store their reports.
 //!
 //! SQLite has one writer, so other writers wait while an index is built.
 
@@ -24,7 +24,7 @@ struct Index {
     definition: &'static str,
 }
 
-const INDEXES: [Index; 2] = [
+const INDEXES: [Index; 3] = [
     Index {
         addition: Addition::IDEMPOTENCY_KEY_INDEX,
         suffix: "by_idempotency_key",
@@ -35,6 +35,7 @@ const INDEXES: [Index; 2] = [
         suffix: "by_aggregate",
         definition: "(aggregate_type, aggregate_id) WHERE aggregate_id <> ''",
     },
+    Index { addition: Addition::TIME_INDEX, suffix: "by_time", definition: "(created_at)" },
 ];
 
 pub(crate) fn list(table: &Table, connection: &Connection) -> Result<Vec<Addition>, Error> {

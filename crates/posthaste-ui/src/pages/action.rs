@@ -18,6 +18,8 @@ use crate::view::layout::{Page, respond};
 use crate::view::{Tone, card, command, empty, messages, notice};
 
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The database may be the reason why a dry run timed out.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for its change before it shows the progress instead.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
 
@@ -143,15 +145,22 @@ impl Proposal {
             }
         };
         let Ok(plan) = timeout(DRY_RUN_TIMEOUT, cx.app.operations.plan(repair, |_| {})).await else {
-            let advice = html! { "Narrow the filter, or run " code { (cx.command(&self.change.command())) } };
+            let index = timeout(ADVICE_TIMEOUT, cx.app.operations.missing_index(&repair.filter)).await;
+            let advice = html! {
+                "Narrow the filter, or run " code { (cx.command(&self.change.command())) }
+                @if let Ok(Some(index)) = index {
+                    ". An optional index speeds it up: " code { (cx.command(&format!("posthaste migrate --add {index}"))) }
+                }
+            };
             return Ok(Page::problem(StatusCode::SERVICE_UNAVAILABLE, "The dry run timed out", advice));
         };
         let plan = plan?;
-        let skipped = html! {
+        let notices = html! {
+            (messages::index_advice(&cx.app.settings, plan.suggested_index()))
             @for skipped in plan.skipped() { (notice(Tone::Warn, format!("Message {} {}.", skipped.id, skipped.reason))) }
         };
         if plan.total() == 0 {
-            let body = html! { (skipped) div.card { (empty("No eligible messages", "Their state may have changed since the page was loaded.")) } };
+            let body = html! { (notices) div.card { (empty("No eligible messages", "Their state may have changed since the page was loaded.")) } };
             let body = html! {
                 (body)
                 @if self.change.ends_backoff() {
@@ -165,7 +174,7 @@ impl Proposal {
         }
         let total = counted(plan.total(), "message");
         let heading = format!("Showing {} of {total}", plan.sample().len());
-        let sample = html! { (skipped) (card(&heading, messages::table(cx, plan.sample()))) };
+        let sample = html! { (notices) (card(&heading, messages::table(cx, plan.sample()))) };
         // Relative times are fixed now, so that the logged command names the period that was selected.
         let mut query = cx.query.with("preview", Uuid::new_v4()).with("confirmed", plan.total());
         for (name, time) in [("since", repair.filter.since), ("until", repair.filter.until)] {

@@ -27,9 +27,11 @@ async fn results(cx: &Context) -> Result<Page, Error> {
         let body = html! { div.card { (empty(title, "Messages that are rejected, run out of attempts or are cancelled appear here.")) } };
         return Ok(Page { body, ..Page::default() });
     }
+    let index = if groups.timed_out { cx.app.operations.missing_index(&filter).await } else { None };
     let body = html! {
         @if groups.timed_out {
             (notice(Tone::Warn, "The search reached its time limit, so these counts are partial."))
+            (messages::index_advice(&cx.app.settings, index))
         }
         div.card {
             table {

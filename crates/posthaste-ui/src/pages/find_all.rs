@@ -26,6 +26,7 @@ struct Found {
     entries: Vec<Entry>,
     has_more: bool,
     timed_out: bool,
+    suggested_index: Option<&'static str>,
 }
 
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
@@ -61,6 +62,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
             @if !timed_out.is_empty() {
                 (notice(Tone::Warn, format!("The search reached its time limit in {}, so more messages may match.", timed_out.join(", "))))
             }
+            @for (name, it) in found() { (messages::index_advice(&site.settings.for_outbox(name), it.suggested_index)) }
             @if has_more { (notice(Tone::Info, "These are the newest matches. The link of a key shows all its messages.")) }
         }
         @if !names.is_empty() {
@@ -92,6 +94,7 @@ async fn find(operations: Operations, filter: Filter) -> Result<Found, Error> {
     Ok(Found {
         has_more: page.next.is_some() && !page.timed_out,
         timed_out: page.timed_out,
+        suggested_index: page.suggested_index,
         entries: page.messages,
     })
 }

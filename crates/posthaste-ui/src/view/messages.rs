@@ -6,7 +6,7 @@ use posthaste::{Key, MessageInfo, State};
 
 use super::format::excerpt;
 use super::{Tone, action, badge, card, command, notice, time};
-use crate::context::Context;
+use crate::context::{Context, Settings};
 use crate::query::Query;
 
 pub(crate) fn state(entry: &Entry) -> (Tone, &'static str) {
@@ -86,16 +86,22 @@ pub(crate) fn table(cx: &Context, entries: &[Entry]) -> Markup {
     }
 }
 
+/// The command that adds the index that a slow search lacks.
+pub(crate) fn index_advice(settings: &Settings, index: Option<&str>) -> Markup {
+    let Some(index) = index else { return Markup::default() };
+    let command = settings.command(&format!("posthaste migrate --add {index}"));
+    notice(
+        Tone::Info,
+        html! { "The search had to scan the table. An optional index speeds it up: " code { (command) } },
+    )
+}
+
 pub(crate) fn pagination(cx: &Context, path: &str, page: &SearchPage) -> Markup {
     html! {
         @if page.timed_out {
-            (notice(Tone::Warn, html! {
-                "The search reached its time limit, so more messages may match. Continue it, or narrow the filter."
-                @if let Some(index) = page.suggested_index {
-                    " An optional index speeds it up: " code { (cx.command(&format!("posthaste migrate --add {index}"))) }
-                }
-            }))
+            (notice(Tone::Warn, "The search reached its time limit, so more messages may match. Continue it, or narrow the filter."))
         }
+        (index_advice(&cx.app.settings, page.suggested_index))
         nav.row aria-label="Pages" {
             @if cx.query.get("after").is_some() {
                 a.button href=(cx.url(cx.query.without("after").on(path))) { "First page" }

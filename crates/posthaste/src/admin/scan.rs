@@ -28,6 +28,9 @@ pub enum Source {
     AggregateIndex,
     /// The rows of [`ScanRequest::idempotency_key`], by its optional index, in the same order as `All`.
     IdempotencyKeyIndex,
+    /// The rows from [`ScanRequest::since`] to [`ScanRequest::until`], by their optional index, in the order of their
+    /// enqueue times. Only a store that reports [`Addition::TIME_INDEX`](crate::Addition::TIME_INDEX) is asked for it.
+    TimeIndex,
 }
 
 /// One step of a keyset scan, in the order of sequence numbers or of ids, whichever the store has an index for.
@@ -38,6 +41,7 @@ pub enum Source {
 /// the edge. The fields marked as hints only save work: the caller filters the result again.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent hints")]
 pub struct ScanRequest {
     /// The rows to read.
     pub source: Source,
@@ -61,6 +65,9 @@ pub struct ScanRequest {
     pub since: Option<SystemTime>,
     /// Hint: the latest enqueue time, inclusive.
     pub until: Option<SystemTime>,
+    /// Hint: no rows are wanted, only the edge.
+    #[doc(hidden)]
+    pub only_edge: bool,
     pub(crate) after: Option<Position>,
 }
 
@@ -83,6 +90,17 @@ impl ScanRequest {
     /// The lowest and highest id to return. Without an edge, the range extends to the end.
     pub fn id_range(&self, edge: Option<Uuid>) -> (Uuid, Uuid) {
         self.range(self.start_id(), edge, (Uuid::nil(), Uuid::max()))
+    }
+
+    /// The first key that a scan by time may return. A key is a time in the store's unit, and a unique number that breaks ties.
+    #[doc(hidden)]
+    pub fn start_time(&self, since: i64, until: i64) -> Position {
+        let first = if self.descending {
+            Position { major: until, minor: u128::MAX }
+        } else {
+            Position { major: since, minor: 0 }
+        };
+        self.after.filter(|after| self.compare(*after, first).is_gt()).unwrap_or(first)
     }
 
     fn range<T>(&self, start: T, edge: Option<T>, (min, max): (T, T)) -> (T, T) {
@@ -125,7 +143,12 @@ impl ScanPage {
         key: impl Fn(&Entry) -> Position,
         edge: Option<Position>,
     ) -> Self {
-        let mut rows: Vec<_> = entries.into_iter().map(|entry| (key(&entry), entry)).collect();
+        Self::by_key(request, entries.into_iter().map(|entry| (key(&entry), entry)).collect(), edge)
+    }
+
+    /// The rows from the start to the edge with their scan keys, in any order.
+    #[doc(hidden)]
+    pub fn by_key(request: &ScanRequest, mut rows: Vec<(Position, Entry)>, edge: Option<Position>) -> Self {
         rows.retain(|(key, _)| request.after.is_none_or(|after| request.compare(*key, after).is_gt()));
         rows.sort_unstable_by(|a, b| request.compare(a.0, b.0));
         Self { rows, edge }

@@ -33,6 +33,7 @@ mod explain;
 mod filter;
 mod finding;
 mod health;
+mod index;
 mod lag;
 mod merge;
 mod operations;

@@ -146,6 +146,17 @@ impl Operations {
         Plan::new(self.tables(&Filter::default()).await?, self.limits, repair, progress).await
     }
 
+    /// The addition that would speed up a search for the filter. It is only advice, so an error gives `None`.
+    #[doc(hidden)]
+    pub async fn missing_index(&self, filter: &Filter) -> Option<&'static str> {
+        for table in self.tables(filter).await.ok()? {
+            if let Ok(Some(name)) = Reader::of(&table, self.limits).missing_index(filter).await {
+                return Some(name);
+            }
+        }
+        None
+    }
+
     /// Creates a counter for estimating the enqueue rate.
     pub fn enqueue_counter(&self) -> EnqueueCounter {
         EnqueueCounter { admin: self.admin.clone(), mark: None }

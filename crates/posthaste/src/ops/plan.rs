@@ -46,6 +46,7 @@ pub struct Plan {
     still_blocked: u64,
     /// The tables that the repair leaves out although they have matching messages.
     omitted: Vec<Table>,
+    suggested_index: Option<&'static str>,
     done: usize,
     changed: u64,
 }
@@ -107,6 +108,7 @@ impl Plan {
             in_flight: 0,
             still_blocked: 0,
             omitted: Vec::new(),
+            suggested_index: None,
             done: 0,
             changed: 0,
         };
@@ -124,6 +126,9 @@ impl Plan {
                     *left -= entries.len();
                     entries.into_iter().try_for_each(|entry| plan.add(entry, &mut blocked))?;
                     progress(plan.total());
+                }
+                if scanner.was_slow() {
+                    plan.suggested_index = plan.suggested_index.or(scanner.missing_index);
                 }
                 plan.targets[first..].sort_unstable();
                 plan.assess(reader, first, blocked).await?;
@@ -218,6 +223,11 @@ impl Plan {
     /// How many messages to cancel a running relay may already have read.
     pub fn may_be_in_flight(&self) -> u64 {
         self.in_flight
+    }
+
+    /// After a slow scan, the [`Addition`](crate::Addition) that would find the messages faster.
+    pub fn suggested_index(&self) -> Option<&'static str> {
+        self.suggested_index
     }
 
     /// Warnings to show the operator before confirming.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::filter::{Filter, StateFilter};
+use super::index::Index;
 use super::repair::Repair;
 use super::time::clamp_time;
 use crate::admin::{Entry, ScanPage, ScanRequest, Source};
@@ -14,6 +15,26 @@ use crate::record::Key;
 use crate::{Addition, Admin, Error, MessageId, Position};
 
 const IDS_PER_QUERY: usize = 1_000;
+/// The first comparison of sources examines this many rows of each.
+const FIRST_PROBE_ROWS: usize = 1_000;
+/// A scan is slow if it has skipped this many rows, or has mostly skipped rows for this long.
+const SLOW_ROWS: usize = 50_000;
+const SLOW_TIME: Duration = Duration::from_millis(500);
+
+/// The order of a scan. Every page of a search must have the same, even if an index is added in between.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    /// The one that the scan has without optional indexes.
+    Default,
+    Of(Index),
+}
+
+/// The optional indexes that narrow a scan, in the order of [`Index::ALL`].
+#[derive(Default)]
+struct UsefulIndexes {
+    applied: Vec<Index>,
+    first_missing: Option<&'static str>,
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
@@ -90,7 +111,17 @@ impl<'a> Reader<'a> {
 
     /// Starts a scan on the narrowest source for the filter.
     pub(super) async fn scan(self, filter: &'a Filter) -> Result<Scanner<'a>, Error> {
+        self.scan_in(filter, None).await
+    }
+
+    /// As [`scan`](Self::scan), but in the order of an earlier page if there is one.
+    pub(super) async fn scan_in(
+        self,
+        filter: &'a Filter,
+        required: Option<Order>,
+    ) -> Result<Scanner<'a>, Error> {
         filter.check()?;
+        let mut order = Order::Default;
         let mut request = scan_request(filter, self.limits.rows);
         let mut missing_index = None;
         if !filter.ids.is_empty() {
@@ -99,14 +130,84 @@ impl<'a> Reader<'a> {
             self.find(filter.key_as_id()).await?.filter(|entry| entry.idempotency_key.is_none())
         {
             request.source = Source::Ids(vec![entry.info.id]);
-        } else if let Some((name, source)) = useful_index(&request) {
-            match self.additions().await?.iter().find(|addition| addition.name == name) {
-                Some(addition) if addition.applied => request.source = source,
-                Some(_) => missing_index = Some(name),
-                None => {}
+        } else {
+            let UsefulIndexes { applied, first_missing } = self.useful_indexes(&request).await?;
+            missing_index = first_missing;
+            if let Some(index) = self.choose(&request, &applied, required).await? {
+                if !index.has_order_of(&request.source) {
+                    order = Order::Of(index);
+                }
+                request.source = index.source();
             }
         }
-        Ok(Scanner { reader: self, filter, request, missing_index, examined: 0, is_finished: false })
+        Ok(Scanner {
+            reader: self,
+            filter,
+            request,
+            order,
+            missing_index,
+            examined: 0,
+            skipped: 0,
+            is_finished: false,
+        })
+    }
+
+    /// The addition that would narrow a scan for the filter, if the table lacks one.
+    pub(super) async fn missing_index(self, filter: &Filter) -> Result<Option<&'static str>, Error> {
+        Ok(self.useful_indexes(&scan_request(filter, self.limits.rows)).await?.first_missing)
+    }
+
+    async fn useful_indexes(self, request: &ScanRequest) -> Result<UsefulIndexes, Error> {
+        let useful: Vec<_> = Index::ALL.into_iter().filter(|index| index.narrows(request)).collect();
+        if useful.is_empty() {
+            return Ok(UsefulIndexes::default());
+        }
+
+        let additions = self.additions().await?;
+        let is_listed = |index: Index, applied| additions.contains(&Addition::new(index.addition(), applied));
+        Ok(UsefulIndexes {
+            first_missing: useful.iter().copied().find(|index| is_listed(*index, false)).map(Index::addition),
+            applied: useful.into_iter().filter(|index| is_listed(*index, true)).collect(),
+        })
+    }
+
+    /// The index to read instead of the request's source.
+    async fn choose(
+        self,
+        request: &ScanRequest,
+        applied: &[Index],
+        required: Option<Order>,
+    ) -> Result<Option<Index>, Error> {
+        match required {
+            None => self.narrowest(request, applied).await,
+            Some(Order::Default) => {
+                Ok(applied.iter().copied().find(|index| index.has_order_of(&request.source)))
+            }
+            Some(Order::Of(index)) if applied.contains(&index) => Ok(Some(index)),
+            Some(Order::Of(index)) => Err(Error::invalid_input(format!(
+                "the cursor belongs to another filter, or {} has been dropped; start at the first page",
+                index.addition()
+            ))),
+        }
+    }
+
+    /// Prefers a source whose rows fit into one step. A state's own index is replaced only by such a source, because a
+    /// repair with a limit relies on its order across steps.
+    async fn narrowest(self, request: &ScanRequest, applied: &[Index]) -> Result<Option<Index>, Error> {
+        let has_state = request.source != Source::All;
+        let candidates: Vec<_> = applied.iter().copied().map(Some).chain(has_state.then_some(None)).collect();
+        if candidates.len() > 1 {
+            for rows in [FIRST_PROBE_ROWS.min(request.rows), request.rows] {
+                for candidate in &candidates {
+                    let source = candidate.map_or_else(|| request.source.clone(), Index::source);
+                    let probe = ScanRequest { source, rows, only_edge: true, ..request.clone() };
+                    if self.scan_messages(&probe).await?.edge.is_none() {
+                        return Ok(*candidate);
+                    }
+                }
+            }
+        }
+        Ok(applied.first().copied().filter(|_| !has_state))
     }
 
     /// Visits every match. Returns whether the time limit ended the scan early.
@@ -123,24 +224,16 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn useful_index(request: &ScanRequest) -> Option<(&'static str, Source)> {
-    if request.source != Source::All {
-        None
-    } else if request.idempotency_key.is_some() {
-        Some((Addition::IDEMPOTENCY_KEY_INDEX, Source::IdempotencyKeyIndex))
-    } else {
-        let key = request.aggregate.as_ref()?;
-        (!key.aggregate_id().is_empty()).then_some((Addition::AGGREGATE_INDEX, Source::AggregateIndex))
-    }
-}
-
 pub(super) struct Scanner<'a> {
     reader: Reader<'a>,
     filter: &'a Filter,
     /// The next step.
     pub(super) request: ScanRequest,
+    pub(super) order: Order,
     pub(super) missing_index: Option<&'static str>,
     examined: usize,
+    /// The rows that did not match. Those of the last step are unknown.
+    skipped: usize,
     pub(super) is_finished: bool,
 }
 
@@ -149,6 +242,12 @@ impl Scanner<'_> {
     pub(super) fn can_continue(&self) -> bool {
         let Reader { limits, started, .. } = self.reader;
         !self.is_finished && (self.examined < limits.rows || started.elapsed() < limits.time)
+    }
+
+    /// Whether enough work went into rows that did not match to suggest an index.
+    pub(super) fn was_slow(&self) -> bool {
+        let has_mostly_skipped = self.skipped > self.examined / 2;
+        self.skipped >= SLOW_ROWS || (has_mostly_skipped && self.reader.started.elapsed() >= SLOW_TIME)
     }
 
     /// Moves the scan back to just after a row.
@@ -175,12 +274,16 @@ impl Scanner<'_> {
             }
             _ => self.reader.scan_messages(request).await?,
         };
-        self.examined = self.examined.saturating_add(request.rows);
-        self.is_finished = edge.is_none();
-        request.after = edge;
-        request.rows = (request.rows * 4).min(self.reader.limits.rows);
         let matches = self.filter.matcher();
         rows.retain(|(_, entry)| matches(entry));
+
+        self.is_finished = edge.is_none();
+        if !self.is_finished {
+            self.skipped = self.skipped.saturating_add(request.rows.saturating_sub(rows.len()));
+        }
+        self.examined = self.examined.saturating_add(request.rows);
+        request.after = edge;
+        request.rows = (request.rows * 4).min(self.reader.limits.rows);
         Ok(rows)
     }
 }

@@ -5,8 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::filter::Filter;
+use super::index::Index;
 use super::merge;
-use super::scanner::{Limits, Reader, Scanner};
+use super::scanner::{Limits, Order, Reader, Scanner};
 use crate::admin::Entry;
 use crate::fan_out::Table;
 use crate::{Error, Position};
@@ -17,7 +18,8 @@ const FIRST_STEP_ROWS: usize = 500;
 /// A request for one page of messages.
 ///
 /// Messages are listed in enqueue order. PostgreSQL and MySQL approximate it by the time in the id where they have no other
-/// index. With [`Filter::aggregate`], each scan step (32,000 rows) is sorted into exact publishing order.
+/// index. A search that reads [`Addition::TIME_INDEX`](crate::Addition::TIME_INDEX) lists them by their enqueue times.
+/// With [`Filter::aggregate`], each scan step (32,000 rows) is sorted into exact publishing order.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Search {
@@ -48,7 +50,7 @@ pub struct SearchPage {
     pub next: Option<Cursor>,
     /// Whether the time limit ended the search, so that the rest of the table may or may not hold matches.
     pub timed_out: bool,
-    /// After a timeout, the [`Addition`](crate::Addition) that would make this search fast.
+    /// After a timeout or a slow scan, the [`Addition`](crate::Addition) that would make this search fast.
     pub suggested_index: Option<&'static str>,
     /// For each match, where to continue after it.
     #[doc(hidden)]
@@ -59,6 +61,7 @@ pub struct SearchPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cursor {
+    order: Order,
     /// The scan key after which to resume.
     after: Option<Position>,
     /// Within a segment that was sorted into publishing order: its last scan key, and the last message returned.
@@ -69,17 +72,20 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    fn at(after: Option<Position>, segment: Option<(Position, Position)>) -> Self {
-        Self { after, segment, parts: BTreeMap::new() }
+    fn at(order: Order, after: Option<Position>, segment: Option<(Position, Position)>) -> Self {
+        Self { order, after, segment, parts: BTreeMap::new() }
     }
 
     fn of_parts(parts: BTreeMap<String, Option<Self>>) -> Self {
-        Self { parts, ..Self::at(None, None) }
+        Self { parts, ..Self::at(Order::Default, None, None) }
     }
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Order::Of(index) = self.order {
+            f.write_str(index.cursor_prefix())?;
+        }
         let positions = self.after.into_iter().chain(self.segment.into_iter().flat_map(<[_; 2]>::from));
         let parts: Vec<_> = positions.map(|at| format!("{:x}-{:032x}", at.major, at.minor)).collect();
         f.write_str(&parts.join("_"))?;
@@ -105,10 +111,14 @@ impl FromStr for Cursor {
             };
             return fields.as_chunks().0.iter().map(part).collect::<Result<_, _>>().map(Self::of_parts);
         }
-        match text.trim().splitn(3, '_').map(position).collect::<Option<Vec<_>>>().as_deref() {
-            Some(&[after]) => Ok(Self::at(Some(after), None)),
-            Some(&[end, last]) => Ok(Self::at(None, Some((end, last)))),
-            Some(&[after, end, last]) => Ok(Self::at(Some(after), Some((end, last)))),
+
+        let text = text.trim();
+        let in_index = |index: Index| Some((Order::Of(index), text.strip_prefix(index.cursor_prefix())?));
+        let (order, positions) = Index::ALL.into_iter().find_map(in_index).unwrap_or((Order::Default, text));
+        match positions.splitn(3, '_').map(position).collect::<Option<Vec<_>>>().as_deref() {
+            Some(&[after]) => Ok(Self::at(order, Some(after), None)),
+            Some(&[end, last]) => Ok(Self::at(order, None, Some((end, last)))),
+            Some(&[after, end, last]) => Ok(Self::at(order, Some(after), Some((end, last)))),
             _ => Err(Error::invalid_input("invalid cursor; use the one that the previous page returned")),
         }
     }
@@ -166,7 +176,8 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
     if search.limit == 0 {
         return Err(Error::invalid_input("the page size must be at least 1"));
     }
-    let mut scanner = reader.scan(&search.filter).await?;
+    let mut scanner =
+        reader.scan_in(&search.filter, search.after.as_ref().map(|cursor| cursor.order)).await?;
     let (after, mut segment) =
         search.after.as_ref().map_or((None, None), |cursor| (cursor.after, cursor.segment));
     (scanner.request.after, scanner.request.descending) = (after, search.newest_first);
@@ -180,7 +191,7 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
             found.extend(sorted_segment(&mut scanner, segment.take()).await?);
         } else {
             let rows = scanner.step().await?.into_iter();
-            found.extend(rows.map(|(key, entry)| (Cursor::at(Some(key), None), entry)));
+            found.extend(rows.map(|(key, entry)| (Cursor::at(scanner.order, Some(key), None), entry)));
         }
     }
     let has_more = found.len() > search.limit;
@@ -188,7 +199,7 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
     found.truncate(search.limit);
     let next = match found.last() {
         Some((cursor, _)) if has_more => Some(cursor.clone()),
-        _ => timed_out.then_some(Cursor::at(scanner.request.after, None)),
+        _ => timed_out.then_some(Cursor::at(scanner.order, scanner.request.after, None)),
     };
     let (cursors, messages) = found.into_iter().unzip();
     Ok(SearchPage {
@@ -196,7 +207,7 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
         cursors,
         next,
         timed_out,
-        suggested_index: scanner.missing_index.filter(|_| timed_out),
+        suggested_index: scanner.missing_index.filter(|_| timed_out || scanner.was_slow()),
     })
 }
 
@@ -224,5 +235,8 @@ async fn sorted_segment(
         });
     }
     rows.sort_unstable_by(|a, b| scanner.request.compare(a.1.order(), b.1.order()));
-    Ok(rows.into_iter().map(|(_, entry)| (Cursor::at(after, Some((end, entry.order()))), entry)).collect())
+    Ok(rows
+        .into_iter()
+        .map(|(_, entry)| (Cursor::at(scanner.order, after, Some((end, entry.order()))), entry))
+        .collect())
 }

@@ -1,23 +1,26 @@
-//! Bounded searches for operators, in id order.
+//! Bounded searches for operators, in the order of ids or of enqueue times.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+mod time_range;
+
+use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::ops::Entry;
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
-use posthaste::{Error, MessageId};
+use posthaste::{Error, MessageId, Position};
 use uuid::Uuid;
 
+use self::time_range::{created, unix_micros};
 use crate::connection::{get, get_uuid};
 use crate::error::Failure;
 use crate::ops::inspect::{blocked_by, decode_info, idempotency_key};
 use crate::table::overflow::{self, Originals};
-use crate::table::value::{Literal, bytes, lane, limit, list, micros, null, text, time, uuid};
+use crate::table::value::{Literal, bytes, lane, limit, list, micros, null, position, text, uuid};
 use crate::table::{OrderCache, Table, statements};
 
 const OPERATION: &str = "listing";
 
-statements! { struct Sql { search, search_bound } }
+statements! { struct Sql { search, search_bound, search_time_bound } }
 
 pub(crate) async fn scan(
     table: &Table,
@@ -32,36 +35,54 @@ pub(crate) async fn scan(
     let request = &stored;
 
     let error = |failure| table.error(OPERATION, failure);
-    let (sql, mut bound) = (Sql::new(&table.name), None);
+    let sql = Sql::new(&table.name);
+    let is_by_time = request.source == Source::TimeIndex;
+    let key = |row: &Row| {
+        let time = if is_by_time { get(row, "created")? } else { 0 };
+        Ok(position(time, get_uuid(row, "id")?))
+    };
+
+    let mut bound = None;
     if !matches!(request.source, Source::Ids(_)) {
-        let rows =
-            table.scan(OPERATION, &sql.search_bound.bind(&values(request, None, table.is_branch))).await?;
-        bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
+        let statement = if is_by_time { &sql.search_time_bound } else { &sql.search_bound };
+        let rows = table.scan(OPERATION, &statement.bind(&values(request, None, table.is_branch))).await?;
+        bound = rows.first().map(key).transpose().map_err(error)?;
     }
+    if request.only_edge {
+        return Ok(ScanPage::by_key(request, Vec::new(), bound));
+    }
+
     let sql = order.get(OPERATION).await?.bind(&sql.search, &values(request, bound, table.is_branch));
     let rows = table.scan(OPERATION, &sql).await?;
-    let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
-    Ok(ScanPage::by_id(request, entries, bound))
+    let entries = rows.iter().map(|row| Ok((key(row)?, decode_entry(row)?)));
+    Ok(ScanPage::by_key(request, entries.collect::<Result<_, _>>().map_err(error)?, bound))
 }
 
-/// The values of `search.sql` and `search_bound.sql`.
+/// The values of `search.sql` and of the statements that find its bound.
 pub(crate) fn values(
     request: &ScanRequest,
-    bound: Option<Uuid>,
+    bound: Option<Position>,
     is_branch: bool,
-) -> [(&'static str, Literal); 9] {
-    let ((index, source), (low, high)) = (source(request), request.id_range(bound));
+) -> [(&'static str, Literal); 8] {
+    let (index, source) = source(request);
+    let (range, offset) = if request.source == Source::TimeIndex {
+        // The first row can be the bound of the previous step.
+        (time_range::condition(request, bound), request.rows)
+    } else {
+        let (low, high) = request.id_range(bound.map(|bound| Uuid::from_u128(bound.minor)));
+        let range = format!("t.id BETWEEN {} AND {}", uuid(low).as_sql(), uuid(high).as_sql());
+        (range, request.rows.saturating_sub(1))
+    };
     let overflow = if is_branch { overflow::header_sql() } else { null() };
     [
         ("index", Literal::raw(index)),
         ("source", Literal::raw(source)),
         ("conditions", Literal::raw(conditions(request, &overflow))),
         ("overflow", overflow),
-        ("low", uuid(low)),
-        ("high", uuid(high)),
+        ("range", Literal::raw(range)),
         ("start", uuid(request.start_id())),
         ("direction", Literal::raw(if request.descending { "DESC" } else { "ASC" })),
-        ("offset", limit(request.rows.saturating_sub(1))),
+        ("offset", limit(offset)),
     ]
 }
 
@@ -78,6 +99,7 @@ fn source(request: &ScanRequest) -> (&'static str, String) {
             ("posthaste_by_aggregate", condition)
         }
         (Source::IdempotencyKeyIndex, _, Some(key)) => ("posthaste_by_idempotency_key", has_key(key)),
+        (Source::TimeIndex, ..) => ("posthaste_by_time", "TRUE".to_owned()),
         _ => ("PRIMARY", "TRUE".to_owned()),
     }
 }
@@ -86,10 +108,6 @@ fn conditions(request: &ScanRequest, overflow: &Literal) -> String {
     // An adopted table may use any character set and collation.
     let utf8 = |column: &str| format!("CAST(CONVERT(t.{column} USING utf8mb4) AS BINARY)");
     let equals = |column, value: &str| format!("{} = {}", utf8(column), bytes(value.as_bytes()).as_sql());
-    let created = |operator: &str, at: SystemTime| {
-        let at = time(micros(at.duration_since(UNIX_EPOCH).unwrap_or_default()));
-        format!("t.created_at {operator} {}", at.as_sql())
-    };
     let conditions = [
         Some(if request.only_processed { "t.status = 1" } else { "TRUE" }.to_owned()),
         request.only_failed.then(|| "t.last_error IS NOT NULL".to_owned()),
@@ -106,8 +124,8 @@ fn conditions(request: &ScanRequest, overflow: &Literal) -> String {
                 overflow.as_sql()
             )
         }),
-        request.since.map(|at| created(">=", at)),
-        request.until.map(|at| created("<=", at)),
+        request.since.map(|at| created(">=", unix_micros(at))),
+        request.until.map(|at| created("<=", unix_micros(at))),
         request.older_than.map(|age| format!("t.status <> 0 AND {}", is_older_than(age))),
     ];
     conditions.into_iter().flatten().collect::<Vec<_>>().join(" AND ")

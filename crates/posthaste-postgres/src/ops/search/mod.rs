@@ -1,11 +1,11 @@
-//! Bounded scans for operators: pending and dead rows by position, all others by id.
+//! Bounded scans for operators: pending and dead rows by position, all others by id or by time.
 //!
 //! A step takes two statements. An `edge_*` statement finds where the step ends, and a `scan_*` statement returns the
-//! matching rows up to there.
+//! matching rows up to there. A step by time does both in one.
 
 use posthaste::ops::Entry;
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
-use posthaste::{Error, Key, MessageId};
+use posthaste::{Error, Key, MessageId, Position};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use uuid::Uuid;
@@ -14,11 +14,11 @@ use super::bloat::{self, Scanned};
 use super::inspect::to_info;
 use crate::connection::{Params, Purpose};
 use crate::table::value::{idempotency_key, lane, limit, micros};
-use crate::table::{Table, statements};
+use crate::table::{Table, Timestamp, statements};
 
 statements! {
     edge_all, edge_aggregate, edge_dead, edge_pending, bitmap_pending,
-    scan_all, scan_aggregate, scan_dead, scan_pending, scan_ids, scan_idempotency_key;
+    scan_all, scan_aggregate, scan_dead, scan_pending, scan_ids, scan_idempotency_key, scan_time;
     fragments: entry_columns, scan_filter
 }
 
@@ -39,6 +39,7 @@ pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPag
         }
         Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
         Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
+        Source::TimeIndex => scan.by_time().await,
         Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
         _ => scan.by_id(&sql.edge_all, &sql.scan_all).await,
     }
@@ -87,6 +88,31 @@ impl Scan<'_> {
         Ok(ScanPage::by_id(self.request, entries, edge))
     }
 
+    async fn by_time(&self) -> Result<ScanPage, Error> {
+        let request = self.request;
+        let since = request.since.map_or(Timestamp::NEGATIVE_INFINITY, Timestamp::from);
+        let until = request.until.map_or(Timestamp::INFINITY, Timestamp::from);
+        let start = request.start_time(since.0, until.0);
+        let start: Params<'_> =
+            &[(&Timestamp(start.major), Type::TIMESTAMPTZ), (&Uuid::from_u128(start.minor), Type::UUID)];
+        let step: Params<'_> = &[
+            (if request.descending { &since } else { &until }, Type::TIMESTAMPTZ),
+            // The first row can be the edge of the previous step.
+            (&limit(request.rows.saturating_add(1)), Type::INT8),
+            (&request.descending, Type::BOOL),
+            (&request.only_edge, Type::BOOL),
+        ];
+        let rows = self.filtered(&self.sql.scan_time, start, step).await?;
+
+        let key = |row: &Row| Position {
+            major: row.get::<_, Timestamp>("created_at").0,
+            minor: row.get::<_, Uuid>("id").as_u128(),
+        };
+        let edge = rows.iter().find(|row| row.get("is_edge")).map(key);
+        let matches = rows.iter().filter(|row| row.get("is_match")).map(|row| (key(row), to_entry(row)));
+        Ok(ScanPage::by_key(request, matches.collect(), edge))
+    }
+
     async fn lookup(&self, sql: &str, ids: &[MessageId]) -> Result<ScanPage, Error> {
         let ids = ids.iter().map(|id| *id.as_uuid()).collect();
         Ok(ScanPage::by_id(self.request, self.rows(sql, (ids, Vec::new()), Type::UUID_ARRAY).await?, None))
@@ -109,10 +135,17 @@ impl Scan<'_> {
     }
 
     async fn rows<T: ToSql + Sync>(&self, sql: &str, range: (T, T), ty: Type) -> Result<Vec<Entry>, Error> {
+        if self.request.only_edge {
+            return Ok(Vec::new());
+        }
+        let range: Params<'_> = &[(&range.0, ty.clone()), (&range.1, ty)];
+        Ok(self.filtered(sql, range, &[]).await?.iter().map(to_entry).collect())
+    }
+
+    /// Runs a statement that has two parameters before those of `scan_filter.sql`, and any number after them.
+    async fn filtered(&self, sql: &str, before: Params<'_>, after: Params<'_>) -> Result<Vec<Row>, Error> {
         let request = self.request;
-        let params: Params<'_> = &[
-            (&range.0, ty.clone()),
-            (&range.1, ty),
+        let filter: Params<'_> = &[
             (&self.aggregate_type, Type::TEXT),
             (&self.aggregate_id, Type::TEXT),
             (&request.idempotency_key, Type::TEXT),
@@ -123,7 +156,7 @@ impl Scan<'_> {
             (&request.only_failed, Type::BOOL),
             (&request.older_than.map(micros), Type::INT8),
         ];
-        Ok(self.table.query(Purpose::Other, OPERATION, sql, params).await?.iter().map(to_entry).collect())
+        self.table.query(Purpose::Other, OPERATION, sql, &[before, filter, after].concat()).await
     }
 }
 

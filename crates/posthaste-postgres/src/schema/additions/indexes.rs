@@ -22,7 +22,7 @@ pub(super) struct Index {
     definition: &'static str,
 }
 
-pub(super) const INDEXES: [Index; 2] = [
+pub(super) const INDEXES: [Index; 3] = [
     Index {
         addition: Addition::IDEMPOTENCY_KEY_INDEX,
         suffix: "by_idempotency_key",
@@ -32,6 +32,12 @@ pub(super) const INDEXES: [Index; 2] = [
         addition: Addition::AGGREGATE_INDEX,
         suffix: "by_aggregate",
         definition: "(aggregate_type, aggregate_id, id) WHERE aggregate_id <> ''",
+    },
+    Index {
+        addition: Addition::TIME_INDEX,
+        suffix: "by_time",
+        // The predicate is always true. It keeps the planner from using the index for lookups by id.
+        definition: "(created_at, id) WHERE created_at IS NOT NULL",
     },
 ];
 

@@ -1,4 +1,4 @@
-//! Optional schema objects, which relays do not need: two indexes, the enqueue function and the column for relay
+//! Optional schema objects, which relays do not need: search indexes, the enqueue function and the column for relay
 //! reports.
 
 pub(crate) mod enqueue_function;
@@ -30,7 +30,7 @@ pub(crate) async fn apply(
     name: &str,
 ) -> Result<bool, Error> {
     let others = [Addition::ENQUEUE_FUNCTION, Addition::RELAY_HEALTH];
-    check_addition(store, name, &[INDEXES.map(|index| index.addition), others].concat()).await?;
+    check_addition(store, name, &[&INDEXES.map(|index| index.addition)[..], &others].concat()).await?;
     match INDEXES.iter().find(|index| index.addition == name) {
         Some(index) => indexes::apply(table, index).await,
         None if name == Addition::RELAY_HEALTH => relay_health::apply(table).await?,

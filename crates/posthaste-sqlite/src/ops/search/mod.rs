@@ -1,15 +1,17 @@
-//! Bounded scans for operators, in position order.
+//! Bounded scans for operators, in the order of positions or of enqueue times.
 
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
-use posthaste::{Error, Key};
+use posthaste::{Error, Key, Position};
 use rusqlite::params;
 
 use super::inspect::Inspector;
-use crate::connection::Session;
+use crate::connection::{Session, Statement};
 use crate::table::time::{from_millis, whole_millis};
 use crate::table::{Table, Transaction, statements};
 
-statements! { scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, filter }
+statements! {
+    scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, scan_time_forward, scan_time_backward, filter,
+}
 
 pub(crate) fn scan(
     table: &Table,
@@ -21,6 +23,7 @@ pub(crate) fn scan(
         let cutoff = request.older_than.map(|age| tx.now.minus(age));
         let (positions, edge) = match &request.source {
             Source::Ids(ids) => (inspector.locate(tx, ids)?, None),
+            Source::TimeIndex => return scan_by_time(table, inspector, tx, request, cutoff),
             _ => find_matches(table, tx, request, cutoff)?,
         };
         let (mut loader, mut entries) = (inspector.loader(tx)?, Vec::new());
@@ -47,11 +50,70 @@ fn find_matches(
     let (low, high) = request.sequence_range(None);
     let rows = i64::try_from(request.rows).unwrap_or(i64::MAX);
     let edge = tx.first(&find_edge, params![low, high, kind, id, key, rows], |row| row.get(0))?;
-    let (low, high) = request.sequence_range(edge);
-    let (since, until) = (request.since.map(whole_millis), request.until.map(whole_millis));
-    let ScanRequest { event_type_part: part, only_processed, only_failed, .. } = request;
+    if request.only_edge {
+        return Ok((Vec::new(), edge));
+    }
+    Ok((matches_in(&mut tx.prepare(&find_matches)?, request, request.sequence_range(edge), cutoff)?, edge))
+}
+
+/// Runs the query for the matches in a range of positions.
+fn matches_in(
+    query: &mut Statement<'_>,
+    request: &ScanRequest,
+    (low, high): (i64, i64),
+    cutoff: Option<i64>,
+) -> rusqlite::Result<Vec<i64>> {
+    let kind = request.aggregate.as_ref().map(Key::aggregate_type);
+    let id = request.aggregate.as_ref().map(Key::aggregate_id);
+    let since = request.since.map(whole_millis);
+    let until = request.until.map(whole_millis);
+    let ScanRequest { idempotency_key: key, event_type_part: part, only_processed, only_failed, .. } =
+        request;
     let values = params![low, high, kind, id, key, part, since, until, only_processed, only_failed, cutoff];
-    Ok((tx.all(&find_matches, values, |row| row.get(0))?, edge))
+    query.query_map(values, |row| row.get(0))?.collect()
+}
+
+fn scan_by_time(
+    table: &Table,
+    inspector: &Inspector,
+    tx: &Transaction<'_>,
+    request: &ScanRequest,
+    cutoff: Option<i64>,
+) -> rusqlite::Result<ScanPage> {
+    let sql = Sql::new(table.name());
+    let since = request.since.map_or(i64::MIN, whole_millis);
+    let until = request.until.map_or(i64::MAX, whole_millis);
+    let start = request.start_time(since, until);
+    let (step, end) =
+        if request.descending { (&sql.scan_time_backward, since) } else { (&sql.scan_time_forward, until) };
+    // The first row can be the edge of the previous step.
+    let rows = i64::try_from(request.rows.saturating_add(1)).unwrap_or(i64::MAX);
+    let keys = tx
+        .all(step, [start.major, sequence(start), end, rows], |row| Ok(time_key(row.get(0)?, row.get(1)?)))?;
+    let edge = keys.get(request.rows).copied();
+    if request.only_edge {
+        return Ok(ScanPage::by_key(request, Vec::new(), edge));
+    }
+
+    let [_, find_matches] = queries(&sql, &Source::All, false);
+    let mut find_matches = tx.prepare(&find_matches)?;
+    let mut loader = inspector.loader(tx)?;
+    let mut entries = Vec::new();
+    for key in keys {
+        for seq in matches_in(&mut find_matches, request, (sequence(key), sequence(key)), cutoff)? {
+            entries.extend(loader.entry(seq)?.map(|entry| (key, entry)));
+        }
+    }
+    Ok(ScanPage::by_key(request, entries, edge))
+}
+
+/// The key of a row in a scan by time. The offset keeps negative positions in order.
+fn time_key(created_at: i64, seq: i64) -> Position {
+    Position { major: created_at, minor: seq.abs_diff(i64::MIN).into() }
+}
+
+fn sequence(time_key: Position) -> i64 {
+    i64::MIN.saturating_add_unsigned(time_key.minor.try_into().unwrap_or(u64::MAX))
 }
 
 /// The queries that find the edge and the matches. SQLite flattens their subqueries.
