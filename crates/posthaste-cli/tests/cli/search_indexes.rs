@@ -43,7 +43,7 @@ fn a_search_by_time_finds_each_message_once(db: &Db) {
         let newest_first = all_pages(db, &format!("{options} --newest-first"));
         assert!(newest_first.iter().rev().eq(&found), "{options}: the two orders differ");
         found.sort_unstable();
-        assert_eq!(found, Vec::from_iter((0..2_400).filter(is_selected)), "{options}");
+        assert_eq!(found, (0..2_400).filter(is_selected).collect::<Vec<_>>(), "{options}");
     };
     check("--limit 700 --since 1700000002", |n| n % 4 >= 2);
     check("--limit 700 --until 1700000002", |n| n % 4 < 2);
@@ -64,7 +64,7 @@ fn a_cursor_survives_a_new_index(db: &Db) {
     db.ok(&ADD_INDEX);
     found.extend(page(db, &format!("--since 1700000000 {}", next.unwrap())).0);
     found.sort_unstable();
-    assert_eq!(found, Vec::from_iter(0..20));
+    assert_eq!(found, (0..20).collect::<Vec<_>>());
 
     let (_, by_time) = page(db, "--since 1700000000 --limit 10");
     db.run(&words(&format!("list {}", by_time.unwrap()))).failed_with(2, &["another filter", "first page"]);
