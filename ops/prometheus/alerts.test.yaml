@@ -169,6 +169,20 @@ tests:
           - {labels: '{alertname="PosthasteLag", job="orders"}', value: 1}
           - {labels: '{alertname="PosthasteDestinationUnavailable", job="orders"}', value: 1}
 
+  - name: a lag that is a lower bound warns, unless it is long enough to page
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_lag_seconds{job="reminders"}', values: 0x40}
+      - {series: 'posthaste_lag_capped{job="reminders"}', values: 1x40}
+      - {series: 'posthaste_lag_seconds{job="orders"}', values: 90x40}
+      - {series: 'posthaste_lag_capped{job="orders"}', values: 1x40}
+      - {series: 'posthaste_lag_seconds{job="billing"}', values: 0x40}
+      - {series: 'posthaste_lag_capped{job="billing"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PosthasteLagUnknown", alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{job="reminders"}', value: 1}]
+
   - name: targets fail and updates are refused
     interval: 1m
     input_series:

@@ -34,6 +34,14 @@ groups:
           summary: "{{ or $labels.outbox $labels.job }}: A message{{ with $labels.destination }} for {{ . }}{{ end }} has been overdue for more than a minute"
           description: A destination is down or slow, a message keeps failing, or the relays cannot keep up.
           runbook_url: docs/runbook.md#lag-is-growing
+      - alert: PosthasteLagUnknown
+        expr: max by (job, outbox) (posthaste_lag_capped unless posthaste_lag_seconds > 60) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.outbox $labels.job }}: The lag is only a lower bound"
+          description: Too many messages wait to examine them all. Run `posthaste status --exact`.
+          runbook_url: docs/runbook.md#the-lag-is-unknown
       - alert: PosthasteBlockedMessages
         expr: max by (job, outbox) (posthaste_messages{state="blocked"}) > 0
         for: 30m

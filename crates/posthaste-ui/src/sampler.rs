@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use posthaste::fan_out::Tables;
-use posthaste::ops::{BlockingKey, Cause, CountLimit, Finding, Health, Operations, Ranking, Reading};
+use posthaste::ops::{BlockingKey, Cause, CountLimit, Finding, Health, Lag, Operations, Ranking, Reading};
 use posthaste::{Admin, Clock, Count, Error, SystemClock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,7 +25,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 pub(crate) struct Sample {
     pub(crate) at: SystemTime,
     pub(crate) backlog: Option<f64>,
-    pub(crate) lag_seconds: Option<f64>,
+    pub(crate) lag: Option<Lag>,
     pub(crate) rates: Option<Rates>,
 }
 
@@ -120,7 +120,7 @@ impl Task {
         let sample = Sample {
             at: SystemClock.now(),
             backlog: stats.map(|stats| (stats.ready.count + stats.waiting.count) as f64),
-            lag_seconds: reading.as_ref().map(|(_, health, _)| health.lag.as_secs_f64()),
+            lag: reading.as_ref().map(|(_, health, _)| health.lag),
             rates: reading.and_then(|(_, health, at)| {
                 self.meter.update(&health.reports, at).filter(|_| health.is_complete)
             }),

@@ -9,7 +9,7 @@ use posthaste::ops::{DeliveryState, DestinationReading, Health, Problem, Problem
 use posthaste::{DestinationInfo, RelayInfo};
 use posthaste_connect::redact;
 
-use self::snapshot::{Snapshot, Status, count, unrouted};
+use self::snapshot::{Snapshot, Status, count, lag, unrouted};
 use super::CommandFuture;
 use crate::config::Configuration;
 use crate::durations::human;
@@ -25,7 +25,7 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
 
-    /// Count every message instead of stopping at 10000 per state; slow with a large backlog
+    /// Examine every message instead of stopping at 10000 per state; slow with a large backlog
     #[arg(long)]
     exact: bool,
 }
@@ -37,18 +37,19 @@ States:
   dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
 A count that ends in + is a lower bound. Counts stop at 10000. With more than 100000 pending messages, \
-smaller counts can be lower bounds too.
+smaller counts and the lag can be lower bounds too. A lag is `unknown` if its lower bound is zero.
 
 With --json:
   ready, waiting, blocked, dead  counts (waiting includes blocked)
   capped, cap                    the counts that are lower bounds, and the limit
   oldest_ready_age_seconds       how long the oldest ready message has waited; 0 if there is none
   lag_seconds                    how long the oldest undelivered message has been overdue, across retries
+  lag_capped                     whether lag_seconds is a lower bound; then even 0 is not a sign of health
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
   destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes,
-                                 lag_seconds, backlog, shared (whether those two include messages that
-                                 may be for other destinations), dead (null if unknown),
+                                 lag_seconds, lag_capped, backlog, shared (whether they include messages
+                                 that may be for other destinations), dead (null if unknown),
                                  state, outage, failing_targets, targets[], failing_relays[], and with
                                  fan-out the counts of its branch
   in_flight                      publishes in flight at the relays' last reports (null if unknown)
@@ -109,10 +110,13 @@ fn print(
         _ => format!("{} of them blocked by an earlier message; see: {explain}", count(stats.blocked)),
     };
     row("waiting", count(stats.waiting), Style::Plain, blocked);
-    if !health.lag.is_zero() {
+    if health.lag.capped {
+        let remark = format!("a lower bound; see: {}", scope::command("posthaste status --exact"));
+        row("lag", lag(health.lag), Style::Warning, remark);
+    } else if !health.lag.age.is_zero() {
         row(
             "lag",
-            human(health.lag),
+            lag(health.lag),
             Style::Plain,
             "since the oldest undelivered message was first due".into(),
         );
@@ -159,7 +163,9 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     // The tables show the other kinds.
     let others: Vec<_> = problems
         .iter()
-        .filter(|problem| [ProblemKind::Lag, ProblemKind::Unserved].contains(&problem.kind))
+        .filter(|problem| {
+            [ProblemKind::Lag, ProblemKind::UnknownLag, ProblemKind::Unserved].contains(&problem.kind)
+        })
         .collect();
     if findings.is_empty() && others.is_empty() {
         return Ok(());
@@ -204,14 +210,13 @@ fn print_destinations(
             0 => "-".to_owned(),
             needed => format!("{}/{needed}", reading.lanes_leased),
         };
-        let lag = if reading.lag().is_zero() { "-".to_owned() } else { human(reading.lag()) };
         let mark = |is_shared| if is_shared { "*" } else { "" };
         let style = |is_problem| if is_problem { Style::Warning } else { Style::Plain };
         table.row(vec![
             (name.clone(), Style::Plain),
             (info.map_or_else(|| "-".into(), |info| info.relays.to_string()), Style::Plain),
             (lanes, style(reading.lacks_lanes())),
-            (lag + mark(reading.is_lag_shared()), style(reading.is_late())),
+            (lag(reading.lag()) + mark(reading.is_lag_shared()), style(reading.lag().may_be_late())),
             (count(reading.backlog()) + mark(reading.is_backlog_shared()), Style::Plain),
             (reading.dead().map_or_else(|| "unknown".into(), count), Style::Plain),
             state,

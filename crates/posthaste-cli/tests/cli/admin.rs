@@ -35,6 +35,7 @@ fn status_of_an_empty_outbox_reports_zeros() {
         "dead": 0,
         "oldest_ready_age_seconds": 0.0,
         "lag_seconds": 0.0,
+        "lag_capped": false,
         "capped": [],
         "cap": 10_000,
         "lanes": { "total": status["lanes"]["total"], "leased": 0 },

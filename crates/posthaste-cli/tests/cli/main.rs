@@ -29,6 +29,7 @@ mod fan_out;
 mod grants;
 mod http;
 mod invisible;
+mod lag;
 mod life;
 mod limits;
 mod logs;

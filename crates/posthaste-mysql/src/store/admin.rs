@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::ops::Overdue;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -129,7 +130,11 @@ impl Admin for MySqlStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        stats::oldest_overdue_age(&self.0.table, &self.0.order, rows).await
+        Ok(self.posthaste_overdue(rows, true).await?.age)
+    }
+
+    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
+        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked).await
     }
 
     async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {

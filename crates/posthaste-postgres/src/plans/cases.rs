@@ -69,6 +69,7 @@ pub(super) async fn check_all(fixture: &Fixture, state: &str, relay: Uuid, after
         ("recent_ids", &[&WEEK_MICROS, &100_i64], 2_000),
         ("purge_processed", &[&vec![id; 10], &WEEK_MICROS], FEW_PAGES),
         ("stats", &[&10_001_i64, &no_ids], 500_000),
+        ("overdue", &[&10_000_i64, &true], 500_000),
         ("dead_page", &[&i64::MIN, &100_i64, &no_ids, &None::<i64>], 500),
         ("show", &[&nil], 10),
         ("is_pending", &[&nil], 10),

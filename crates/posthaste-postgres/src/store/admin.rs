@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use posthaste::dialect::checks;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::ops::Overdue;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -131,7 +132,11 @@ impl Admin for PostgresStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        stats::oldest_overdue_age(self.table().await?, rows).await
+        Ok(self.posthaste_overdue(rows, true).await?.age)
+    }
+
+    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
+        stats::overdue(self.table().await?, rows, has_blocked).await
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {

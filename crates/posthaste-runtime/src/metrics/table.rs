@@ -119,7 +119,12 @@ pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> f
     encoder.gauge(
         "lag_seconds",
         "How long the oldest undelivered message has been overdue, or 0 if there is none",
-        reading.map(|reading| reading.lag.as_secs_f64()),
+        reading.map(|reading| reading.lag.age.as_secs_f64()),
+    )?;
+    encoder.gauge(
+        "lag_capped",
+        "Whether the lag is a lower bound",
+        reading.map(|reading| f64::from(reading.lag.capped)),
     )?;
     encoder.gauge("lanes", "Total number of lanes", sample(|stats| stats.lanes_total as f64))?;
     encoder.gauge(
@@ -164,8 +169,11 @@ fn encode_backlogs(encoder: &mut Encoder<'_>, reading: Option<&Reading>) -> fmt:
     gauge(
         "destination_lag_seconds",
         "How long the oldest message for a destination has been overdue, or 0",
-        |it| Some(it.lag().as_secs_f64()),
+        |it| Some(it.lag().age.as_secs_f64()),
     )?;
+    gauge("destination_lag_capped", "Whether the lag of a destination is a lower bound", |it| {
+        Some(f64::from(it.lag().capped))
+    })?;
     gauge(
         "destination_lag_shared",
         "Whether the lag is that of a message that may be for another destination",

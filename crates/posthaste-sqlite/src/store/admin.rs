@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::ops::Overdue;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -114,7 +115,11 @@ impl Admin for SqliteStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        self.run(move |jobs, session| jobs.statistics.oldest_overdue_age(session, rows)).await
+        Ok(self.posthaste_overdue(rows, true).await?.age)
+    }
+
+    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
+        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked)).await
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {

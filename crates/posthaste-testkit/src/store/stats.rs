@@ -124,7 +124,7 @@ pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
 pub async fn lag_counts_from_when_a_message_was_first_due(f: &dyn StoreFixture) {
     let overdue = async || ok(f.admin().oldest_overdue_age(1_000).await, "oldest_overdue_age");
     let assert_lag = async |periods: u32, why: &str| {
-        let lag = ok(posthaste::ops::lag(&*f.admin(), &stats(f).await).await, "lag");
+        let lag = ok(posthaste::ops::lag(&*f.admin(), &stats(f).await).await, "lag").age;
         assert!(lag.abs_diff(LONG * periods) <= Duration::from_mins(1), "{why}: {lag:?}");
     };
     let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;

@@ -1,9 +1,9 @@
 //! The health of one outbox in the list.
 
 use std::cmp::Reverse;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use posthaste::ops::{Health, ProblemKind, problems};
+use posthaste::ops::{Health, Lag, ProblemKind, problems};
 use posthaste::{Clock, Error, ErrorKind, Stats, SystemClock};
 
 /// The kinds of problem, most urgent first.
@@ -22,7 +22,7 @@ pub(crate) struct Summary {
     pub(crate) at: SystemTime,
     /// `None` if the outbox could not be read.
     pub(crate) stats: Option<Stats>,
-    pub(crate) lag: Duration,
+    pub(crate) lag: Lag,
     /// Most urgent first, and one of each kind. The detail is empty if the counts explain the problem.
     pub(crate) problems: Vec<(Problem, String)>,
 }
@@ -54,7 +54,7 @@ impl Summary {
     }
 
     fn unread(problem: Problem, detail: String) -> Self {
-        Self { at: SystemClock.now(), stats: None, lag: Duration::ZERO, problems: vec![(problem, detail)] }
+        Self { at: SystemClock.now(), stats: None, lag: Lag::default(), problems: vec![(problem, detail)] }
     }
 
     /// Empty if healthy, and greater if more urgent. A problem outweighs all less urgent ones together.

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::ops::ProblemKind;
+use posthaste::ops::{Lag, ProblemKind};
 use posthaste::{Clock, Count, Stats, SystemClock};
 
 use super::pause_all;
@@ -167,6 +167,7 @@ fn problem_badge(problem: Problem) -> Markup {
         Problem::Found(ProblemKind::Unserved) => (Tone::Warn, "destination without relay"),
         Problem::Found(ProblemKind::Dead) => (Tone::Warn, "dead letters"),
         Problem::Found(ProblemKind::Lag) => (Tone::Warn, "old backlog"),
+        Problem::Found(ProblemKind::UnknownLag) => (Tone::Warn, "lag unknown"),
         Problem::Found(ProblemKind::Blocked) => (Tone::Warn, "blocked keys"),
         Problem::Found(ProblemKind::Unrouted) => (Tone::Warn, "unrouted messages"),
         Problem::Found(ProblemKind::Paused) => (Tone::Warn, "paused"),
@@ -174,12 +175,12 @@ fn problem_badge(problem: Problem) -> Markup {
     badge(tone, label)
 }
 
-fn counts(stats: &Stats, lag: std::time::Duration) -> Markup {
+fn counts(stats: &Stats, lag: Lag) -> Markup {
     html! {
         td data-label="Ready" { (format::count(stats.ready)) }
         td data-label="Waiting" { (format::count(stats.waiting)) }
         td data-label="Dead" { (format::count(stats.dead)) }
-        td data-label="Lag" { (format::duration(lag)) }
+        td data-label="Lag" { (lag.format(format::duration)) }
         td data-label="Relays" { (stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count()) }
     }
 }

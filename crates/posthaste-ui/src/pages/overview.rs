@@ -18,13 +18,18 @@ const CHARTS: [Chart; 5] = [
         description: "Ready and waiting messages",
         tone: Tone::Info,
         value: |sample| sample.backlog,
+        is_lower_bound: |_| false,
         label: format::compact,
     },
     Chart {
         title: "Lag",
         description: "How long the oldest message is overdue",
         tone: Tone::Warn,
-        value: |sample| sample.lag_seconds,
+        // A lower bound of zero tells nothing, and leaves a gap.
+        value: |sample| {
+            sample.lag.filter(|lag| !(lag.capped && lag.age.is_zero())).map(|lag| lag.age.as_secs_f64())
+        },
+        is_lower_bound: |sample| sample.lag.is_some_and(|lag| lag.capped),
         label: format::seconds,
     },
     Chart {
@@ -32,6 +37,7 @@ const CHARTS: [Chart; 5] = [
         description: "Messages published per second",
         tone: Tone::Good,
         value: |sample| sample.rates.map(|[published, ..]| published),
+        is_lower_bound: |_| false,
         label: per_second,
     },
     Chart {
@@ -39,6 +45,7 @@ const CHARTS: [Chart; 5] = [
         description: "Failed publishes per second",
         tone: Tone::Warn,
         value: |sample| sample.rates.map(|[_, failed, _]| failed),
+        is_lower_bound: |_| false,
         label: per_second,
     },
     Chart {
@@ -46,6 +53,7 @@ const CHARTS: [Chart; 5] = [
         description: "New dead letters per second",
         tone: Tone::Bad,
         value: |sample| sample.rates.map(|[.., dead]| dead),
+        is_lower_bound: |_| false,
         label: per_second,
     },
 ];

@@ -56,7 +56,7 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
                     strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command("posthaste relay --to DESTINATION")) } "."
                 })),
                 ProblemKind::Unrouted => (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." })),
-                ProblemKind::Lag | ProblemKind::Unserved => (notice(Tone::Warn, format!("Warning: {}.", problem.finding.message))),
+                ProblemKind::Lag | ProblemKind::UnknownLag | ProblemKind::Unserved => (notice(Tone::Warn, format!("Warning: {}.", problem.finding.message))),
                 // The banner, the counts and the table of destinations show the other kinds.
                 _ => {}
             }

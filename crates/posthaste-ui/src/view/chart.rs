@@ -15,6 +15,7 @@ pub(crate) struct Chart {
     pub(crate) description: &'static str,
     pub(crate) tone: Tone,
     pub(crate) value: fn(&Sample) -> Option<f64>,
+    pub(crate) is_lower_bound: fn(&Sample) -> bool,
     pub(crate) label: fn(f64) -> String,
 }
 
@@ -40,18 +41,19 @@ impl Chart {
             Some(Point {
                 x: 100.0 * (1.0 - age(last).div_duration_f64(span)),
                 y: 100.0 * (1.0 - value / top),
-                tooltip: format!("{}, {}", (self.label)(value), format::relative(last.at, end)),
+                tooltip: format!("{}, {}", self.marked(value, samples), format::relative(last.at, end)),
             })
         };
         let points: Vec<_> = samples.chunks(samples.len().div_ceil(MAX_POINTS).max(1)).map(point).collect();
+        let latest = samples.last().and_then(|last| Some(self.marked((self.value)(last)?, &[*last])));
         html! {
             section.card.padded.chart.(self.tone) aria-label=(self.title) {
                 div.row.spread {
                     h2 { (self.title) }
-                    strong { (samples.last().and_then(self.value).map_or_else(|| "–".to_owned(), self.label)) }
+                    strong { (latest.as_deref().unwrap_or("–")) }
                 }
                 small { (self.description) }
-                div.plot role="img" aria-label={ "Peak of " ((self.label)(peak)) " in the last " (format::duration(span)) } {
+                div.plot role="img" aria-label={ "Peak of " (self.marked(peak, samples)) " in the last " (format::duration(span)) } {
                     div.y-axis { @for value in [top, top / 2.0, 0.0] { span { ((self.label)(value)) } } }
                     svg viewBox="0 0 100 100" preserveAspectRatio="none" {
                         path.grid d="M0 0H100M0 50H100M0 100H100" {}
@@ -61,6 +63,11 @@ impl Chart {
                 }
             }
         }
+    }
+
+    /// The label of the highest value of some samples. It ends in `+` if one of them is a lower bound.
+    fn marked(&self, value: f64, samples: &[Sample]) -> String {
+        (self.label)(value) + if samples.iter().any(self.is_lower_bound) { "+" } else { "" }
     }
 }
 

@@ -64,11 +64,12 @@ fn state((info, health): Record<'_>) -> Markup {
 /// The cells of the lag, the backlog and the dead letters. A count links to its messages.
 fn counts(cx: &Context, name: &String, destination: &DestinationReading) -> Markup {
     let mark = |is_shared| if is_shared { "*" } else { "" };
-    let lag = format::seconds(destination.lag().as_secs_f64()) + mark(destination.is_lag_shared());
+    let lag = destination.lag().format(|age| format::seconds(age.as_secs_f64()))
+        + mark(destination.is_lag_shared());
     let backlog = format::count(destination.backlog()) + mark(destination.is_backlog_shared());
     let selection = messages::only(Query::default(), destination.branch.as_ref().map(|_| name));
     html! {
-        td data-label="Lag" { @if destination.is_late() { (badge(Tone::Warn, lag)) } @else { (lag) } }
+        td data-label="Lag" { @if destination.lag().may_be_late() { (badge(Tone::Warn, lag)) } @else { (lag) } }
         td data-label="Backlog" {
             @if destination.backlog().count == 0 {
                 (backlog)

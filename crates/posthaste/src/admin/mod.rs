@@ -3,6 +3,7 @@
 mod action;
 mod entry;
 mod message;
+mod overdue;
 mod scan;
 
 use std::time::Duration;
@@ -12,6 +13,7 @@ use async_trait::async_trait;
 pub use self::action::Action;
 pub use self::entry::{CANCELLED, Entry};
 pub use self::message::{MessageDetails, MessageInfo, State};
+pub use self::overdue::Overdue;
 pub use self::scan::{Enqueued, ScanPage, ScanRequest, Source, Target};
 use crate::addition::Addition;
 use crate::error::Error;
@@ -133,6 +135,13 @@ pub trait Admin: Send + Sync + 'static {
     /// Default: `None`.
     async fn oldest_overdue_age(&self, _rows: u32) -> Result<Option<Duration>, Error> {
         Ok(None)
+    }
+
+    /// As [`oldest_overdue_age`](Self::oldest_overdue_age), but it also tells whether the age is a lower bound. Unless
+    /// `has_blocked` is set, it may leave the unscheduled messages to [`Stats::oldest_ready_age`].
+    #[doc(hidden)]
+    async fn posthaste_overdue(&self, rows: u32, _has_blocked: bool) -> Result<Overdue, Error> {
+        Ok(Overdue { age: self.oldest_overdue_age(rows).await?, examined: 0, is_partial: true })
     }
 
     /// About how many messages open transactions have enqueued, if they are so many that they slow the relays' reads down.

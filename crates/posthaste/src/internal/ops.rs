@@ -1,5 +1,6 @@
 //! The parts of operators' calls that do not depend on the database.
 
+pub use crate::admin::Overdue;
 use crate::admin::{Count, Mode, State, Stats, unknown_destination};
 use crate::error::Error;
 

@@ -9,8 +9,8 @@ use super::ops::{repair, scan};
 use super::row::{Row, RowKey, Status};
 use super::table::Table;
 use crate::admin::{
-    Admin, Count, DeadSelection, Expiry, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Purge,
-    PurgeReport, Purged, State, Stats,
+    Admin, Count, DeadSelection, Expiry, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Overdue,
+    Purge, PurgeReport, Purged, State, Stats,
 };
 use crate::error::Error;
 use crate::health::StoredReport;
@@ -122,6 +122,10 @@ impl Admin for MemoryStore {
         let pending = table.rows.values().filter(|row| row.status == Status::Pending);
         let first_of_key = pending.filter(|row| row.record.key().is_none_or(|key| keys.insert(key)));
         Ok(first_of_key.filter_map(|row| now.duration_since(row.first_due()).ok()).max())
+    }
+
+    async fn posthaste_overdue(&self, rows: u32, _has_blocked: bool) -> Result<Overdue, Error> {
+        Ok(Overdue { age: self.oldest_overdue_age(rows).await?, ..Overdue::default() })
     }
 
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {

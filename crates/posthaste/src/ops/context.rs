@@ -76,7 +76,7 @@ impl<'a> Context<'a> {
         let in_use = tables.iter().filter(|table| table.is_in_use());
         let branches = in_use.filter_map(|table| table.destination().map(str::to_owned)).collect();
         Ok(Self {
-            health: Health::load(admin, &stats).await,
+            health: Health::load_without_lag(admin, &stats).await,
             stats,
             routes,
             branches,

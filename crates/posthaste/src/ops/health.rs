@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::command::shell_quote;
 use super::finding::{Cause, Finding};
-use super::lag::lag;
+use super::lag::{Lag, lag};
 use super::merge;
 use super::reading::Reading;
 use super::time::clamp_time;
@@ -28,7 +28,7 @@ pub struct Health {
     /// Whether every live relay has a report. Totals are unknown otherwise.
     pub is_complete: bool,
     /// How long the oldest undelivered message has been overdue. See [`lag`].
-    pub lag: Duration,
+    pub lag: Lag,
     /// See [`Admin::uncommitted_backlog`].
     pub uncommitted: Option<u64>,
     /// Why the reports could not be read.
@@ -144,17 +144,19 @@ fn unneeded(stats: &Stats, tables: &[(Table, Stats)]) -> Vec<String> {
 impl Health {
     /// Reads the lag, and the reports of the relays in `stats`. If that fails, their state is unknown.
     pub async fn load(admin: &dyn Admin, stats: &Stats) -> Self {
+        let lag = lag(admin, stats).await.unwrap_or_else(|_| Lag::after_error(stats));
+        Self { lag, ..Self::load_without_lag(admin, stats).await }
+    }
+
+    /// As [`load`](Self::load), but the lag covers only the ready messages.
+    pub(super) async fn load_without_lag(admin: &dyn Admin, stats: &Stats) -> Self {
         let health = Self::with_reports(admin, stats, admin.relay_reports().await).await;
         let outbox = admin.branching().filter(|_| possibly_unneeded(stats).next().is_some());
         let tables = match outbox.map(FanOutSupport::store) {
             Some(outbox) => Tables::new(outbox).stats(Some(1)).await.unwrap_or_default(),
             None => Vec::new(),
         };
-        Self {
-            unneeded: unneeded(stats, &tables),
-            lag: lag(admin, stats).await.unwrap_or(health.lag),
-            ..health
-        }
+        Self { unneeded: unneeded(stats, &tables), ..health }
     }
 
     /// As [`load`](Self::load), but it reads no message again.
@@ -192,7 +194,7 @@ impl Health {
             unsettled: reports.iter().flat_map(|stored| stored.report.unsettled.clone()).collect(),
             is_complete: relays.iter().all(|(_, report)| report.is_some()),
             reports,
-            lag: stats.oldest_ready_age.unwrap_or_default(),
+            lag: Lag::of_ready(stats),
             error: None,
             uncommitted: None,
             unneeded: Vec::new(),

@@ -2,19 +2,92 @@
 
 use std::time::Duration;
 
-use crate::{Admin, Error, Stats};
+use crate::{Admin, Count, Error, Stats};
 
 /// The threshold of the alert `PosthasteLag`.
 pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
-/// About this many messages are examined, so that the cost does not grow with the backlog.
-const ROWS: u32 = 10_000;
+/// The first query examines about this many messages, which usually settles the lag.
+const FIRST_ROWS: u32 = 10_000;
+/// No query examines many more, so that the cost does not grow with the backlog.
+const MAX_ROWS: u32 = 200_000;
 
 /// How long the oldest undelivered message has been overdue, counted from when it was first due.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Lag {
+    /// The longest time that was found.
+    pub age: Duration,
+    /// Whether it is a lower bound, because not every message was examined.
+    pub capped: bool,
+}
+
+impl Lag {
+    /// The age of the oldest ready message.
+    pub(super) fn of_ready(stats: &Stats) -> Self {
+        Self { age: stats.oldest_ready_age.unwrap_or_default(), capped: false }
+    }
+
+    /// What is known if the store's search has failed.
+    pub(super) fn after_error(stats: &Stats) -> Self {
+        Self { capped: true, ..Self::of_ready(stats) }
+    }
+
+    pub(super) fn max(self, other: Self) -> Self {
+        Self { age: self.age.max(other.age), capped: self.capped || other.capped }
+    }
+
+    /// Whether it is, or may be, long enough for an alert.
+    pub fn may_be_late(self) -> bool {
+        self.capped || self.age > MAX_LAG
+    }
+
+    /// Formats it. A lower bound ends in `+`, and one of zero is `unknown`.
+    pub fn format(self, format: impl FnOnce(Duration) -> String) -> String {
+        match (self.capped, self.age.is_zero()) {
+            (false, _) => format(self.age),
+            (true, false) => format(self.age) + "+",
+            (true, true) => "unknown".to_owned(),
+        }
+    }
+}
+
+/// Reads the lag. It is exact with up to 100,000 pending messages.
 ///
 /// # Errors
 /// The store fails.
-pub async fn lag(admin: &dyn Admin, stats: &Stats) -> Result<Duration, Error> {
-    let is_empty = stats.ready.count + stats.waiting.count == 0;
-    let overdue = if is_empty { None } else { admin.oldest_overdue_age(ROWS).await? };
-    Ok(overdue.max(stats.oldest_ready_age).unwrap_or_default())
+pub async fn lag(admin: &dyn Admin, stats: &Stats) -> Result<Lag, Error> {
+    read(admin, stats, FIRST_ROWS).await
+}
+
+/// Reads the lag from every pending message.
+pub(super) async fn exact_lag(admin: &dyn Admin, stats: &Stats) -> Result<Lag, Error> {
+    read(admin, stats, u32::MAX).await
+}
+
+async fn read(admin: &dyn Admin, stats: &Stats, mut rows: u32) -> Result<Lag, Error> {
+    let pending = stats.ready.count + stats.waiting.count;
+    if pending == 0 {
+        return Ok(Lag::of_ready(stats));
+    }
+
+    let has_blocked = stats.blocked != Count::default();
+    let mut overdue = admin.posthaste_overdue(rows, has_blocked).await?;
+    // A store divides the rows among its lanes, so it examines far fewer if a few lanes hold the messages.
+    while overdue.is_partial && rows < u32::MAX {
+        let Some(factor @ 2..) = u64::from(MAX_ROWS).checked_div(overdue.examined) else { break };
+        rows = (u64::from(rows) * factor).try_into().unwrap_or(u32::MAX);
+        match admin.posthaste_overdue(rows, has_blocked).await {
+            Ok(wider) => overdue = wider,
+            Err(error) => {
+                tracing::debug!(%error, "cannot examine more messages, so the lag is a lower bound");
+                break;
+            }
+        }
+    }
+
+    // A store that does not report what it examined is trusted with as many messages as it was asked for.
+    let is_counted = !stats.ready.capped && !stats.waiting.capped;
+    let is_trusted = overdue.examined == 0 && is_counted && pending <= u64::from(rows);
+    let age = overdue.age.max(stats.oldest_ready_age).unwrap_or_default();
+    Ok(Lag { age, capped: overdue.is_partial && !is_trusted })
 }

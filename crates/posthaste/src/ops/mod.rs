@@ -59,7 +59,7 @@ pub use self::finding::{Cause, Finding};
 #[doc(hidden)]
 pub use self::health::{DeliveryState, DestinationHealth, Health, Incident};
 #[doc(hidden)]
-pub use self::lag::lag;
+pub use self::lag::{Lag, lag};
 pub use self::operations::Operations;
 pub use self::plan::{Plan, Skipped};
 #[doc(hidden)]

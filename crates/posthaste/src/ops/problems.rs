@@ -32,6 +32,7 @@ pub enum ProblemKind {
     Unserved,
     Dead,
     Lag,
+    UnknownLag,
     Blocked,
     Unrouted,
     Paused,
@@ -111,9 +112,16 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
         let fix = "commit it or roll it back, and enqueue large batches in several transactions";
         add(Kind::Lag, "large open transaction", Finding::warning("uncommitted", message, fix));
     }
-    if health.lag > MAX_LAG {
+    if health.lag.age > MAX_LAG {
         let message = "the oldest overdue message has waited for more than a minute";
         add(Kind::Lag, "old backlog", Finding::warning("lag", message, "run `posthaste explain`"));
+    } else if health.lag.capped {
+        let message = "the lag is a lower bound, because not every pending message was examined";
+        add(
+            Kind::UnknownLag,
+            "lag unknown",
+            Finding::warning("lag", message, "run `posthaste status --exact`"),
+        );
     }
     if stats.blocked.count > 0 {
         let message = format!("messages blocked by an earlier one of their key: {}", total(stats.blocked));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::counts::CountLimit;
-use super::lag::{MAX_LAG, lag};
+use super::lag::{Lag, exact_lag, lag};
 use super::merge;
 use crate::fan_out::{COPIER, Table, Tables, has_relay};
 use crate::{Count, DEFAULT_DESTINATION, Error, Stats};
@@ -25,7 +25,7 @@ pub struct Reading {
     /// The totals of all tables.
     pub stats: Stats,
     /// The longest lag of any table.
-    pub lag: Duration,
+    pub lag: Lag,
     /// Why the lags cover only the ready messages.
     pub lag_error: Option<String>,
     /// The destinations by name. It has at least those of [`Stats::destinations`].
@@ -51,7 +51,7 @@ pub struct DestinationReading {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Undelivered {
-    lag: Duration,
+    lag: Lag,
     pending: Count,
     dead: Count,
 }
@@ -76,9 +76,14 @@ impl Reading {
             if let Some(limit) = limit {
                 limit.complete(table, stats).await?;
             }
-            let lag = table.named(lag(&*table.admin, stats).await).unwrap_or_else(|error| {
+            let lag = if limit.is_some() {
+                lag(&*table.admin, stats).await
+            } else {
+                exact_lag(&*table.admin, stats).await
+            };
+            let lag = table.named(lag).unwrap_or_else(|error| {
                 lag_error = Some(error.to_string());
-                stats.oldest_ready_age.unwrap_or_default()
+                Lag::after_error(stats)
             });
             let mut pending = stats.ready;
             merge::add(&mut pending, stats.waiting);
@@ -89,7 +94,7 @@ impl Reading {
         if let Some(limit) = limit {
             limit.clamp(&mut stats);
         }
-        let lag = undelivered.iter().map(|it| it.lag).max().unwrap_or_default();
+        let lag = undelivered.iter().map(|it| it.lag).fold(Lag::default(), Lag::max);
         let mut reading = Self { stats, lag, lag_error, destinations: BTreeMap::new(), tables };
         reading.list_destinations(&undelivered, defined);
         reading.assign_own_table(undelivered[0]);
@@ -101,7 +106,7 @@ impl Reading {
         for info in &self.stats.destinations {
             self.destinations.entry(info.name.clone()).or_default().lanes_leased = info.lanes;
         }
-        for name in self.recipients(undelivered[0].lag, defined) {
+        for name in self.recipients(undelivered[0].lag.age, defined) {
             let destination = self.destinations.entry(name).or_default();
             destination.takes_new_messages = true;
             destination.lanes_needed = self.tables[0].1.lanes_total;
@@ -172,18 +177,13 @@ impl Reading {
 
 impl DestinationReading {
     /// How long the oldest message that it may be waiting for has been overdue.
-    pub fn lag(&self) -> Duration {
+    pub fn lag(&self) -> Lag {
         self.own.lag.max(self.shared.lag)
     }
 
     /// Whether the lag is that of a message that may be for another destination.
     pub fn is_lag_shared(&self) -> bool {
-        self.shared.lag > self.own.lag
-    }
-
-    /// Whether the lag is long enough for an alert.
-    pub fn is_late(&self) -> bool {
-        self.lag() > MAX_LAG
+        self.shared.lag.age > self.own.lag.age
     }
 
     /// The pending messages that it may be waiting for.

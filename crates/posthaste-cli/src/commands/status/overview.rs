@@ -6,9 +6,8 @@ use std::io;
 use posthaste::ops::Urgency;
 use serde::Serialize;
 
-use super::snapshot::{Snapshot, Status, count};
+use super::snapshot::{Snapshot, Status, count, lag};
 use crate::config::Configuration;
-use crate::durations::human;
 use crate::failure::{Failure, warn};
 use crate::outboxes::batch::{self, Batch};
 use crate::output::{Output, Style, Table, outbox_count};
@@ -81,7 +80,7 @@ fn print_rows(output: &mut Output, rows: &[Row<'_>], config: &Configuration) -> 
                 count(stats.ready),
                 count(stats.waiting),
                 count(stats.dead),
-                if health.lag.is_zero() { "-".to_owned() } else { human(health.lag) },
+                lag(health.lag),
                 format!("{}/{}", stats.lanes_leased, stats.lanes_total),
             ],
             Err(_) => ["-"; 5].map(str::to_owned),

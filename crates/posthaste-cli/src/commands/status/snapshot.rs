@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use posthaste::ops::{
-    CountLimit, DestinationHealth, DestinationReading, Health, Incident, Problem, Reading, problems,
+    CountLimit, DestinationHealth, DestinationReading, Health, Incident, Lag, Problem, Reading, problems,
 };
 use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
 use serde::Serialize;
 
 use crate::database::Target;
+use crate::durations::human;
 use crate::failure::{Failure, warn};
 
 const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 100_000 };
@@ -60,6 +61,7 @@ pub(super) struct Status<'a> {
     dead: u64,
     oldest_ready_age_seconds: f64,
     lag_seconds: f64,
+    lag_capped: bool,
     capped: Vec<&'static str>,
     cap: Option<u64>,
     lanes: Lanes,
@@ -87,6 +89,7 @@ struct Destination<'a> {
     lanes: usize,
     state: &'static str,
     lag_seconds: f64,
+    lag_capped: bool,
     backlog: u64,
     dead: Option<u64>,
     shared: bool,
@@ -133,7 +136,8 @@ impl<'a> Status<'a> {
             blocked: stats.blocked.count,
             dead: stats.dead.count,
             oldest_ready_age_seconds: seconds(stats.oldest_ready_age.unwrap_or_default()),
-            lag_seconds: seconds(health.lag),
+            lag_seconds: seconds(health.lag.age),
+            lag_capped: health.lag.capped,
             capped: counts.iter().filter(|(_, count)| count.capped).map(|(name, _)| *name).collect(),
             cap,
             lanes: Lanes { total: stats.lanes_total, leased: stats.lanes_leased },
@@ -168,7 +172,8 @@ impl<'a> Destination<'a> {
             relays: *relays,
             lanes: *lanes,
             state: health.state.as_str(),
-            lag_seconds: seconds(reading.lag()),
+            lag_seconds: seconds(reading.lag().age),
+            lag_capped: reading.lag().capped,
             backlog: reading.backlog().count,
             dead: reading.dead().map(|dead| dead.count),
             shared: reading.is_backlog_shared(),
@@ -214,4 +219,9 @@ fn seconds(duration: Duration) -> f64 {
 /// Formats a count, as `10000+` if it is capped.
 pub(super) fn count(count: Count) -> String {
     format!("{}{}", count.count, if count.capped { "+" } else { "" })
+}
+
+/// Formats a lag, as `-` if there is none.
+pub(super) fn lag(lag: Lag) -> String {
+    lag.format(|age| if age.is_zero() { "-".to_owned() } else { human(age) })
 }

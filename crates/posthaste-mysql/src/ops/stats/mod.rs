@@ -1,9 +1,7 @@
 //! Counts of messages, and the state of relays and destinations.
 
-use std::time::Duration;
-
 use mysql_async::Row;
-use posthaste::internal::ops::{message_counts, processed_count, rows_to_examine};
+use posthaste::internal::ops::{Overdue, message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, Error, RelayInfo, Stats};
 use uuid::Uuid;
@@ -49,35 +47,45 @@ pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayI
     rows.iter().map(decode_relay).collect::<Result<_, _>>().map_err(|failure| table.error(OPERATION, failure))
 }
 
-/// Examines the scheduled rows of each lane that are due soonest and, if a dead letter may park a key, its first unscheduled rows.
-pub(crate) async fn oldest_overdue_age(
+/// Examines the scheduled rows of each lane that are due soonest and, if `has_blocked`, its first unscheduled rows.
+pub(crate) async fn overdue(
     table: &Table,
     order: &OrderCache,
     rows: u32,
-) -> Result<Option<Duration>, Error> {
+    has_blocked: bool,
+) -> Result<Overdue, Error> {
     let (sql, order) = (Sql::new(&table.name), order.get(OPERATION).await?);
     let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
-    let dead = query(table, &order.bind(&sql.count_dead, &[("limit", limit(1))])).await?;
-    let mut kinds = vec!["t.next_attempt_at IS NOT NULL ORDER BY t.next_attempt_at".to_owned()];
-    if first::<u64>(&dead, "dead").map_err(error)? > 0 {
-        kinds.push(format!("t.next_attempt_at IS NULL ORDER BY t.{}, t.id", order.column()));
+    let mut kinds = vec![(true, "t.next_attempt_at IS NOT NULL ORDER BY t.next_attempt_at".to_owned())];
+    if has_blocked {
+        kinds.push((false, format!("t.next_attempt_at IS NULL ORDER BY t.{}, t.id", order.column())));
     }
     let (share, mut arms) = ((rows as usize / lanes.len().max(1)).max(MIN_LANE_ROWS), Vec::new());
     for lane in &lanes {
         let lane: i64 = get(lane, "lane").map_err(error)?;
-        let values = |kind: &String| {
-            [("lane", int(lane)), ("rows", Literal::raw(kind.clone())), ("limit", limit(share))]
+        let values = |(are_scheduled, rows): &(bool, String)| {
+            [
+                ("lane", int(lane)),
+                ("are_scheduled", int(*are_scheduled)),
+                ("rows", Literal::raw(rows.clone())),
+                ("limit", limit(share)),
+            ]
         };
         arms.extend(kinds.iter().map(|kind| order.bind(&sql.overdue, &values(kind))));
     }
-    let mut oldest: Option<i64> = None;
+
+    let decode = |row: &Row| {
+        let age = get::<Option<i64>>(row, "age")?.map(duration);
+        Ok(Overdue::of_rows(get(row, "are_scheduled")?, age, get(row, "examined")?, share as u64))
+    };
+    let mut total = Overdue::default();
     for arms in arms.chunks(MAX_ARMS) {
         for row in query(table, &arms.join(" UNION ALL ")).await? {
-            oldest = oldest.max(get(&row, "age").map_err(error)?);
+            total = total.merge(decode(&row).map_err(error)?);
         }
     }
-    Ok(oldest.map(duration))
+    Ok(total)
 }
 
 pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Count, Error> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use posthaste::internal::ops::{message_counts, processed_count, rows_to_examine};
+use posthaste::internal::ops::{Overdue, message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use tokio_postgres::Row;
@@ -57,9 +57,14 @@ fn age_of_oldest(row: &Row) -> Option<Duration> {
     Some(time(row.get("now")).duration_since(time(oldest)).unwrap_or_default())
 }
 
-pub(crate) async fn oldest_overdue_age(table: &Table, rows: u32) -> Result<Option<Duration>, Error> {
-    let rows = query(table, &Sql::new(table.name()).overdue, &[(&i64::from(rows), Type::INT8)]).await?;
-    Ok(rows.first().and_then(age_of_oldest))
+pub(crate) async fn overdue(table: &Table, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
+    let params: Params<'_> = &[(&i64::from(rows), Type::INT8), (&has_blocked, Type::BOOL)];
+    let rows = query(table, &Sql::new(table.name()).overdue, params).await?;
+    let decode = |row: &Row| {
+        let [examined, share] = ["examined", "share"].map(|name| count(row.get(name)) as u64);
+        Overdue::of_rows(row.get("are_scheduled"), age_of_oldest(row), examined, share)
+    };
+    Ok(rows.iter().map(decode).fold(Overdue::default(), Overdue::merge))
 }
 
 pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Option<Count>, Error> {

@@ -1,26 +1,28 @@
--- When the oldest overdue row was first due, among about $1 rows: in each lane, the scheduled rows that are due soonest
--- and, if a dead letter may park a key, the first unscheduled rows. A row behind a pending scheduled row is left out,
--- because it is due no earlier than that one. settle.sql keeps the first due time of a delayed row.
+-- When the oldest overdue row was first due, for each lane's share of $1 rows: the scheduled rows that are due soonest
+-- and, if $2, the first unscheduled rows. A row behind a pending scheduled row is left out, because it is due no earlier
+-- than that one. settle.sql keeps the first due time of a delayed row.
 WITH lanes AS MATERIALIZED (
     SELECT lane, greatest($1 / count(*) OVER (), 100) AS share
     FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default'
-), examined AS MATERIALIZED (
-    SELECT r.* FROM lanes l CROSS JOIN LATERAL (
+)
+SELECT now() AS now, k.are_scheduled, l.share, found.examined, found.oldest
+FROM lanes l CROSS JOIN (VALUES (true), (false)) k (are_scheduled) CROSS JOIN LATERAL (
+    WITH examined AS MATERIALIZED (
         (SELECT seq, aggregate_type, aggregate_id,
                 CASE WHEN last_error IS NOT NULL OR attempts > 0 AND next_attempt_at > now()
                      THEN coalesce(processed_at, created_at) ELSE next_attempt_at END AS since
-         FROM {outbox} t WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NOT NULL
+         FROM {outbox} t WHERE k.are_scheduled AND t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NOT NULL
          ORDER BY t.next_attempt_at LIMIT l.share)
         UNION ALL
         (SELECT seq, aggregate_type, aggregate_id, created_at FROM {outbox} t
-         WHERE (SELECT true FROM {outbox} d WHERE d.status = -1 ORDER BY d.seq LIMIT 1)
-           AND t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NULL
-         ORDER BY t.seq LIMIT l.share)) r
-)
-SELECT now() AS now, (
-    SELECT r.since FROM (SELECT * FROM examined WHERE since <= now() ORDER BY since OFFSET 0) r
-    WHERE r.aggregate_id = '' OR (
-        SELECT true FROM {outbox} b WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id
-           AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.seq < r.seq AND (b.status = 0) IS TRUE
-        ORDER BY b.seq LIMIT 1) IS NULL
-    ORDER BY r.since LIMIT 1) AS oldest
+         WHERE NOT k.are_scheduled AND t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NULL
+         ORDER BY t.seq LIMIT l.share)
+    )
+    SELECT (SELECT count(*) FROM examined) AS examined, (
+        SELECT r.since FROM (SELECT * FROM examined WHERE since <= now() ORDER BY since OFFSET 0) r
+        WHERE r.aggregate_id = '' OR (
+            SELECT true FROM {outbox} b WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id
+               AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.seq < r.seq AND (b.status = 0) IS TRUE
+            ORDER BY b.seq LIMIT 1) IS NULL
+        ORDER BY r.since LIMIT 1) AS oldest
+) found WHERE k.are_scheduled OR $2

@@ -1,9 +1,8 @@
 //! Counts of messages, and the state of relays and destinations.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use posthaste::internal::ops::{capped, processed_count, rows_to_examine};
+use posthaste::internal::ops::{Overdue, capped, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::Row;
@@ -67,16 +66,25 @@ impl Statistics {
         })
     }
 
-    pub(crate) fn oldest_overdue_age(
+    pub(crate) fn overdue(
         &self,
         session: &mut Session,
         rows: u32,
-    ) -> Result<Option<Duration>, Error> {
+        has_blocked: bool,
+    ) -> Result<Overdue, Error> {
         self.table.read(session, OPERATION, |tx| {
-            let decode =
-                |row: &Row<'_>| Ok(Some(row.get_ref(0)?).filter(|it| *it != ValueRef::Null).map(integer));
-            let since = tx.first(&self.sql.overdue, [tx.now.millis, rows.into()], decode)?;
-            Ok(since.flatten().map(|since| tx.now.since(since)))
+            let examine = |are_scheduled: bool| {
+                let (scheduled, unscheduled) =
+                    if are_scheduled { (rows.into(), 0) } else { (0, rows.into()) };
+                tx.prepare(&self.sql.overdue)?.query_row([tx.now.millis, scheduled, unscheduled], |row| {
+                    let since = Some(row.get_ref(0)?).filter(|it| *it != ValueRef::Null).map(integer);
+                    let age = since.map(|since| tx.now.since(since));
+                    let examined = row.get::<_, i64>(1)?.unsigned_abs();
+                    Ok(Overdue::of_rows(are_scheduled, age, examined, rows.into()))
+                })
+            };
+            let scheduled = examine(true)?;
+            Ok(if has_blocked { scheduled.merge(examine(false)?) } else { scheduled })
         })
     }
 

@@ -1,7 +1,11 @@
--- When the oldest row that is overdue at time ?1 was first due, among the ?2 scheduled rows that are due soonest and, if a
--- dead letter may park a key, the first ?2 unscheduled rows. A row behind a pending scheduled row is left out, because it
+-- When the oldest row that is overdue at time ?1 was first due, among the ?2 scheduled rows that are due soonest and the
+-- first ?3 unscheduled rows, and how many rows those are. A row behind a pending scheduled row is left out, because it
 -- is due no earlier than that one. schedule_retry.sql keeps the first due time of a delayed row.
-SELECT min(since) FROM (
+SELECT min(CASE WHEN since <= ?1 AND NOT EXISTS (
+    SELECT 1 FROM main.{outbox} b INDEXED BY {outbox_held}
+    WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id AND b.aggregate_id <> ''
+      AND b.next_attempt_at IS NOT NULL AND b.seq < r.seq AND b.status = 0) THEN since END), count(*)
+FROM (
     SELECT * FROM (
         SELECT seq, aggregate_type, aggregate_id,
                CASE WHEN last_error IS NULL AND (attempts = 0 OR next_attempt_at <= ?1) THEN next_attempt_at
@@ -12,9 +16,4 @@ SELECT min(since) FROM (
     SELECT * FROM (
         SELECT seq, aggregate_type, aggregate_id, created_at
         FROM main.{outbox} INDEXED BY {outbox_ready} WHERE status = 0 AND next_attempt_at IS NULL
-        ORDER BY seq LIMIT CASE WHEN EXISTS (
-            SELECT 1 FROM main.{outbox} INDEXED BY {outbox_dead} WHERE status = -1) THEN ?2 ELSE 0 END)) r
-WHERE since <= ?1 AND NOT EXISTS (
-    SELECT 1 FROM main.{outbox} b INDEXED BY {outbox_held}
-    WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id AND b.aggregate_id <> ''
-      AND b.next_attempt_at IS NOT NULL AND b.seq < r.seq AND b.status = 0)
+        ORDER BY seq LIMIT ?3)) r
