@@ -37,7 +37,8 @@ pub(super) const INDEXES: [Index; 3] = [
         addition: Addition::TIME_INDEX,
         suffix: "by_time",
         // The predicate is always true. It keeps the planner from using the index for lookups by id.
-        definition: "(created_at, id) WHERE created_at IS NOT NULL",
+        // `IS NOT NULL` would not, because the planner derives it from `id = ANY (NULL)`.
+        definition: "(created_at, id) WHERE created_at >= '-infinity'",
     },
 ];
 
