@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: The lag is only a lower bound"
-          description: Too many messages wait to examine them all. Run `posthaste status --exact`.
+          description: Too many messages wait to examine them all. The runbook shows how to read the true lag.
           runbook_url: docs/runbook.md#the-lag-is-unknown
       - alert: PosthasteBlockedMessages
         expr: max by (job, outbox) (posthaste_messages{state="blocked"}) > 0
