@@ -74,7 +74,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             let work = async |outbox: &Outbox, database| {
                 let operations = operations(outbox, database);
                 let keys = operations.blocking_keys(limit).await?;
-                keys.timed_out.then(|| warn_incomplete(None));
+                keys.timed_out.then(|| warn_incomplete(None, config));
                 note_omitted(keys.items.len(), keys.total, "keys");
                 Ok((keys, operations.explain_outbox().await?))
             };
@@ -88,7 +88,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         }
         let key = key.filter(|_| other_conditions.is_empty());
         let work = async |outbox: &Outbox, database| {
-            explain(&operations(outbox, database), key.as_ref(), &filter, limit).await
+            explain(&operations(outbox, database), key.as_ref(), &filter, limit, config).await
         };
         let (results, checked) =
             filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
@@ -119,6 +119,7 @@ async fn explain(
     key: Option<&Key>,
     filter: &Filter,
     limit: usize,
+    config: &Configuration,
 ) -> Result<Vec<Explanation>, Failure> {
     let mut explanations = Vec::new();
     if let Some(key) = key {
@@ -134,13 +135,13 @@ async fn explain(
         for entry in page.messages.iter().filter(|entry| seen.insert(entry.info.id)) {
             explanations.extend(operations.explain(entry.info.id).await?);
         }
-        filter::report_cost(&page);
+        filter::report_cost(&page, config);
         if !page.timed_out && page.next.is_some() {
             diagnostic("note", "more messages match; raise --limit to explain them");
         }
     }
     if explanations.iter().any(|explanation| explanation.timed_out) {
-        warn_incomplete(operations.missing_index(filter).await);
+        warn_incomplete(operations.missing_index(filter).await, config);
     }
     Ok(explanations)
 }

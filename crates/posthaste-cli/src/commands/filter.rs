@@ -180,29 +180,36 @@ impl Timeout {
 }
 
 /// Reports a search that timed out or was slow.
-pub(super) fn report_cost(page: &SearchPage) {
+pub(super) fn report_cost(page: &SearchPage, config: &Configuration) {
     if page.timed_out {
-        warn_incomplete(page.suggested_index);
+        warn_incomplete(page.suggested_index, config);
     } else {
-        suggest_index(page.suggested_index);
+        suggest_index(page.suggested_index, config);
     }
 }
 
 /// Names the addition that would have avoided a slow scan.
-pub(super) fn suggest_index(index: Option<&str>) {
+pub(super) fn suggest_index(index: Option<&str>, config: &Configuration) {
     if let Some(name) = index {
         diagnostic(
             "hint",
-            &format!("the search had to scan the table; add an index with `posthaste migrate --add {name}`"),
+            &format!("the search had to scan the table; add an index with `{}`", add_command(name, config)),
         );
     }
 }
 
 /// Reports a search that timed out. `index` is the addition that would avoid the scan.
-pub(super) fn warn_incomplete(index: Option<&str>) {
+pub(super) fn warn_incomplete(index: Option<&str>, config: &Configuration) {
     warn("the search reached its time limit before it scanned every message; the result is incomplete");
-    let index = index.map(|name| format!(", or add an index with `posthaste migrate --add {name}`"));
+    let index = index.map(|name| format!(", or add an index with `{}`", add_command(name, config)));
     diagnostic("hint", &format!("raise --timeout or narrow the search{}", index.unwrap_or_default()));
+}
+
+fn add_command(addition: &str, config: &Configuration) -> String {
+    // Among many outboxes, the scope adds the flags when the command is printed.
+    let flags =
+        if config.has_outboxes() || config.outbox.is_some() { String::new() } else { config.flags_for(None) };
+    format!("posthaste migrate --add {addition}{flags}")
 }
 
 /// Reports a ranking that does not cover every group.

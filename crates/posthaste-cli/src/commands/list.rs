@@ -76,7 +76,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
                 let operations = timeout.operations(&database);
                 let groups = operations.dead_letters(&filter, limit).await?;
                 if groups.timed_out {
-                    warn_incomplete(operations.missing_index(&filter).await);
+                    warn_incomplete(operations.missing_index(&filter).await, config);
                 }
                 Ok(groups)
             };
@@ -90,7 +90,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             let mut search = Search::new(filter.clone());
             (search.limit, search.newest_first, search.after) = (limit, newest_first, cursor.cloned());
             let page = timeout.operations(&database).search(&search).await?;
-            filter::report_cost(&page);
+            filter::report_cost(&page, config);
             Ok(Some(page))
         };
         let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);

@@ -88,7 +88,7 @@ pub(super) async fn execute(
     options: &Options,
     config: &Configuration,
 ) -> Result<(), Failure> {
-    let work = async |_: &Outbox, database| prepare(database, repair, options).await;
+    let work = async |_: &Outbox, database| prepare(database, repair, options, config).await;
     let mut jobs = filter::in_each_outbox(outboxes, config, &repair.filter, work).await?;
     let is_many = outboxes.is_many();
     jobs.print_failures("error", config);
@@ -123,7 +123,12 @@ pub(super) async fn execute(
     if total.skipped.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) -> Result<Job<'a>, Failure> {
+async fn prepare<'a>(
+    database: Database,
+    repair: &'a Repair,
+    options: &Options,
+    config: &Configuration,
+) -> Result<Job<'a>, Failure> {
     if let (Action::Purge, Some(older_than), Some(limit)) =
         (repair.action, repair.older_than, repair.total_limit)
         && repair.filter.is_empty()
@@ -137,7 +142,7 @@ async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) 
     // An id that one of many outboxes lacks may be in another.
     plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
     plan.warnings().iter().for_each(|warning| warn(warning));
-    filter::suggest_index(plan.suggested_index());
+    filter::suggest_index(plan.suggested_index(), config);
     Ok(Job {
         report: Report::planned(repair, &plan),
         work: Box::new(plan),

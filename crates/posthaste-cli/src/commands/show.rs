@@ -57,7 +57,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             // This suffices to find a second message.
             search.limit = tables.len() + 1;
             let page = args.timeout.operations(&database).search(&search).await?;
-            filter::report_cost(&page);
+            filter::report_cost(&page, config);
             let mut copies = BTreeMap::<_, Vec<_>>::new();
             page.messages.into_iter().for_each(|entry| copies.entry(entry.info.id).or_default().push(entry));
             let mut messages = Vec::new();

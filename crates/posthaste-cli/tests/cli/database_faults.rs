@@ -104,8 +104,8 @@ impl Db {
     /// Inserts up to a million rows. Each column's expression can use `n`, which counts from 0. The ids are in no order.
     pub(crate) fn generate(&self, rows: usize, columns: &[(&str, &str)]) {
         let id = match self.engine {
-            Engine::Sqlite => "printf('%08x-0000-4000-8000-%012x', n * 7919 % 10007, n)",
-            Engine::Postgres => "md5(n::text)::uuid",
+            Engine::Sqlite => "printf('%08x-0000-7000-8000-%012x', n * 7919 % 10007, n)",
+            Engine::Postgres => "overlay(md5(n::text) PLACING '70008' FROM 13)::uuid",
             Engine::MySql | Engine::MariaDb => "UNHEX(CONCAT('01', LEFT(SHA2(n, 256), 30)))",
         };
         let mut values = BTreeMap::from([
@@ -120,7 +120,7 @@ impl Db {
         self.sql(&format!(
             "INSERT INTO outbox ({}) WITH RECURSIVE d (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM d WHERE i < 999)
              SELECT {} FROM (SELECT a.i * 1000 + b.i AS n FROM d a, d b WHERE a.i * 1000 < {rows}) numbers
-             WHERE n < {rows} ORDER BY n",
+             WHERE n < {rows} ORDER BY numbers.n",
             names.join(", "),
             values.join(", ")
         ));

@@ -82,6 +82,8 @@ fn a_long_scan_names_the_command_that_adds_its_index() {
             .map(|path| ui.send(&format!("GET {path}"), "").contains("migrate --add time-index"))
     };
     assert_eq!(is_advised(), [true; 2]);
+    let stderr = db.run(&words("list --since 10m --table outbox")).stderr;
+    assert_eq!(suggested_fix(&stderr), "posthaste migrate --add time-index --table outbox");
     for command in ["replay --since 10m --dry-run", "list --aggregate order/7", "show --idempotency-key k"] {
         let stderr = db.run(&words(command)).stderr;
         assert!(db.ok(&words(suggested_fix(&stderr))[1..]).starts_with("added "), "{stderr}");
