@@ -38,7 +38,7 @@ pub(crate) fn validate(rows: u64, load: &Load) -> Result<(), Error> {
 
 pub(super) async fn run(trial: &Trial<'_>, rows: u64, is_small_first: bool) -> Result<Run, Error> {
     let store = trial.backend.store()?;
-    for index in ["time-index", Addition::AGGREGATE_INDEX, Addition::IDEMPOTENCY_KEY_INDEX] {
+    for index in [Addition::TIME_INDEX, Addition::AGGREGATE_INDEX, Addition::IDEMPOTENCY_KEY_INDEX] {
         store.apply_addition(index).await?;
     }
     let rows = rows.next_multiple_of(HistoryRows::COUNT);

@@ -11,6 +11,7 @@ use posthaste::{DiagnoseOptions, Finding, Severity};
 use self::findings::{count, finding_json, reconcile, summary, table, totals};
 use self::overview::Report;
 use super::CommandFuture;
+use super::filter::single_outbox_flags;
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
 use crate::durations;
@@ -132,7 +133,12 @@ async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> V
 /// Prints the findings of a single outbox.
 fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result<()> {
     let mut findings: Vec<_> = report.findings().cloned().collect();
-    for fix in findings.iter_mut().filter_map(|finding| finding.fix.as_mut()) {
+    for Finding { check, fix, .. } in &mut findings {
+        let Some(fix) = fix else { continue };
+        // On the default outbox, these would delete messages or build an index.
+        if ["retention", "search_indexes"].contains(check) {
+            *fix = scope::add_flags(fix, &single_outbox_flags(config));
+        }
         *fix = scope::text(fix);
         if fix.contains(" --config ") {
             *fix = batch::with_configured_destination(fix, config);

@@ -206,10 +206,12 @@ pub(super) fn warn_incomplete(index: Option<&str>, config: &Configuration) {
 }
 
 fn add_command(addition: &str, config: &Configuration) -> String {
-    // Among many outboxes, the scope adds the flags when the command is printed.
-    let flags =
-        if config.has_outboxes() || config.outbox.is_some() { String::new() } else { config.flags_for(None) };
-    format!("posthaste migrate --add {addition}{flags}")
+    format!("posthaste migrate --add {addition}{}", single_outbox_flags(config))
+}
+
+/// The flags that select the only outbox. Among many outboxes, the scope adds them when a command is printed.
+pub(super) fn single_outbox_flags(config: &Configuration) -> String {
+    if config.has_outboxes() || config.outbox.is_some() { String::new() } else { config.flags_for(None) }
 }
 
 /// Reports a ranking that does not cover every group.

@@ -17,7 +17,7 @@ use crate::internal::text::human;
 pub const LARGE_TABLE_ROWS: i64 = 50_000;
 
 const SEARCH_INDEXES: [(&str, &str); 3] = [
-    ("time-index", "time"),
+    (Addition::TIME_INDEX, "time"),
     (Addition::AGGREGATE_INDEX, "aggregate"),
     (Addition::IDEMPOTENCY_KEY_INDEX, "idempotency key"),
 ];

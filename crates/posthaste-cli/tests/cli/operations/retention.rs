@@ -126,3 +126,14 @@ fn branches_are_measured_and_cleaned(db: &Db) {
     ok(db, &format!("relay --drain --config {config}"));
     assert_eq!(branches.map(|table| count(db, table)), [0, 0]);
 }
+
+#[test]
+fn the_suggested_cleanup_selects_the_table_that_was_checked() {
+    let db = super::doctor::sqlite();
+    ok(&db, "migrate --table other");
+    for table in ["outbox", "other"] {
+        insert(&db, table, 1, PUBLISHED, 3);
+    }
+    super::doctor::fix(&db, "--table other --retain 1d", "retention", "warning");
+    assert_eq!((count(&db, "outbox"), count(&db, "other")), (100, 0));
+}
