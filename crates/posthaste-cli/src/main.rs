@@ -93,7 +93,13 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
     select::check_flags(reach, &config)?;
     if reach == Reach::OwnTables || !config.has_outboxes() && config.outbox.is_none() {
         let outbox = Outbox { name: target.table.clone(), target };
-        return dispatch(&Outboxes::single(outbox), command, &config).await;
+        let outboxes = Outboxes::single(outbox);
+        let run = Box::pin(dispatch(&outboxes, command, &config));
+        if config.sources.is_on_command_line("table") {
+            // A suggested command would otherwise work on the default outbox.
+            return scope::enter(Scope::selected(config.flags_for(None)), run).await.0;
+        }
+        return run.await;
     }
     let outboxes = Outboxes::new(target, &config)?;
     let Some(mut outbox) = select::one(&outboxes, reach, &config).await? else {

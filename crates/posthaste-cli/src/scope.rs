@@ -1,4 +1,4 @@
-//! The outbox that the current task works on, when there are many. Messages from the stores suggest commands without
+//! The outbox that the current task works on, if it is not the default. Messages from the stores suggest commands without
 //! knowing how the outbox was selected, so the flags that select it are added when they are printed.
 
 use std::cell::RefCell;

@@ -137,3 +137,12 @@ fn the_suggested_cleanup_selects_the_table_that_was_checked() {
     super::doctor::fix(&db, "--table other --retain 1d", "retention", "warning");
     assert_eq!((count(&db, "outbox"), count(&db, "other")), (100, 0));
 }
+
+#[test]
+fn other_advice_selects_that_table_too() {
+    let db = super::doctor::sqlite();
+    ok(&db, "migrate --table other");
+    insert(&db, "other", 1, DEAD, 3);
+    assert!(ok(&db, "status --table other").contains("posthaste list --state dead --table other"));
+    assert!(doctor(&db, "--table other").expect("dead_letters", "warning").contains(" --table other`"));
+}
