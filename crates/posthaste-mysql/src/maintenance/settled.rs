@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mysql_async::Row;
 use posthaste::Error;
-use posthaste::internal::sweep::{Deleted, Page, Position, SAMPLE_ROWS, SettledRows, position_at};
+use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, Position, SettledRows, position_at};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, first, get, get_uuid};
@@ -65,7 +65,7 @@ impl SettledRows for Settled {
         let values = [
             ("status", int(self.status)),
             ("now", uuid(Uuid::from_u128(position_at(now)))),
-            ("limit", limit(SAMPLE_ROWS)),
+            ("limit", limit(NEWEST_ROWS)),
         ];
         let sql = self.sql.newest_settled.bind(&values);
         let last = self.query(&sql, |rows| rows.first().map(|row| get_uuid(row, "id")).transpose()).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::Error;
-use posthaste::internal::sweep::{Deleted, Page, Position, SAMPLE_ROWS, SettledRows, position_at};
+use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, Position, SettledRows, position_at};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -53,7 +53,7 @@ impl SettledRows for ProcessedRows {
     }
 
     async fn recent(&self, retention: Duration) -> Result<Range<Position>, Error> {
-        let params: Params<'_> = &[(&micros(retention), Type::INT8), (&limit(SAMPLE_ROWS), Type::INT8)];
+        let params: Params<'_> = &[(&micros(retention), Type::INT8), (&limit(NEWEST_ROWS), Type::INT8)];
         let row = self.table.query_one(Purpose::Other, SEARCHING, &self.sql.recent_ids, params).await?;
         Ok(position_at(row.get("start"))..last(&row))
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::Error;
-use posthaste::internal::sweep::{Deleted, Page, Position, SAMPLE_ROWS, SettledRows};
+use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, Position, SettledRows};
 use posthaste::internal::value::limit;
 
 use crate::connection::Purpose;
@@ -77,7 +77,7 @@ impl SettledRows for Settled {
     }
 
     async fn recent(&self, _retention: Duration) -> Result<Range<Position>, Error> {
-        let last = self.read(|sql, tx| tx.first(&sql.newest, [limit(SAMPLE_ROWS)], |row| row.get(0))).await?;
+        let last = self.read(|sql, tx| tx.first(&sql.newest, [limit(NEWEST_ROWS)], |row| row.get(0))).await?;
         Ok(0..last.map_or(0, to_position))
     }
 

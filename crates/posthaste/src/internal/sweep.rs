@@ -15,7 +15,9 @@ const PAGES_PER_STEP: usize = 10;
 /// The places at which recent rows are sampled before they are skipped.
 const SAMPLES: u128 = 32;
 /// The rows of one sample.
-pub const SAMPLE_ROWS: usize = 100;
+const SAMPLE_ROWS: usize = 100;
+/// The newest rows are never skipped. They fit into one page, with the rows that arrive meanwhile.
+pub const NEWEST_ROWS: usize = 4_000;
 
 /// A row's primary key as a number. Zero precedes the first row.
 pub type Position = u128;
@@ -72,7 +74,7 @@ pub trait SettledRows: Send + Sync {
     /// Examines up to `max_rows` rows after a position, and locks none. Rows of other kinds may be among them.
     async fn scan(&self, after: Position, retention: Duration, max_rows: usize) -> Result<Page, Error>;
 
-    /// The positions at which a recent row implies that the following ones are recent too. The range ends [`SAMPLE_ROWS`]
+    /// The positions at which a recent row implies that the following ones are recent too. The range ends [`NEWEST_ROWS`]
     /// rows before the newest of them.
     async fn recent(&self, retention: Duration) -> Result<Range<Position>, Error>;
 
@@ -146,7 +148,7 @@ impl Sweeper {
         Ok(pass.has_more)
     }
 
-    /// The time since the oldest row was settled. On a large table, it examines the first rows and samples of the others.
+    /// The time since the oldest row was settled. On a large table, it examines both ends and samples of the rest.
     pub(crate) async fn oldest(&self) -> Result<Option<Duration>, Error> {
         let mut page = Page::default();
         for _ in 0..PAGES_PER_STEP {
@@ -163,7 +165,7 @@ impl Sweeper {
         for position in samples(page.last, end.max(page.last)) {
             oldest = oldest.max(self.rows.scan(position, Duration::MAX, SAMPLE_ROWS).await?.oldest);
         }
-        Ok(oldest)
+        Ok(oldest.max(self.rows.scan(end, Duration::MAX, PAGE_ROWS).await?.oldest))
     }
 
     /// Advances a pass by a bounded number of rows. Returns how many it deleted, which is at most `limit`.

@@ -54,7 +54,7 @@ impl SettledRows for Arc<Table> {
     }
 
     async fn recent(&self, _: Duration) -> Result<Range<Position>, Error> {
-        let end = self.rows.lock().unwrap().range(PERIOD).nth_back(SAMPLE_ROWS).map_or(0, |(at, _)| *at);
+        let end = self.rows.lock().unwrap().range(PERIOD).nth_back(NEWEST_ROWS).map_or(0, |(at, _)| *at);
         Ok(PERIOD.start..end)
     }
 
@@ -116,7 +116,7 @@ async fn old_and_random_ids_are_never_skipped() {
 
 #[tokio::test]
 async fn history_that_was_imported_with_new_ids_is_found() {
-    for (offset, count) in [(20_000, 2_000), (40_000, 1), (40_000, 300)] {
+    for (offset, count) in [(20_000, 2_000), (40_000, 1), (37_000, 20), (35_900, 300)] {
         let table =
             Table::with(&[(PERIOD.start, 40_000, Row::Recent), (PERIOD.start + offset, count, Row::Expired)]);
         assert_eq!(clean(&table).await.rows as u128, count);
