@@ -15,7 +15,7 @@ pub struct RelayReport {
     pub destinations: Vec<DestinationReport>,
     /// Messages whose row the database refuses to update, oldest first, at most [`Self::MAX_LISTED`].
     pub unsettled: Vec<UnsettledMessage>,
-    /// When its cleanup deletes processed messages, which is [`Duration::MAX`] for never. `None` if it does not say.
+    /// How long it keeps processed messages, from zero to [`Duration::MAX`]. `None` if it does not say.
     pub(crate) retention: Option<Duration>,
 }
 

@@ -6,7 +6,7 @@ mod overview;
 
 use std::time::Duration;
 
-use posthaste::{DiagnoseOptions, Finding, Severity};
+use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
 
 use self::findings::{count, finding_json, reconcile, summary, table, totals};
 use self::overview::Report;
@@ -95,8 +95,7 @@ async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Co
     let target = &outbox.target;
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
-    options.retention =
-        args.settings.explicit_retain().map(|it| it.cleanup_period().unwrap_or(Duration::MAX));
+    options.retention = args.settings.explicit_retain().map(Retain::posthaste_period);
     match target.open_unchecked() {
         Ok(database) => {
             let mut findings = database.diagnostics.diagnose(&options).await;

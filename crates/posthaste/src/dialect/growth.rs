@@ -92,8 +92,17 @@ async fn reported_retention(admin: &dyn Admin) -> Option<Duration> {
 
 fn retention(oldest: Option<Duration>, known: Option<Duration>) -> Finding {
     let check = "retention";
-    if known == Some(Duration::MAX) {
-        return Finding::ok(check, "relays do not delete published messages by age");
+    match (known, oldest) {
+        (Some(Duration::MAX), _) => return Finding::ok(check, "relays keep published messages forever"),
+        (Some(Duration::ZERO), None) => {
+            return Finding::ok(check, "relays delete each message when it is published");
+        }
+        (Some(Duration::ZERO), Some(_)) => {
+            let message = "messages that were published before `retain` was set to delete never expire";
+            let fix = format!("if you will not replay them, run {}", cleanup_command(Duration::from_secs(1)));
+            return Finding::warning(check, message, fix);
+        }
+        _ => {}
     }
     let period = known.unwrap_or(DEFAULT_RETENTION);
     let name = if known.is_some() { "the retention" } else { "the default retention" };
@@ -105,24 +114,21 @@ fn retention(oldest: Option<Duration>, known: Option<Duration>) -> Finding {
     let message =
         format!("retention is behind: a message was published {} ago, but {name} is {limit}", human(age));
     let fix = match known {
-        Some(period) => format!(
-            "check that a relay runs and logs no failed upkeep; to catch up, run \
-             `posthaste cleanup --once --retention {} --limit 100000000`",
-            as_argument(period)
-        ),
+        Some(period) => format!("check that a relay runs and logs no failed upkeep; to catch up, run {}", cleanup_command(period)),
         // A command that assumes the default could delete what the relays are set to keep.
-        None => "give `doctor` the relay's --retain; a relay with --drain deletes only if it has that option"
+        None => "start a relay, or add --retain to one that runs with --drain or --once; if your retention is longer, give \
+                 `doctor` the same --retain"
             .to_owned(),
     };
     Finding::warning(check, message, fix)
 }
 
-/// A duration for a command line. It is never shorter than the given one.
-fn as_argument(period: Duration) -> String {
+/// The command that deletes all expired messages. Its retention is never shorter than the given one.
+fn cleanup_command(period: Duration) -> String {
     let seconds = period.as_millis().div_ceil(1_000);
     let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')].into_iter();
     let (length, unit) = units.find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, 's'));
-    format!("{}{unit}", seconds / length)
+    format!("`posthaste cleanup --once --retention {}{unit} --limit 100000000`", seconds / length)
 }
 
 fn search_indexes(additions: &[Addition]) -> impl Iterator<Item = Finding> {

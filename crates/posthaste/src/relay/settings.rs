@@ -29,9 +29,18 @@ pub enum Retain {
 }
 
 impl Retain {
-    /// The time after which a cleanup deletes processed records, if it does.
+    /// How long processed records stay, from zero to [`Duration::MAX`].
     #[doc(hidden)]
-    pub fn cleanup_period(self) -> Option<Duration> {
+    pub fn posthaste_period(self) -> Duration {
+        match self {
+            Self::For(period) => period,
+            Self::Forever => Duration::MAX,
+            Self::DeleteOnSettle => Duration::ZERO,
+        }
+    }
+
+    /// The time after which a cleanup deletes processed records, if it does.
+    pub(super) fn cleanup_period(self) -> Option<Duration> {
         match self {
             Self::For(period) => Some(period),
             Self::Forever | Self::DeleteOnSettle => None,

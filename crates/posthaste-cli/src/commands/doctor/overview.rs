@@ -15,6 +15,8 @@ use crate::output::{Output, name_list, outbox_count};
 
 /// A longer list of names is abbreviated where possible.
 const MAX_LISTED: usize = 5;
+/// With more outboxes, only the JSON has their sizes.
+const MAX_SIZES: usize = 10;
 
 pub(super) struct Report {
     /// The findings of each outbox, with the unhealthy ones first.
@@ -106,8 +108,11 @@ impl Report {
             let general = |text: &str| without_names(text, name, &self.tables[name]);
             for finding in findings {
                 let texts = (general(&finding.message), finding.fix.as_deref().map(general));
+                let is_size = finding.check == "size" && finding.severity == Severity::Ok;
+                let is_listed = is_size && self.outboxes.len() <= MAX_SIZES;
+                let has_text = finding.severity != Severity::Ok || is_listed;
                 let key =
-                    (finding.severity, finding.check, (finding.severity != Severity::Ok).then_some(texts));
+                    (finding.severity, finding.check, has_text.then_some(texts), is_listed.then_some(name));
                 let index = *indexes.entry(key).or_insert(groups.len());
                 match groups.get_mut(index) {
                     Some((_, names, _)) if names.last() == Some(&name.as_str()) => {}
@@ -126,6 +131,8 @@ impl Report {
             let has_message = finding.severity != Severity::Ok || names.len() == 1;
             merged.message = if has_message {
                 format!("{subject}: {}", advice(&finding.message, &names, config))
+            } else if finding.check == "size" {
+                format!("{subject} (--json has the size of each)")
             } else {
                 subject
             };

@@ -87,6 +87,7 @@ fn doctor_compares_the_oldest_message_with_the_retention_of_the_relays(db: &Db) 
         "it deletes nothing on an assumption"
     );
     assert_eq!(report.find("search_indexes", "info"), None);
+    assert!(doctor(db, "--retain delete").expect("retention", "warning").contains("never expire"));
     doctor(db, "--retain forever").expect("retention", "ok");
 
     let _relay = db.start(&words("relay --to null --quiet --retain 90d"));
@@ -145,4 +146,13 @@ fn other_advice_selects_that_table_too() {
     insert(&db, "other", 1, DEAD, 3);
     assert!(ok(&db, "status --table other").contains("posthaste list --state dead --table other"));
     assert!(doctor(&db, "--table other").expect("dead_letters", "warning").contains(" --table other`"));
+}
+
+#[test]
+fn each_of_a_few_outboxes_has_its_size() {
+    let db = super::doctor::sqlite();
+    ok(&db, "migrate --table other");
+    insert(&db, "other", 1, PUBLISHED, 3);
+    let report = ok(&db, "doctor --outboxes o*");
+    assert!(report.contains("other: 100 rows") && report.contains("outbox: 0 rows"), "{report}");
 }

@@ -246,7 +246,7 @@ impl Shared {
         let advance = |outage: &mut Outage| {
             (outage.duration, outage.retry_in) = (outage.duration + age, outage.retry_in.saturating_sub(age));
         };
-        report.retention = Some(self.config.settings.retain.cleanup_period().unwrap_or(Duration::MAX));
+        report.retention = Some(self.config.settings.retain.posthaste_period());
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
             destination.name.clone_from(&self.config.destinations[dest].name);
