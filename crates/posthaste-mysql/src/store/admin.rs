@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
@@ -16,7 +17,7 @@ use crate::maintenance::cleanup::{self, Cleanup};
 use crate::maintenance::partitions;
 use crate::ops::diagnostics::Diagnostics;
 use crate::ops::repair::Change;
-use crate::ops::{dead_letters, destinations, inspect, search, stats};
+use crate::ops::{dead_letters, destinations, follow, inspect, search, stats};
 use crate::schema::{additions, relay_health};
 use crate::store::handle::MySqlStore;
 use crate::store::jobs::Jobs;
@@ -111,6 +112,10 @@ impl Admin for MySqlStore {
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
         search::scan(&self.0.table, &self.0.order, request).await
+    }
+
+    async fn posthaste_follow(&self, existing: Existing) -> Result<Started, Error> {
+        follow::start(self.0.table.clone(), self.0.order.clone(), existing).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {

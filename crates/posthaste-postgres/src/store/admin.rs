@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use posthaste::dialect::checks;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
@@ -16,7 +17,7 @@ use super::handle::PostgresStore;
 use super::jobs::Jobs;
 use crate::maintenance::partitions::PartitionPlan;
 use crate::ops::diagnostics::Diagnostics;
-use crate::ops::{dead_letters, destinations, inspect, repair, search, stats};
+use crate::ops::{dead_letters, destinations, follow, inspect, repair, search, stats};
 use crate::schema::{additions, scripts};
 
 #[async_trait]
@@ -112,6 +113,10 @@ impl Admin for PostgresStore {
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
         search::scan(self.table().await?, request).await
+    }
+
+    async fn posthaste_follow(&self, existing: Existing) -> Result<Started, Error> {
+        follow::start(self.jobs().await?.table.clone(), existing).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {

@@ -5,6 +5,7 @@
 pub(crate) mod dead_letters;
 pub(crate) mod destinations;
 pub(crate) mod diagnostics;
+pub(crate) mod follow;
 pub(crate) mod inspect;
 pub(crate) mod repair;
 pub(crate) mod search;

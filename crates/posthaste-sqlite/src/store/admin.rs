@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::ops::Overdue;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -11,6 +12,7 @@ use posthaste::{
     StoredReport,
 };
 
+use super::follow;
 use super::handle::SqliteStore;
 use crate::ops::{destinations, diagnostics, repair, search};
 use crate::schema::{self, additions};
@@ -90,6 +92,10 @@ impl Admin for SqliteStore {
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
         let request = request.clone();
         self.run(move |jobs, session| search::scan(&jobs.table, &jobs.inspector, session, &request)).await
+    }
+
+    async fn posthaste_follow(&self, existing: Existing) -> Result<Started, Error> {
+        follow::start(self.clone(), existing).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {

@@ -3,6 +3,7 @@
 mod admin;
 mod discovery;
 mod fan_out;
+mod follow;
 mod handle;
 mod jobs;
 mod relay;

@@ -2,8 +2,12 @@
 
 mod action;
 mod entry;
+#[doc(hidden)]
+pub mod follow;
 mod message;
 mod overdue;
+#[doc(hidden)]
+pub mod positions;
 mod scan;
 
 use std::time::Duration;
@@ -12,6 +16,7 @@ use async_trait::async_trait;
 
 pub use self::action::Action;
 pub use self::entry::{CANCELLED, Entry};
+use self::follow::{Existing, Started};
 pub use self::message::{MessageDetails, MessageInfo, State};
 pub use self::overdue::Overdue;
 pub use self::scan::{Enqueued, ScanPage, ScanRequest, Source, Target};
@@ -142,6 +147,12 @@ pub trait Admin: Send + Sync + 'static {
     #[doc(hidden)]
     async fn posthaste_overdue(&self, rows: u32, _has_blocked: bool) -> Result<Overdue, Error> {
         Ok(Overdue { age: self.oldest_overdue_age(rows).await?, examined: 0, is_partial: true })
+    }
+
+    /// Starts to follow the rows that commit in this table, for `posthaste tail`.
+    #[doc(hidden)]
+    async fn posthaste_follow(&self, _existing: Existing) -> Result<Started, Error> {
+        Err(unsupported("watching messages"))
     }
 
     /// About how many messages open transactions have enqueued, if they are so many that they slow the relays' reads down.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::addition::Addition;
-use crate::admin::{Admin, Expiry, MessageDetails, PurgeReport, Stats};
+use crate::admin::{Admin, Entry, Expiry, MessageDetails, PurgeReport, ScanRequest, Source, Stats};
 use crate::branching::{Branch, Transfer};
 use crate::error::Error;
 use crate::id::MessageId;
@@ -77,6 +77,19 @@ impl Table {
         Ok(message)
     }
 
+    /// Returns those of up to 1,000 messages that are in this table.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn entries(&self, ids: Vec<MessageId>) -> Result<Vec<Entry>, Error> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request = ScanRequest { rows: ids.len(), source: Source::Ids(ids), ..ScanRequest::default() };
+        let page = self.named(self.admin.scan_messages(&request).await)?;
+        Ok(page.rows.into_iter().map(|(_, entry)| entry).collect())
+    }
+
     /// Calls [`Admin::purge_expired`]. It only warns if an unused branch cannot be cleaned.
     pub(crate) async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
         match self.named(self.admin.purge_expired(expiry).await) {
@@ -89,7 +102,10 @@ impl Table {
     }
 
     /// Names a branch in the error of a call.
-    pub(crate) fn named<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+    ///
+    /// # Errors
+    /// The error of that call.
+    pub fn named<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         match &self.branch {
             Some(branch) => result.map_err(|error| branch.explain(&error)),
             None => result,

@@ -17,4 +17,5 @@ pub mod traceparent;
 pub mod truncate;
 pub mod value;
 
+pub use crate::admin::{follow, positions};
 pub use crate::recovery::refused_outcome;
