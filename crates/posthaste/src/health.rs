@@ -16,7 +16,8 @@ pub struct RelayReport {
     /// Messages whose row the database refuses to update, oldest first, at most [`Self::MAX_LISTED`].
     pub unsettled: Vec<UnsettledMessage>,
     /// How long it keeps processed messages, from zero to [`Duration::MAX`]. `None` if it does not say.
-    pub(crate) retention: Option<Duration>,
+    #[doc(hidden)]
+    pub retention: Option<Duration>,
 }
 
 /// One destination, as one relay sees it.
@@ -45,6 +46,9 @@ pub struct DestinationReport {
     pub failed: u64,
     /// Messages dead-lettered since the relay started.
     pub dead: u64,
+    /// Whether it is `stdout` or `null`, where no receiver gets the messages. `None` if the relay does not say.
+    #[doc(hidden)]
+    pub is_sink: Option<bool>,
 }
 
 /// A failing part of a destination.

@@ -131,6 +131,7 @@ impl Encoder {
             "published": destination.published,
             "failed": destination.failed,
             "dead": destination.dead,
+            "sink": destination.is_sink,
         })
     }
 
@@ -190,6 +191,7 @@ fn read_destination(json: &Value) -> Option<DestinationReport> {
         published: number("published"),
         failed: number("failed"),
         dead: number("dead"),
+        is_sink: json["sink"].as_bool(),
     })
 }
 

@@ -96,7 +96,9 @@ impl Filter {
         ids.iter().map(ToString::to_string).chain(options).collect()
     }
 
-    pub(super) fn check(&self) -> Result<(), Error> {
+    /// Rejects conditions that are contradictory or cannot be stored.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), Error> {
         if self.since.zip(self.until).is_some_and(|(since, until)| since > until) {
             return Err(Error::invalid_input("the time range is reversed: `since` is later than `until`"));
         }
@@ -120,7 +122,8 @@ impl Filter {
     }
 
     /// Tests every condition except the ids.
-    pub(super) fn matcher(&self) -> impl Fn(&Entry) -> bool {
+    #[doc(hidden)]
+    pub fn matcher(&self) -> impl Fn(&Entry) -> bool {
         let error = self.error.as_ref().map(|text| Glob::new(format!("*{}*", text.to_lowercase())));
         let key_as_id = self.key_as_id();
         move |entry| {

@@ -250,6 +250,8 @@ impl Shared {
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
             destination.name.clone_from(&self.config.destinations[dest].name);
+            let address = self.publishers[dest].posthaste_address();
+            destination.is_sink = Some(matches!(address.as_deref(), Some("stdout:" | "null:")));
             destination.in_flight = health.status.destinations.get(dest).map_or(0, |status| status.in_flight);
             let counters = &self.counters.by_dest[dest];
             destination.published = counters.published.get();
