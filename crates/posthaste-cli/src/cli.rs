@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::commands::{
     adopt, bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions,
-    pause, purge, relay, repair, show, status, ui,
+    pause, purge, relay, repair, show, status, tail, ui,
 };
 use crate::config::{Configuration, Sources};
 use crate::database::{Credentials, ListenArgs, Pools, Settings, Target};
@@ -32,7 +32,8 @@ Examples:
   export POSTHASTE_DATABASE_URL=sqlite:outbox.db
   posthaste migrate                                    create the tables (and the SQLite file)
   posthaste enqueue --event-type order.created --payload '{\"id\":7}' --content-type application/json
-  posthaste relay --to stdout --drain                  publish the backlog as JSON lines, then exit
+  posthaste relay --to http://localhost:8080/events    publish messages to a webhook
+  posthaste tail --payload                             watch new messages without taking them
   posthaste status                                     count ready, waiting and dead messages
   posthaste redrive --all                              requeue all dead letters
   posthaste status --outboxes 'tenant_*.outbox'        show one outbox per schema, unhealthy ones first
@@ -117,7 +118,7 @@ impl Command {
             Self::Adopt(_) | Self::Enqueue(_) => Reach::One,
             Self::Config(_) => Reach::Configuration,
             Self::Migrate(_) | Self::Relay(_) | Self::Status(_) | Self::Ui(_) | Self::Doctor(_) => Reach::Set,
-            Self::List(_) | Self::Show(_) | Self::Explain(_) => Reach::Reads,
+            Self::List(_) | Self::Tail(_) | Self::Show(_) | Self::Explain(_) => Reach::Reads,
             Self::Pause(args) | Self::Resume(args) => args.outboxes.reach(),
             Self::Cancel(args) | Self::Retry(args) | Self::Replay(args) | Self::Redrive(args) => {
                 args.options.outboxes.reach()
@@ -188,6 +189,8 @@ pub(crate) enum Command {
     Resume(pause::Args),
     /// Search for messages, or group dead letters by error
     List(list::Args),
+    /// Print messages as they commit, without taking them
+    Tail(tail::Args),
     /// Show one message with its headers and payload
     Show(show::Args),
     /// Explain why a message or a key is stuck, and how to resolve it

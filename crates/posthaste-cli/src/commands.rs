@@ -21,6 +21,7 @@ pub(crate) mod relay;
 pub(crate) mod repair;
 pub(crate) mod show;
 pub(crate) mod status;
+pub(crate) mod tail;
 pub(crate) mod ui;
 
 /// A running command.

@@ -142,6 +142,7 @@ async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration)
         Command::Pause(args) => commands::pause::run(outboxes, args, true, config).await,
         Command::Resume(args) => commands::pause::run(outboxes, args, false, config).await,
         Command::List(args) => commands::list::run(outboxes, args, config).await,
+        Command::Tail(args) => commands::tail::run(outboxes, args, config).await,
         Command::Show(args) => commands::show::run(outboxes, args, config).await,
         Command::Explain(args) => commands::explain::run(outboxes, args, config).await,
         Command::Cancel(args) => repair(Action::Cancel, args).await,

@@ -60,6 +60,7 @@ mod shared_table;
 mod sql;
 mod streams;
 mod support;
+mod tail;
 mod through_branches;
 mod traces;
 mod ui;

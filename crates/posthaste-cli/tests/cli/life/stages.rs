@@ -70,7 +70,16 @@ pub(super) fn deliver(team: &mut Team) {
     for relay in &mut relays {
         relay.wait_for_log("relay started");
     }
+    let mut tail = team.start("viewer", "tail --json --payload --event-type *.0");
+    tail.wait_for_log("watching");
     team.commit("steady", "ready");
+    let mut watched: Vec<_> = team.outboxes().iter().flat_map(|_| json_lines(&tail.line())).collect();
+    watched.sort_by_key(|line| line["payload"].to_string());
+    for (line, outbox) in watched.iter().zip(team.outboxes()) {
+        assert_eq!(line["payload"], format!("{outbox} steady.0"));
+    }
+    stop(tail);
+
     team.commit("later", "waiting");
     team.ledger.deliver(team.route, None);
     await_published(team, team.ledger.count("processed"));
