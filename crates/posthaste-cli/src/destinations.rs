@@ -51,6 +51,11 @@ pub(crate) fn is_stdout(kind: &Kind) -> bool {
     kind.name == stdout::KIND.name
 }
 
+/// Whether no receiver gets what is published to it.
+pub(crate) fn is_sink(kind: &Kind) -> bool {
+    is_stdout(kind) || kind.name == null::KIND.name
+}
+
 /// The error for a URL whose kind of destination was left out of this build.
 pub(crate) fn missing_feature(url: &str) -> Option<Failure> {
     let is_built = |scheme: &str| kinds().any(|kind| kind.schemes.contains(&scheme));

@@ -2,8 +2,11 @@
 
 mod args;
 mod destination;
+mod drain;
 mod endpoints;
+mod sharing;
 mod source;
+mod tally;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +17,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::args::{Args, RelayArgs};
 pub(crate) use self::destination::Plan;
+use self::drain::Drain;
 use self::source::Configured;
 use super::CommandFuture;
 use crate::config::Configuration;
@@ -32,15 +36,17 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let settings = &args.settings;
         settings.logs.start();
         let result = async {
+            let drain = args.drain()?;
+            let outboxes = outboxes.with(settings.database_settings());
             let mut plan = Plan::new(settings, config)?;
             // Before signals are handled, so that Ctrl-C ends the prompt.
+            let may_ask = !args.yes && is_interactive();
+            let has_asked = may_ask && sharing::confirm(&outboxes, &plan, config).await?;
             if !config.has_destination() {
-                confirm_stdout()?;
+                confirm_stdout(may_ask && !has_asked)?;
             }
             plan.traces = Traces::start();
-            let result =
-                publish(outboxes.with(settings.database_settings()), &plan, args.options(), settings, config)
-                    .await;
+            let result = publish(outboxes, &plan, args.options(), drain.as_ref(), settings, config).await;
             plan.traces.finish().await;
             result
         };
@@ -52,6 +58,7 @@ async fn publish(
     mut outboxes: Outboxes,
     plan: &Plan,
     options: Options,
+    drain: Option<&Drain>,
     settings: &RelayArgs,
     config: &Configuration,
 ) -> Result<(), Failure> {
@@ -68,7 +75,7 @@ async fn publish(
     if options.fail_fast {
         served.check().await?;
     }
-    let source = Configured::new(&outboxes, waiting, &served, settings, config);
+    let source = Configured::new(&outboxes, waiting, &served, settings, config, drain);
     let (stop, stop_requests) = watch::channel(Stop::No);
     let control = async {
         let _reporting = (listener.map(|it| endpoints::serve(it, &monitor)), service::ready(monitor.clone()));
@@ -103,7 +110,16 @@ async fn publish(
     }
     remaining.iter().for_each(|line| logs.status(line));
     destination::check_stdout()?;
-    failure.map_or(Ok(()), Err)
+
+    let verdict = match drain {
+        None => Ok(()),
+        Some(drain) if *stop.borrow() != Stop::No => drain.interrupted(),
+        Some(drain) => tokio::select! {
+            verdict = drain.report(&summary, outboxes.is_many(), logs) => verdict,
+            () = requests.next() => drain.interrupted(),
+        },
+    };
+    failure.map_or(verdict, Err)
 }
 
 fn summary_line(summary: &Summary, elapsed: Duration) -> String {
@@ -121,11 +137,12 @@ fn summary_line(summary: &Summary, elapsed: Duration) -> String {
     format!("{} in {}", parts.join(", "), human(elapsed))
 }
 
-/// Guards against consuming an outbox by accident: asks on an interactive terminal, and logs a warning anywhere else.
-fn confirm_stdout() -> Result<(), Failure> {
+/// Guards against consuming an outbox by accident: asks if it may, and logs a warning otherwise.
+fn confirm_stdout(may_ask: bool) -> Result<(), Failure> {
     let warning = "no destination is set: messages will be written to stdout and marked as published";
-    let hint = "set a destination with --to, or confirm this one with --to stdout";
-    if !is_interactive() {
+    let hint =
+        "set a destination with --to, or confirm this one with --to stdout; `posthaste tail` only watches";
+    if !may_ask {
         tracing::warn!("{warning}; {hint}");
     } else if !ask(&format!("warning: {warning}\nContinue?")) {
         return Err(Failure::failed("cancelled; no message was published").hint(hint));

@@ -87,9 +87,9 @@ mod tests {
     use crate::cli::Cli;
 
     /// Options that control one invocation and have no key.
-    const INVOCATION_OPTIONS: [&str; 11] = [
+    const INVOCATION_OPTIONS: [&str; 13] = [
         "once", "drain", "for_time", "verbose", "quiet", "help", "version", "config", "set", "route",
-        "outbox",
+        "outbox", "strict", "yes",
     ];
 
     #[test]

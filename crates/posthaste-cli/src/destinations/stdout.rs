@@ -1,4 +1,4 @@
-//! Standard output, for inspection and export. The reader acknowledges nothing.
+//! Standard output, for export. The reader acknowledges nothing.
 
 mod publisher;
 

@@ -54,9 +54,9 @@ pub(crate) use self::directory::Directory;
 #[doc(hidden)]
 pub use self::directory::Identity;
 pub(crate) use self::mover::{is_mover, is_mover_into, mover_id};
-pub(crate) use self::names::{AddressHash, COPIER, MARKER_PREFIX, marker};
+pub(crate) use self::names::{AddressHash, MARKER_PREFIX, marker};
 #[doc(hidden)]
-pub use self::names::{branch_table, is_branch_table, marked};
+pub use self::names::{COPIER, branch_table, is_branch_table, marked};
 #[doc(hidden)]
 pub use self::table::Table;
 pub(crate) use self::table::has_relay;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::outbox::name::fnv1a;
 
 /// The destination under which relays move messages into branches. No user can choose this name.
-pub(crate) const COPIER: &str = "(fan-out)";
+pub const COPIER: &str = "(fan-out)";
 pub(crate) const MARKER_PREFIX: &str = "branch:";
 
 pub(super) const TABLE_SUFFIX: &str = "__branch";

@@ -14,6 +14,7 @@ use super::ranking::{self, BlockingKey, ErrorGroup, Ranking};
 use super::repair::Repair;
 use super::scanner::{Limits, Reader};
 use super::search::{self, Search, SearchPage};
+use crate::admin::Entry;
 use crate::fan_out::{Branches, Table, Tables};
 use crate::{Admin, Error, Key, MessageId, Route};
 
@@ -160,6 +161,27 @@ impl Operations {
     /// Creates a counter for estimating the enqueue rate.
     pub fn enqueue_counter(&self) -> EnqueueCounter {
         EnqueueCounter { admin: self.admin.clone(), mark: None }
+    }
+
+    /// Whether there are routes, and none of them matches a message that is still in the outbox's own table.
+    #[doc(hidden)]
+    pub async fn lacks_route(&self, entry: &Entry) -> Result<bool, Error> {
+        if self.routes.is_empty() || entry.destination.is_some() {
+            return Ok(false);
+        }
+        let info = &entry.info;
+        let candidates: Vec<_> = self
+            .routes
+            .iter()
+            .filter(|route| route.matches_types(&info.event_type, &info.aggregate_type))
+            .collect();
+        if candidates.is_empty() || candidates.iter().any(|route| !route.has_headers()) {
+            return Ok(candidates.is_empty());
+        }
+
+        let message = self.admin.show(info.id).await?;
+        Ok(message
+            .is_some_and(|message| !candidates.iter().any(|route| route.matches_headers(&message.headers))))
     }
 
     async fn context(&self) -> Result<Context<'_>, Error> {

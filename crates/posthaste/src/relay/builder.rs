@@ -396,6 +396,16 @@ impl RelayBuilder {
         self
     }
 
+    /// Sets a callback for each dead letter, for a program whose observer belongs to its metrics.
+    #[doc(hidden)]
+    pub fn posthaste_on_dead_letter(
+        mut self,
+        callback: impl Fn(&Record, &PublishError) + Send + Sync + 'static,
+    ) -> Self {
+        self.hooks.on_dead_letter = Some(Box::new(callback));
+        self
+    }
+
     /// Overrides the publisher's classification of failures, including timeouts and panics.
     pub fn classify(
         mut self,

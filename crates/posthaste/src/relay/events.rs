@@ -177,12 +177,16 @@ pub(super) type Classifier = Box<dyn Fn(&Record, &PublishError) -> FailureClass 
 pub(crate) struct Hooks {
     pub(super) observer: Option<Box<dyn Observer>>,
     pub(super) on_error: Option<ErrorCallback>,
+    pub(super) on_dead_letter: Option<ErrorCallback>,
     pub(super) classify: Option<Classifier>,
     pub(super) sampling: Option<Sampling>,
 }
 
 impl Hooks {
     pub(super) fn emit(&self, event: &Event<'_>) {
+        if let (Some(callback), Event::Died { record, error, .. }) = (&self.on_dead_letter, event) {
+            callback(record, error);
+        }
         self.observe(|observer| observer.event(event));
     }
 

@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use posthaste::{DeadPolicy, RelayBuilder, Retain, RetryPolicy};
 use posthaste_runtime::internal::{Options, Until, default_idle_poll};
 
+use super::drain::Drain;
 use super::endpoints::HttpArgs;
 use crate::config::{Backoff, DestinationArgs, Sources};
 use crate::database::{ListenArgs, Settings};
@@ -21,11 +22,21 @@ pub(crate) struct Args {
     #[command(flatten)]
     until: ExitArgs,
 
+    /// With --drain, exit with 1 if a message is dead-lettered during the drain, has no route, waits for a retry or is
+    /// blocked by a dead letter
+    #[arg(long, help_heading = EXIT)]
+    strict: bool,
+
+    /// Do not ask for confirmation before publishing to stdout or null. Without a terminal, the command never asks
+    #[arg(long, short, help_heading = STARTUP)]
+    pub(super) yes: bool,
+
     #[command(flatten)]
     pub(crate) settings: RelayArgs,
 }
 
 const DESTINATIONS: &str = "Destinations and routes (see docs/relay.md)";
+const EXIT: &str = "When to exit [default: on SIGTERM or Ctrl-C]";
 const STARTUP: &str = "Startup";
 
 /// The settings of a relay. Each also has a key in the configuration file.
@@ -96,14 +107,14 @@ pub(super) struct RoutingArgs {
 /// When the relay exits. By default it runs until a signal.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-#[command(next_help_heading = "When to exit [default: on SIGTERM or Ctrl-C]")]
+#[command(next_help_heading = EXIT)]
 struct ExitArgs {
     /// After one round, which publishes up to 2,048 messages. It does not wait for an unavailable destination
     #[arg(long)]
     once: bool,
 
     /// When no message can be published. It waits out an outage, but delayed, blocked, paused and unrouted messages stay
-    /// pending, as do those that wait for a retry
+    /// pending, as do those that wait for a retry. The summary names failed and unrouted messages by event type
     #[arg(long)]
     drain: bool,
 
@@ -271,7 +282,7 @@ The first SIGTERM or Ctrl-C finishes in-flight messages and exits. A second one 
 next relay publishes them again. The relay waits for an unreachable destination unless --fail-fast or --once is \
 set. It waits for the database too, except with --fail-fast, --once, --drain or --for.
 
-Use stdout only to inspect or export messages: a line counts as published once it is written, even if \
+To watch messages, use `posthaste tail`. Use stdout only to export them: a line counts as published once it is written, even if \
 the reader never handles it. Each line has id, idempotency_key, event_type, aggregate_type, \
 aggregate_id, content_type, headers, attempt, enqueued_at, and `payload` (a string) or `payload_base64` \
 (if it is not UTF-8). A tombstone has neither. With several outboxes it also has `outbox`. If stdout is closed, the relay exits with code 1 and \
@@ -281,10 +292,18 @@ Examples:
   posthaste relay --to https://shop.example/hooks --set secret_file=/run/secrets/webhook
   posthaste relay --to 'amqp://rabbit.internal/shop?exchange=events'
   posthaste relay --to stdout --drain > events.ndjson
+  posthaste relay --config posthaste.toml --drain --strict
   posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
 impl Args {
+    pub(super) fn drain(&self) -> Result<Option<Drain>, Failure> {
+        if self.strict && !self.until.drain {
+            return Err(Failure::bad_input("--strict requires --drain"));
+        }
+        Ok(self.until.drain.then(|| Drain::new(self.strict)))
+    }
+
     pub(super) fn options(&self) -> Options {
         let until = match self.until {
             ExitArgs { once: true, .. } => Until::Once,
@@ -297,6 +316,10 @@ impl Args {
 }
 
 impl RelayArgs {
+    pub(super) fn name(&self) -> String {
+        self.limits.name.clone().unwrap_or_else(host_and_process)
+    }
+
     /// Reads secrets from their files, and records which settings are explicit.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
         self.failures.retain_is_set = sources.is_set("retain");
@@ -362,7 +385,7 @@ impl RelayArgs {
             if limits.settle_linger_is_set { builder.settle_linger(limits.settle_linger) } else { builder };
         let builder = self.explicit_retain().into_iter().fold(builder, RelayBuilder::retain);
         builder
-            .name(limits.name.clone().unwrap_or_else(host_and_process))
+            .name(self.name())
             .max_in_flight(limits.max_in_flight.get())
             .fixed_concurrency(limits.fixed_concurrency)
             .send_position(self.routing.send_position)

@@ -12,7 +12,7 @@ use posthaste_runtime::internal::{FaultCheck, Opened};
 use super::args::RelayArgs;
 use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
 use crate::database::Database;
-use crate::destinations::{Config, Kind, Null, STDOUT_TERMINATION, is_stdout};
+use crate::destinations::{Config, Kind, Null, STDOUT_TERMINATION, is_sink, is_stdout};
 use crate::failure::Failure;
 use crate::outboxes::Outboxes;
 use crate::traces::Traces;
@@ -32,6 +32,14 @@ pub(crate) struct Plan {
     has_outboxes: bool,
     /// Off until `relay` starts the export.
     pub(super) traces: Traces,
+}
+
+/// The destinations of an outbox that this relay publishes to `stdout` or `null`.
+pub(super) struct Sinks {
+    /// The kind of the first such destination.
+    pub(super) kind: &'static str,
+    /// The other destinations in the outbox's routes. They get their messages, whichever relay serves them.
+    pub(super) real: Vec<String>,
 }
 
 struct Planned {
@@ -148,6 +156,18 @@ impl Plan {
             "no route leads from the outbox {outbox} to a destination that this relay serves"
         ))
         .hint("add a [[routes]] table that matches it"))
+    }
+
+    pub(super) fn has_sink(&self) -> bool {
+        self.served().any(|planned| is_sink(planned.kind))
+    }
+
+    /// `None` if this relay publishes the outbox only to real destinations.
+    pub(super) fn sinks(&self, outbox: &str) -> Option<Sinks> {
+        let sink = self.used_by(outbox).find(|planned| planned.is_served() && is_sink(planned.kind))?;
+        let is_real = |it: &&Planned| !is_sink(it.kind) && (it.is_served() || self.routes.is_named(&it.name));
+        let real = self.used_by(outbox).filter(is_real).map(|planned| planned.name.clone()).collect();
+        Some(Sinks { kind: sink.kind.name, real })
     }
 
     /// Checks that every named outbox has a route.

@@ -10,6 +10,8 @@ use posthaste_runtime::internal::{Opened, Source};
 
 use super::args::RelayArgs;
 use super::destination::Served;
+use super::drain::Drain;
+use super::sharing;
 use crate::config::Configuration;
 use crate::database::Target;
 use crate::failure::Failure;
@@ -23,6 +25,7 @@ pub(super) struct Configured<'a> {
     served: &'a Served<'a>,
     settings: &'a RelayArgs,
     config: &'a Configuration,
+    drain: Option<&'a Drain>,
     /// The warnings about routes that have been logged.
     logged: Mutex<BTreeSet<String>>,
     pub(super) has_opened: AtomicBool,
@@ -35,9 +38,10 @@ impl<'a> Configured<'a> {
         served: &'a Served<'a>,
         settings: &'a RelayArgs,
         config: &'a Configuration,
+        drain: Option<&'a Drain>,
     ) -> Self {
         let (logged, has_opened) = Default::default();
-        let source = Self { outboxes, waiting, served, settings, config, logged, has_opened };
+        let source = Self { outboxes, waiting, served, settings, config, drain, logged, has_opened };
         source.warn_about_routes(&outboxes.names(), false);
         source
     }
@@ -108,6 +112,12 @@ impl Source for Configured<'_> {
         opened.relay = opened.relay.idle_poll(self.settings.idle_poll(outboxes));
         for warning in warnings {
             tracing::warn!("{warning}");
+        }
+        if let Some(drain) = self.drain {
+            opened = drain.add(name, opened, self.config.routing.routes.of(name)).await?;
+        }
+        if let Some(sinks) = self.served.plan.sinks(name) {
+            opened = sharing::watch(opened, sinks, self.settings.name(), outboxes).await;
         }
         self.has_opened.store(true, Ordering::Relaxed);
         Ok(opened)
