@@ -45,10 +45,13 @@ pub async fn serve(
     store.migrate().await?; // or `posthaste migrate`, before the service is deployed
 
     let shop = Shop { pool, outbox: store.outbox() };
-    let publisher = Arc::new(publish_fn(move |record| {
-        destination(record); // publish to your broker here; `Ok` confirms delivery
-        async { Ok::<_, BoxError>(()) }
-    }));
+    let publisher = Arc::new(
+        publish_fn(move |record| {
+            destination(record); // publish to your broker here; `Ok` confirms delivery
+            async { Ok::<_, BoxError>(()) }
+        })
+        .detect_outages(),
+    );
     let runtime = Runtime::builder()
         .outbox("outbox", Arc::new(store), move |relay| relay.publisher(publisher.clone()))
         .build()?;

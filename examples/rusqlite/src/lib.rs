@@ -32,7 +32,8 @@ impl Shop {
         let publisher = publish_fn(move |record| {
             destination(record); // publish to your broker here; `Ok` confirms delivery
             async { Ok::<_, BoxError>(()) }
-        });
+        })
+        .detect_outages();
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
         let handle = relay.handle();
         let relay = std::thread::spawn(move || runtime.block_on(relay.run_until(std::future::pending())));

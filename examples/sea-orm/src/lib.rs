@@ -50,7 +50,8 @@ impl Shop {
         let publisher = publish_fn(move |record| {
             destination(record); // publish to your broker here; `Ok` confirms delivery
             async { Ok::<_, BoxError>(()) }
-        });
+        })
+        .detect_outages();
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
         Ok((Self { db, outbox }, relay))
     }

@@ -252,6 +252,11 @@ impl PublishError {
         &self.reason
     }
 
+    /// Whether it blames the record, so that it counts an attempt even during an outage.
+    pub(super) fn always_counts(&self) -> bool {
+        self.class == FailureClass::Failed && self.scope.is_none() && self.exemption.is_none()
+    }
+
     /// Applies the user's classification, which replaces the publisher's scope if it differs.
     pub(crate) fn set_class(&mut self, class: FailureClass) {
         if std::mem::replace(&mut self.class, class) != class {
@@ -270,4 +275,9 @@ impl std::error::Error for PublishError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.source.as_deref().map(|source| source as &(dyn std::error::Error + 'static))
     }
+}
+
+/// The default failure for a publish timeout.
+pub(super) fn timed_out() -> PublishError {
+    PublishError::failed("handler timed out").with_timeout()
 }

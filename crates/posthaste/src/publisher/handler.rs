@@ -7,7 +7,8 @@ use async_trait::async_trait;
 
 use super::Publisher;
 use super::batch::{BatchOutcome, Batching};
-use super::error::PublishError;
+use super::error::{FailureScope, PublishError, timed_out};
+use super::payload::InvalidPayload;
 use crate::error::BoxError;
 use crate::record::Record;
 
@@ -16,12 +17,16 @@ use crate::record::Record;
 /// An error of the closure counts as [`FailureClass::Failed`](crate::FailureClass::Failed) with the reason `handler failed`, whatever its text;
 /// a [`PublishError`] is passed through unchanged.
 ///
+/// Call [`detect_outages`](PublishFn::detect_outages) if the closure depends on another service. Without it, every failure
+/// counts an attempt, so an outage of a few seconds dead-letters messages.
+///
 /// ```
 /// use posthaste::{PublishError, publish_fn};
 ///
 /// let handler = publish_fn(|record| async move {
 ///     if record.event_type == "order.created" { Ok(()) } else { Err(PublishError::rejected("unknown event type")) }
-/// });
+/// })
+/// .detect_outages();
 /// # let _: Box<dyn posthaste::Publisher> = Box::new(handler);
 /// ```
 pub fn publish_fn<F, Fut, E>(handler: F) -> PublishFn<F>
@@ -30,11 +35,28 @@ where
     Fut: Future<Output = Result<(), E>> + Send,
     E: Into<BoxError>,
 {
-    PublishFn(handler)
+    PublishFn { handler, outages: Outages::Ignored }
 }
 
 /// The publisher returned by [`publish_fn`].
-pub struct PublishFn<F>(F);
+pub struct PublishFn<F> {
+    handler: F,
+    outages: Outages,
+}
+
+impl<F> PublishFn<F> {
+    /// Treats the handler's errors and timeouts like HTTP 500 from a webhook.
+    ///
+    /// While no message succeeds, that is an outage, and no attempt counts. A message that fails while others succeed uses
+    /// its attempts and is dead-lettered. Attempts also count after the [grace period](crate::RelayBuilder::grace_period),
+    /// if [`max_attempts`](crate::RetryPolicy::max_attempts) is set, and for a panic.
+    ///
+    /// It applies to [`PublishError::failed`] too. Any other [`PublishError`] keeps its meaning.
+    #[must_use]
+    pub fn detect_outages(self) -> Self {
+        Self { outages: Outages::Detected, ..self }
+    }
+}
 
 impl<F> fmt::Debug for PublishFn<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -50,20 +72,41 @@ where
     E: Into<BoxError>,
 {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        (self.0)(record).await.map_err(|error| handler_error(error.into()))
+        (self.handler)(record).await.map_err(|error| self.outages.apply(handler_error(error.into())))
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        self.outages.apply(timed_out())
+    }
+}
+
+/// Whether the failures of a handler may be an outage.
+#[derive(Clone, Copy)]
+enum Outages {
+    Ignored,
+    Detected,
+}
+
+impl Outages {
+    fn apply(self, error: PublishError) -> PublishError {
+        match self {
+            Self::Detected if error.always_counts() => error.with_scope(FailureScope::Unknown),
+            _ => error,
+        }
     }
 }
 
 fn handler_error(error: BoxError) -> PublishError {
     match error.downcast::<PublishError>() {
         Ok(error) => *error,
-        Err(source) => PublishError::failed(HANDLER_FAILED).with_source(source),
+        Err(source) => InvalidPayload::find(&*source)
+            .map_or_else(|| PublishError::failed(HANDLER_FAILED), InvalidPayload::rejection)
+            .with_source(source),
     }
 }
 
 const HANDLER_FAILED: &str = "handler failed";
 pub(crate) const HANDLER_PANICKED: &str = "handler panicked";
-pub(crate) const HANDLER_TIMED_OUT: &str = "handler timed out";
 
 /// Creates a [`Publisher`] from an async closure that handles a batch.
 ///
@@ -76,7 +119,8 @@ pub(crate) const HANDLER_TIMED_OUT: &str = "handler timed out";
 /// let handler = publish_batch_fn(Batching::new(500, BatchKeys::Runs), |records| async move {
 ///     println!("indexing {} records in one transaction", records.len());
 ///     Ok::<_, BoxError>(())
-/// });
+/// })
+/// .detect_outages();
 /// # let _: Box<dyn posthaste::Publisher> = Box::new(handler);
 /// ```
 pub fn publish_batch_fn<F, Fut, T, E>(batching: Batching, handler: F) -> PublishBatchFn<F>
@@ -86,7 +130,7 @@ where
     T: Into<BatchOutcome>,
     E: Into<BoxError>,
 {
-    PublishBatchFn { batching, handler }
+    PublishBatchFn { batching, handler, outages: Outages::Ignored }
 }
 
 /// The publisher returned by [`publish_batch_fn`].
@@ -94,6 +138,15 @@ where
 pub struct PublishBatchFn<F> {
     batching: Batching,
     handler: F,
+    outages: Outages,
+}
+
+impl<F> PublishBatchFn<F> {
+    /// As [`PublishFn::detect_outages`]. It also applies to the errors in a [`BatchOutcome`].
+    #[must_use]
+    pub fn detect_outages(self) -> Self {
+        Self { outages: Outages::Detected, ..self }
+    }
 }
 
 impl<F> fmt::Debug for PublishBatchFn<F> {
@@ -120,6 +173,20 @@ where
 
     async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
         let result = (self.handler)(records.to_vec()).await;
-        result.map_or_else(|error| BatchOutcome::Failed(handler_error(error.into())), Into::into)
+        let outcome =
+            result.map_or_else(|error| BatchOutcome::Failed(handler_error(error.into())), Into::into);
+
+        let apply = |error| self.outages.apply(error);
+        match outcome {
+            BatchOutcome::Accepted => BatchOutcome::Accepted,
+            BatchOutcome::Each(results) => {
+                BatchOutcome::Each(results.into_iter().map(|result| result.map_err(apply)).collect())
+            }
+            BatchOutcome::Failed(error) => BatchOutcome::Failed(apply(error)),
+        }
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        self.outages.apply(timed_out())
     }
 }

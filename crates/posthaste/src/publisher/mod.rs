@@ -4,6 +4,7 @@ mod address;
 mod batch;
 mod error;
 mod handler;
+mod payload;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ pub use self::address::TraceAddress;
 pub(crate) use self::batch::no_results;
 pub use self::batch::{BatchKeys, BatchOutcome, Batching};
 pub use self::error::{FailureClass, FailureHint, FailureScope, PublishError};
-pub(crate) use self::handler::{HANDLER_PANICKED, HANDLER_TIMED_OUT};
+pub(crate) use self::handler::HANDLER_PANICKED;
 pub use self::handler::{PublishBatchFn, PublishFn, publish_batch_fn, publish_fn};
 use crate::diagnostics::Finding;
 use crate::record::Record;
@@ -60,7 +61,7 @@ pub trait Publisher: Send + Sync + 'static {
     /// The default counts a failed attempt, which suits a handler that hangs on one record. A publisher for a server
     /// should return [`PublishError::unavailable`], so that a hung server dead-letters nothing.
     fn timeout_error(&self) -> PublishError {
-        PublishError::failed(HANDLER_TIMED_OUT).with_timeout()
+        error::timed_out()
     }
 
     /// The name of the part of the destination that receives a record and can fail alone, such as a URL path, a topic
@@ -98,8 +99,8 @@ pub trait Publisher: Send + Sync + 'static {
         self.probe().await.map(|()| Vec::new())
     }
 
-    /// A known reason why every publish would fail now, such as a lost connection. It must do no I/O. `/readyz` of
-    /// `posthaste relay` reports it.
+    /// A known reason why every publish would fail now, such as a lost connection. It must do no I/O. `/readyz` reports
+    /// it.
     fn known_fault(&self) -> Option<String> {
         None
     }

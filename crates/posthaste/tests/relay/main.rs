@@ -17,6 +17,7 @@ mod fan_out;
 mod group_crashes;
 mod group_health;
 mod groups;
+mod handlers;
 mod healthy_messages;
 mod hooks;
 mod idle;

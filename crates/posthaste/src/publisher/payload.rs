@@ -1,0 +1,78 @@
+//! Parses a payload in a handler.
+
+use std::error::Error;
+use std::fmt;
+
+use serde::Deserialize;
+use serde_json::error::Category;
+
+use super::error::PublishError;
+use crate::record::Record;
+
+/// Ends the search in a chain of errors that has a cycle.
+const MAX_SOURCES: usize = 100;
+
+impl Record {
+    /// Parses the payload as JSON, whatever its content type is.
+    ///
+    /// # Errors
+    /// [`PublishError::rejected`] if the payload is absent, is not JSON or does not match `T`. The error has the line and
+    /// column, but no part of the payload. If a handler returns it, the message is dead-lettered at once. That also holds
+    /// inside another error that keeps its [`source`](Error::source), such as that of `anyhow`.
+    ///
+    /// ```
+    /// use posthaste::{BoxError, publish_fn};
+    ///
+    /// let handler = publish_fn(|record| async move {
+    ///     let order_ids: Vec<u64> = record.json()?;
+    ///     println!("{order_ids:?}");
+    ///     Ok::<_, BoxError>(())
+    /// });
+    /// # let _: Box<dyn posthaste::Publisher> = Box::new(handler);
+    /// ```
+    pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, PublishError> {
+        let reject = |cause: String| {
+            let invalid = InvalidPayload(cause);
+            invalid.rejection().with_source(invalid)
+        };
+        let payload =
+            self.payload.as_deref().ok_or_else(|| reject("the message is a tombstone".to_owned()))?;
+        let json = payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload);
+
+        // The parser's own error is dropped, because it quotes values and keys.
+        serde_json::from_slice(json).map_err(|error| {
+            let problem = match error.classify() {
+                Category::Data => format!("the JSON does not match {}", std::any::type_name::<T>()),
+                Category::Syntax | Category::Eof | Category::Io => "invalid JSON".to_owned(),
+            };
+            match error.line() {
+                0 => reject(problem),
+                line => reject(format!("{problem} at line {line}, column {}", error.column())),
+            }
+        })
+    }
+}
+
+/// The source of every error of [`Record::json`]. A transparent wrapper hides the error itself, but not its source.
+#[derive(Debug)]
+pub(super) struct InvalidPayload(String);
+
+impl InvalidPayload {
+    /// Searches the sources of an error.
+    pub(super) fn find<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
+        let sources = std::iter::successors(error.source(), |&source| source.source());
+        sources.take(MAX_SOURCES).find_map(|source| source.downcast_ref())
+    }
+
+    pub(super) fn rejection(&self) -> PublishError {
+        PublishError::rejected(format!("cannot parse the payload: {self}"))
+    }
+}
+
+impl fmt::Display for InvalidPayload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Error for InvalidPayload {}
