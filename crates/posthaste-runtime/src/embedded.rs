@@ -160,7 +160,7 @@ impl Source for Outboxes {
             return Err(Error::new(ErrorKind::NotMigrated, text));
         }
         let (relay, admin) = (outbox.relay(outboxes), outbox.admin.clone());
-        Ok(Opened { relay, admin, checks: Vec::new(), close: async {}.boxed() })
+        Ok(Opened { relay, admin, close: async {}.boxed() })
     }
 }
 

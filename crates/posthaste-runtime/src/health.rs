@@ -2,11 +2,11 @@
 
 mod relay;
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::{DEFAULT_DESTINATION, DestinationState, RelayHandle, Snapshot};
+use posthaste::{DEFAULT_DESTINATION, DestinationState, Publisher, Relay, RelayHandle, Snapshot};
 use posthaste_connect::redact;
 use serde::Serialize;
 
@@ -17,8 +17,8 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many outboxes explain why the process is not ready.
 const MAX_QUOTED_OUTBOXES: usize = 5;
 
-/// Returns a destination's known fault, if any, without publishing.
-pub type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
+/// Publishers with the names of their destinations.
+pub(crate) type Publishers = Vec<(String, Arc<dyn Publisher>)>;
 
 /// Whether the process is configured with one outbox or with a set of them, which its reports then name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,8 @@ pub(crate) struct Health {
 
 struct State {
     outboxes: BTreeMap<String, Phase>,
-    checks: Vec<(String, FaultCheck)>,
+    /// The publishers that run even while no outbox does.
+    shared: Publishers,
     /// Why outboxes may be missing.
     search_failure: Option<String>,
     is_stopping: bool,
@@ -46,8 +47,7 @@ enum Phase {
     Starting(String),
     Running {
         relay: RelayHandle,
-        /// The checks of the publishers that only this outbox uses.
-        checks: Vec<(String, FaultCheck)>,
+        publishers: Publishers,
     },
 }
 
@@ -87,12 +87,17 @@ impl Readiness {
 
 impl Health {
     pub(crate) fn new(scope: Scope) -> Self {
-        let (outboxes, checks, search_failure) = (BTreeMap::new(), Vec::new(), Some("starting".to_owned()));
-        Self { state: Mutex::new(State { outboxes, checks, search_failure, is_stopping: false }), scope }
+        let state = State {
+            outboxes: BTreeMap::new(),
+            shared: Vec::new(),
+            search_failure: Some("starting".to_owned()),
+            is_stopping: false,
+        };
+        Self { state: Mutex::new(state), scope }
     }
 
-    pub(crate) fn watch_destinations(&self, checks: Vec<(String, FaultCheck)>) {
-        self.state().checks = checks;
+    pub(crate) fn watch_destinations(&self, shared: Publishers) {
+        self.state().shared = shared;
     }
 
     /// Records why the relay of an outbox is not running yet.
@@ -100,8 +105,9 @@ impl Health {
         self.state().outboxes.insert(outbox.to_owned(), Phase::Starting(redact(reason)));
     }
 
-    pub(crate) fn running(&self, outbox: &str, relay: RelayHandle, checks: Vec<(String, FaultCheck)>) {
-        self.state().outboxes.insert(outbox.to_owned(), Phase::Running { relay, checks });
+    pub(crate) fn running(&self, outbox: &str, relay: &Relay) {
+        let phase = Phase::Running { relay: relay.handle(), publishers: relay.served_publishers() };
+        self.state().outboxes.insert(outbox.to_owned(), phase);
     }
 
     pub(crate) fn remove(&self, outbox: &str) {
@@ -130,15 +136,12 @@ impl Health {
     /// Whether the process can publish, and the reasons if it cannot.
     pub(crate) fn readiness(&self) -> Readiness {
         let state = self.state();
-        let fault = |(name, check): &(String, FaultCheck)| {
-            Some((name.clone(), format!("destination {name}: {}", redact(&check()?))))
-        };
-        let faults: BTreeMap<_, _> = state.checks.iter().filter_map(fault).collect();
+        let mut faults: Vec<_> = known_faults(&state.shared).collect();
         let (mut outboxes, mut snapshots) = (Vec::new(), Vec::new());
         for (name, phase) in &state.outboxes {
             let readiness = match phase {
                 Phase::Starting(reason) => Readiness::new(vec![reason.clone()], None),
-                Phase::Running { relay, checks } => {
+                Phase::Running { relay, publishers } => {
                     let snapshot = snapshots.push_mut(relay.snapshot());
                     let mut reasons = relay::reasons(snapshot, relay.idle_poll());
                     reasons.extend(state.is_stopping.then(|| "stopping".to_owned()));
@@ -146,10 +149,10 @@ impl Health {
                     let is_used = |name: &str| {
                         name == DEFAULT_DESTINATION || snapshot.report.destination(name).is_some()
                     };
-                    reasons.extend(
-                        faults.iter().filter(|(name, _)| is_used(name)).map(|(_, text)| text.clone()),
-                    );
-                    reasons.extend(checks.iter().filter_map(fault).map(|(_, text)| text));
+                    for (name, fault) in known_faults(publishers).filter(|(name, _)| is_used(name)) {
+                        reasons.extend(fault.clone());
+                        faults.push((name, fault));
+                    }
                     Readiness::new(reasons, Some(Details::new(snapshot)))
                 }
             };
@@ -159,7 +162,7 @@ impl Health {
             return outboxes.pop().unwrap_or_else(|| Readiness::new(vec!["starting".to_owned()], None));
         }
         let mut reasons: Vec<_> = state.is_stopping.then(|| "stopping".to_owned()).into_iter().collect();
-        reasons.extend(faults.into_values().chain(common_outages(&snapshots)));
+        reasons.extend(common_faults(faults).chain(common_outages(&snapshots)));
         combine(outboxes, reasons, state.search_failure.clone())
     }
 
@@ -187,6 +190,22 @@ fn combine(
     Readiness { warnings: Some(warnings), outboxes: Some(outboxes), ..Readiness::new(reasons, None) }
 }
 
+/// The destination of each publisher, with a description of its known fault if it has one.
+fn known_faults(publishers: &Publishers) -> impl Iterator<Item = (&str, Option<String>)> {
+    publishers.iter().map(|(name, publisher)| {
+        let fault = publisher.known_fault().map(|fault| format!("destination {name}: {}", redact(&fault)));
+        (name.as_str(), fault)
+    })
+}
+
+/// Describes the destinations whose publishers all have a known fault.
+fn common_faults(faults: Vec<(&str, Option<String>)>) -> impl Iterator<Item = String> {
+    let working: BTreeSet<_> =
+        faults.iter().filter(|(_, fault)| fault.is_none()).map(|(name, _)| *name).collect();
+    let failing: BTreeMap<_, _> = faults.into_iter().filter(|(name, _)| !working.contains(name)).collect();
+    failing.into_values().flatten()
+}
+
 /// Describes the destinations that are unavailable for an outbox, and have accepted nothing from any other since.
 fn common_outages(snapshots: &[Snapshot]) -> impl Iterator<Item = String> {
     let all = || {
@@ -208,13 +227,12 @@ fn common_outages(snapshots: &[Snapshot]) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use async_trait::async_trait;
     use posthaste::{
-        BeginAttempt, Error, LeaseRequest, Leases, MemoryStore, Page, PublishError, ReadRequest, Relay,
-        RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, publish_fn,
+        BeginAttempt, Error, LeaseRequest, Leases, MemoryStore, Page, PublishError, ReadRequest, RelayId,
+        SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, publish_fn,
     };
     use tokio::time::Instant;
 
@@ -290,7 +308,7 @@ mod tests {
             .unwrap();
         let health = Health::new(Scope::One);
         assert!(!health.readiness().ready, "the relay has not started");
-        health.running("outbox", relay.handle(), Vec::new());
+        health.running("outbox", &relay);
         let task = tokio::spawn(relay.run_until(std::future::pending()));
         wait_for_readiness(&health, true).await;
         if hang_reads {

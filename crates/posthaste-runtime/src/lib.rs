@@ -45,7 +45,7 @@ pub mod internal {
     pub use crate::catalog::{Catalog, Match};
     pub use crate::escape::{printable, printable_json, printable_lines};
     pub use crate::format::{counted, human, messages, timestamp};
-    pub use crate::health::{FaultCheck, Scope};
+    pub use crate::health::Scope;
     pub use crate::incidents::{IncidentJson, UnsettledJson};
     pub use crate::monitor::Monitor;
     pub use crate::outbox::default_idle_poll;

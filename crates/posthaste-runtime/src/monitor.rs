@@ -8,7 +8,7 @@ use axum::Router;
 use posthaste::{Admin, Relay, RelayBuilder};
 
 use crate::endpoints;
-use crate::health::{FaultCheck, Health, Scope};
+use crate::health::{Health, Publishers, Scope};
 use crate::metrics::Metrics;
 
 /// The state behind `/livez`, `/readyz` and `/metrics`. Clones share it.
@@ -39,9 +39,9 @@ impl Monitor {
         self.health.is_alive()
     }
 
-    /// Sets the checks of the destinations that all outboxes share.
-    pub fn watch_destinations(&self, checks: Vec<(String, FaultCheck)>) {
-        self.health.watch_destinations(checks);
+    /// Checks these publishers even while no outbox uses them. Those of a running relay are always checked.
+    pub fn watch_destinations(&self, shared: Publishers) {
+        self.health.watch_destinations(shared);
     }
 
     /// Adds an outbox whose relay is starting.
@@ -62,17 +62,11 @@ impl Monitor {
     }
 
     /// Reports that the relay of an outbox is running.
-    pub(crate) fn running(
-        &self,
-        outbox: &str,
-        relay: &Relay,
-        admin: Arc<dyn Admin>,
-        checks: Vec<(String, FaultCheck)>,
-    ) {
+    pub(crate) fn running(&self, outbox: &str, relay: &Relay, admin: Arc<dyn Admin>) {
         if let Some(metrics) = &self.metrics {
             metrics.attach(outbox, relay, admin);
         }
-        self.health.running(outbox, relay.handle(), checks);
+        self.health.running(outbox, relay);
     }
 }
 

@@ -169,13 +169,13 @@ impl<'a, S: Source> Context<'a, S> {
     async fn publish(
         &self,
         name: &str,
-        Opened { relay, admin, checks, close }: Opened,
+        Opened { relay, admin, close }: Opened,
         orders: &mut watch::Receiver<Order>,
     ) -> Result<Ended<S::Failure>, S::Failure> {
         let relay = if self.is_single() { relay } else { relay.group(&self.group) };
         let ended = async {
             let relay = self.monitor.observe(name, relay.outbox(name)).build()?;
-            self.monitor.running(name, &relay, admin, checks);
+            self.monitor.running(name, &relay, admin);
             self.started.get_or_init(Instant::now);
             self.source.status("running");
             self.run(relay, orders).await

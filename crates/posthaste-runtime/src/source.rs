@@ -9,8 +9,6 @@ use futures_util::future::BoxFuture;
 use posthaste::{Admin, Error, ErrorKind, RelayBuilder};
 use posthaste_connect::redact;
 
-use crate::health::FaultCheck;
-
 /// The outboxes of a program.
 #[async_trait]
 pub trait Source: Sync {
@@ -54,9 +52,7 @@ pub trait Source: Sync {
 pub struct Opened {
     pub relay: RelayBuilder,
     pub admin: Arc<dyn Admin>,
-    /// The checks of the publishers that only this outbox uses, by destination.
-    pub checks: Vec<(String, FaultCheck)>,
-    /// Closes those publishers.
+    /// Closes the publishers that only this outbox uses.
     pub close: BoxFuture<'static, ()>,
 }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -9,7 +10,10 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use posthaste::{BoxError, ErrorKind, MemoryStore, Message, RelayBuilder, publish_fn};
+use posthaste::{
+    BoxError, Destination, ErrorKind, MemoryStore, Message, PublishError, Publisher, Record, RelayBuilder,
+    async_trait, publish_fn,
+};
 use posthaste_runtime::{Runtime, RuntimeBuilder};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -86,5 +90,53 @@ fn invalid_settings_are_refused_before_anything_runs() {
     ] {
         let error = builder.build().unwrap_err();
         assert!(error.kind() == ErrorKind::InvalidInput && error.to_string().contains(cause), "{error}");
+    }
+}
+
+/// A publisher that knows whether it is connected.
+#[derive(Clone, Default)]
+struct Broker {
+    is_up: Arc<AtomicBool>,
+}
+
+#[async_trait]
+impl Publisher for Broker {
+    async fn publish(&self, _record: Arc<Record>) -> Result<(), PublishError> {
+        Ok(())
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        (!self.is_up.load(Ordering::SeqCst)).then(|| "connection refused".to_owned())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_runtime_is_unready_while_a_destination_is_down_for_all_its_outboxes() {
+    let flaky = Broker::default();
+    let steady = Broker { is_up: Arc::new(true.into()) };
+    for (destinations, while_down) in [
+        (vec![("bus", &flaky)], 503),
+        (vec![("bus", &flaky), ("bus", &flaky)], 503),
+        (vec![("bus", &flaky), ("mail", &steady)], 503),
+        (vec![("bus", &flaky), ("bus", &steady)], 200),
+    ] {
+        let mut builder = Runtime::builder();
+        for (number, (name, broker)) in destinations.into_iter().enumerate() {
+            let broker = broker.clone();
+            builder = builder.outbox(number.to_string(), Arc::new(MemoryStore::new(1)), move |relay| {
+                relay.destination(Destination::new(name, broker.clone())).route("*", name)
+            });
+        }
+        let runtime = builder.build().unwrap();
+        let router = runtime.router();
+        tokio::spawn(runtime.run_until(std::future::pending()));
+
+        for (is_up, expected) in [(false, while_down), (true, 200), (false, while_down)] {
+            flaky.is_up.store(is_up, Ordering::SeqCst);
+            sleep(Duration::from_secs(1)).await;
+            let (status, body) = get(&router, "/readyz").await;
+            assert_eq!(status, expected, "{body}");
+            assert_eq!(body.contains("destination bus: connection refused"), !is_up, "{body}");
+        }
     }
 }

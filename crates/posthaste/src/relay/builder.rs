@@ -77,6 +77,13 @@ impl Relay {
         self.handle.clone()
     }
 
+    /// The publishers of the destinations that it serves, by name.
+    #[doc(hidden)]
+    pub fn served_publishers(&self) -> Vec<(String, Arc<dyn Publisher>)> {
+        let destinations = self.blueprint.destinations.iter();
+        destinations.filter_map(|it| Some((it.name.clone(), it.publisher.clone()?))).collect()
+    }
+
     /// The names of its destinations, including those that other relays serve.
     #[doc(hidden)]
     pub fn defined_destinations(&self) -> Vec<String> {

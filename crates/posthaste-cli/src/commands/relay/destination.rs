@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, PublishError, Publisher, Relay, RelayBuilder};
-use posthaste_runtime::internal::{FaultCheck, Opened};
+use posthaste_runtime::internal::Opened;
 
 use super::args::RelayArgs;
 use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
@@ -392,11 +392,6 @@ impl<'a> Running<'a> {
             Failure::failed(text).hint("without --fail-fast the relay waits for it")
         })
     }
-
-    fn fault_check(&self) -> (String, FaultCheck) {
-        let client = self.client.clone();
-        (self.planned.name.clone(), Box::new(move || client.known_fault()))
-    }
 }
 
 /// The publishers that all outboxes share.
@@ -430,10 +425,9 @@ impl Served<'_> {
         #[cfg(feature = "failpoints")]
         let builder = with_test_maintenance_interval(builder);
         let relay = self.plan.attach(builder, &self.shared, &own, settings, Some(outbox));
-        let checks = own.iter().map(Running::fault_check).collect();
         let clients: Vec<_> = own.into_iter().map(|running| running.client).collect();
         let close = async move { _ = join_all(clients.iter().map(Publisher::close)).await };
-        Ok(Opened { relay, admin, checks, close: close.boxed() })
+        Ok(Opened { relay, admin, close: close.boxed() })
     }
 
     /// Waits until every destination is reachable, or one is known not to be.
@@ -444,9 +438,9 @@ impl Served<'_> {
         Ok(())
     }
 
-    /// The health check of each destination.
-    pub(super) fn fault_checks(&self) -> Vec<(String, FaultCheck)> {
-        self.shared.values().map(Running::fault_check).collect()
+    /// The publishers whose known faults `/readyz` reports from the start.
+    pub(super) fn fault_checks(&self) -> Vec<(String, Arc<dyn Publisher>)> {
+        self.shared.values().map(|running| (running.planned.name.clone(), running.client.clone())).collect()
     }
 
     pub(super) async fn close(&self) {
