@@ -10,9 +10,13 @@ use posthaste_connect::Template;
 use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_headers, outbox};
 
 use crate::header_properties::HeaderProperty;
+use crate::settings::Settings;
+use crate::typed_headers::{convert, encoded_size};
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
+/// The broker takes an array in this header for its own record of dead-lettering, so it stays text.
+const DEATH_HISTORY: &str = "x-death";
 
 /// The AMQP message for a record.
 #[derive(Debug)]
@@ -28,6 +32,14 @@ pub(crate) struct Content {
 
 impl Content {
     /// Rejects a record that exceeds AMQP's limits, before it can affect the connection.
+    pub(crate) fn of(record: &Record, settings: &Settings) -> Result<Self, PublishError> {
+        let mut content = Self::new(record, &settings.routing_key, settings.persistent)?;
+        if settings.typed_headers {
+            content = content.with_types(record)?;
+        }
+        settings.header_properties.iter().try_fold(content, |content, it| content.with_property(*it, record))
+    }
+
     pub(crate) fn new(
         record: &Record,
         routing_key: &Template,
@@ -56,6 +68,19 @@ impl Content {
         })
     }
 
+    /// Gives the headers the JSON types that they are stored with, or rejects the record.
+    fn with_types(mut self, record: &Record) -> Result<Self, PublishError> {
+        let mut table = self.properties.headers().clone().unwrap_or_default();
+        for name in record.typed_header_names().iter().filter(|name| *name != DEATH_HISTORY) {
+            let Some(json) = record.headers.get(name) else { continue };
+            let value = convert(json)
+                .map_err(|cause| PublishError::rejected(format!("header {} {cause}", name.escape_debug())))?;
+            self.properties_size = self.properties_size - json.len() + encoded_size(&value);
+            table.insert(short("header name", name.clone())?, value);
+        }
+        Ok(Self { properties: self.properties.with_headers(table), ..self })
+    }
+
     /// Sets a property from the record's header, or rejects the record.
     pub(crate) fn with_property(
         self,
@@ -81,6 +106,11 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
                 return Err(PublishError::rejected(format!("header {name} is reserved")));
             }
             // RabbitMQ reads these as lists of additional routing keys, and closes the channel if they are not lists.
+            "CC" | "BCC" if record.typed_header_names().contains(name) => {
+                return Err(PublishError::rejected(format!(
+                    "header {name} is reserved for routing by RabbitMQ"
+                )));
+            }
             "CC" | "BCC" => {
                 return Err(PublishError::rejected(format!("header {name} must be a list for RabbitMQ")));
             }

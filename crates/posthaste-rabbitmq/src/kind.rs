@@ -22,6 +22,7 @@ const SETTINGS: &[Setting] = &[
     ("unroutable_grace", Type::Delay),
     ("persistent", Type::Bool),
     ("header_properties", Type::List),
+    ("typed_headers", Type::Bool),
     ("channels", Type::Integer),
     ("heartbeat", Type::Duration),
     ("connect_timeout", Type::Duration),
@@ -52,6 +53,7 @@ fn apply(options: RabbitOptions, mut settings: Parameters) -> Result<RabbitOptio
         .set_some(settings.take_bool("mandatory")?, RabbitOptions::mandatory)
         .set_some(settings.take_delay("unroutable_grace")?, RabbitOptions::unroutable_grace)
         .set_some(settings.take_bool("persistent")?, RabbitOptions::persistent)
+        .set_some(settings.take_bool("typed_headers")?, RabbitOptions::typed_headers)
         .set_some(settings.take_integer("channels")?, RabbitOptions::channels)
         .set_some(settings.take_duration("heartbeat")?, RabbitOptions::heartbeat)
         .set_some(settings.take_duration("connect_timeout")?, RabbitOptions::connect_timeout)

@@ -22,6 +22,7 @@ mod supervisor;
 mod suspects;
 mod topology;
 mod transport;
+mod typed_headers;
 mod uri;
 mod wakers;
 

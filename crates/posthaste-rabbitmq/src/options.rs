@@ -18,8 +18,8 @@ use crate::uri::{self, boolean, check_name, number};
 const MAX_CHANNELS: u16 = 64;
 /// The query parameters that [`RabbitOptions::from_url`] handles itself, for error messages.
 const PARAMETERS: &str = "exchange, routing_key, mandatory, unroutable_grace, persistent, default_content_type, \
-                          message_id, header_properties, channels, heartbeat, connect_timeout, connection_timeout, \
-                          connection_name, cacertfile, declare";
+                          message_id, header_properties, typed_headers, channels, heartbeat, connect_timeout, \
+                          connection_timeout, connection_name, cacertfile, declare";
 
 /// Connection and publishing settings for a [`RabbitPublisher`](crate::RabbitPublisher).
 ///
@@ -71,6 +71,7 @@ pub struct RabbitOptions {
     /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
     header_properties: Vec<HeaderProperty>,
+    typed_headers: bool,
     overrides: Overrides,
     transport: Transport,
 }
@@ -94,12 +95,13 @@ impl RabbitOptions {
             ca_file: None,
             declare: None,
             header_properties: Vec::new(),
+            typed_headers: false,
             overrides: Overrides::default(),
             transport: Transport::default(),
         }
     }
 
-    /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory` and `persistent` (`true` or
+    /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory`, `persistent` and `typed_headers` (`true` or
     /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`,
     /// `default_content_type`, `message_id`, `header_properties` (a list) and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
     ///
@@ -136,6 +138,7 @@ impl RabbitOptions {
                 }
                 "message_id" => options = options.message_id(&value)?,
                 "header_properties" => options.header_properties.extend(HeaderProperty::parse_list(&value)?),
+                "typed_headers" => options.typed_headers = boolean(&name, &value)?,
                 "channels" => options.channels = number(&name, &value)?,
                 // Other clients turn heartbeats off this way. The publisher needs them to detect a dead connection.
                 "heartbeat" if value == "0" => {}
@@ -233,6 +236,13 @@ impl RabbitOptions {
         self
     }
 
+    /// Sets whether headers keep the JSON types that a SQL producer stored, as Celery needs. A message with a value that
+    /// AMQP cannot carry is rejected. Default: `false`, which sends each value as a string.
+    pub fn typed_headers(mut self, on: bool) -> Self {
+        self.typed_headers = on;
+        self
+    }
+
     /// Sets the number of publishing channels.
     pub fn channels(mut self, channels: u16) -> Self {
         self.channels = channels;
@@ -315,6 +325,7 @@ impl RabbitOptions {
             mandatory: self.mandatory,
             persistent: self.persistent,
             header_properties: self.header_properties,
+            typed_headers: self.typed_headers,
             overrides: self.overrides,
             channels: self.channels.min(self.transport.max_channels()),
             connect_timeout: self.connect_timeout,
@@ -340,6 +351,7 @@ impl fmt::Debug for RabbitOptions {
             .field("unroutable_grace", &self.unroutable_grace)
             .field("persistent", &self.persistent)
             .field("header_properties", &self.header_properties)
+            .field("typed_headers", &self.typed_headers)
             .field("overrides", &self.overrides)
             .field("channels", &self.channels)
             .field("connect_timeout", &self.connect_timeout)

@@ -17,6 +17,7 @@ pub(crate) struct Settings {
     pub(crate) mandatory: bool,
     pub(crate) persistent: bool,
     pub(crate) header_properties: Vec<HeaderProperty>,
+    pub(crate) typed_headers: bool,
     pub(crate) overrides: Overrides,
     pub(crate) channels: u16,
     pub(crate) connect_timeout: Duration,

@@ -1,26 +1,58 @@
 //! Decoding of stored headers and idempotency keys, which any SQL client may have written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
+
+/// The headers that the relay reads or replaces. They are always text.
+const OWN_PREFIX: &str = "x-outbox-";
 
 /// Parses stored headers. A value that is not a string keeps its JSON text. Anything but an object becomes a single header
 /// named `headers`.
 ///
 /// **Audience:** Posthaste's own crates.
 pub fn headers_from_json(json: &[u8]) -> BTreeMap<String, String> {
-    if matches!(json, b"{}" | b"null") {
-        return BTreeMap::new();
-    }
-    // Fast path: all values are strings.
-    if let Ok(headers) = serde_json::from_slice(json) {
-        return headers;
-    }
-    match serde_json::from_slice::<BTreeMap<String, &RawValue>>(json) {
-        Ok(headers) => headers.into_iter().map(|(name, value)| (name, text(value.get()))).collect(),
-        Err(_unreadable) => {
-            BTreeMap::from([("headers".to_owned(), String::from_utf8_lossy(json).into_owned())])
+    Headers::parse(json).values
+}
+
+/// Stored headers, with their JSON types.
+#[derive(Default)]
+pub(crate) struct Headers {
+    pub(crate) values: BTreeMap<String, String>,
+    /// The names of the values that are not JSON strings.
+    pub(crate) typed: BTreeSet<String>,
+}
+
+impl Headers {
+    /// See [`headers_from_json`].
+    pub(crate) fn parse(json: &[u8]) -> Self {
+        if matches!(json, b"{}" | b"null") {
+            return Self::default();
         }
+        // Fast path: all values are strings.
+        if let Ok(values) = serde_json::from_slice(json) {
+            return Self { values, typed: BTreeSet::new() };
+        }
+
+        let mut headers = Self::default();
+        let Ok(object) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(json) else {
+            headers.values.insert("headers".to_owned(), String::from_utf8_lossy(json).into_owned());
+            return headers;
+        };
+        for (name, value) in object {
+            if !value.get().starts_with('"') && !name.starts_with(OWN_PREFIX) {
+                headers.typed.insert(name.clone());
+            }
+            headers.values.insert(name, text(value.get()));
+        }
+        headers
+    }
+
+    /// Adds headers, which replace those of the same names.
+    pub(crate) fn extend(&mut self, other: Self) {
+        self.typed.retain(|name| !other.values.contains_key(name));
+        self.typed.extend(other.typed);
+        self.values.extend(other.values);
     }
 }
 

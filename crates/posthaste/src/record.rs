@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use hashbrown::DefaultHashBuilder;
 
-use crate::headers::headers_from_json;
+use crate::headers::{Headers, headers_from_json};
 use crate::id::MessageId;
 
 /// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
@@ -28,6 +28,12 @@ pub(crate) struct Origin {
     pub(crate) is_one_of_several: bool,
     /// See [`Record::destination_if_shared`].
     pub(crate) shared_destination: Option<String>,
+}
+
+/// What the fields of a record cannot say about its row. Most records have none of it.
+struct RowDetails {
+    is_adopted: bool,
+    typed_headers: BTreeSet<String>,
 }
 
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
@@ -108,9 +114,9 @@ impl Record {
     /// The record with the values that it had in an adopted table, or `None` if it was not forwarded from one. The relay
     /// orders and routes the stored record, and publishes this one.
     pub(crate) fn restored(&self) -> Option<Self> {
-        let (headers, mut original) = split_adopted(&self.headers)?;
+        let (headers, mut original) = split_adopted(&self.headers, self.typed_header_names())?;
         let mut take = |name: &str| original.remove(name);
-        let mut record = Self { headers, ..self.clone() };
+        let mut record = Self { headers: headers.values, ..self.clone() };
         record.event_type = take("event_type").unwrap_or(record.event_type);
         record.content_type = take("content_type").or(record.content_type);
         record.idempotency_key = take("message_id").or(record.idempotency_key);
@@ -118,7 +124,8 @@ impl Record {
         let (kind, id) = (take("aggregate_type"), take("aggregate_id"));
         let (stored_kind, stored_id) = self.aggregate.parts();
         let key = Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
-        record.aggregate = Key { is_adopted: true, outbox: self.aggregate.outbox.clone(), ..key };
+        let row = RowDetails { is_adopted: true, typed_headers: headers.typed };
+        record.aggregate = Key { row: Some(Arc::new(row)), outbox: self.aggregate.outbox.clone(), ..key };
         Some(record)
     }
 
@@ -126,34 +133,58 @@ impl Record {
     /// conventions that its consumers know.
     #[doc(hidden)]
     pub fn is_adopted(&self) -> bool {
-        self.aggregate.is_adopted
+        self.aggregate.row.as_ref().is_some_and(|row| row.is_adopted)
+    }
+
+    /// Replaces the headers with stored ones, and remembers their JSON types.
+    #[doc(hidden)]
+    pub fn set_stored_headers(&mut self, json: &[u8]) {
+        let Headers { values, typed } = Headers::parse(json);
+        self.headers = values;
+        self.set_typed_header_names(typed);
+    }
+
+    /// The headers that are stored as another JSON type than a string. Their values are JSON text.
+    #[doc(hidden)]
+    pub fn typed_header_names(&self) -> &BTreeSet<String> {
+        static NONE: BTreeSet<String> = BTreeSet::new();
+        self.aggregate.row.as_ref().map_or(&NONE, |row| &row.typed_headers)
+    }
+
+    /// See [`typed_header_names`](Self::typed_header_names).
+    #[doc(hidden)]
+    pub fn set_typed_header_names(&mut self, names: BTreeSet<String>) {
+        if names != *self.typed_header_names() {
+            let row = RowDetails { is_adopted: self.is_adopted(), typed_headers: names };
+            self.aggregate.row = Some(Arc::new(row));
+        }
     }
 }
 
-type Headers = BTreeMap<String, String>;
+type Texts = BTreeMap<String, String>;
 
 /// The headers that a forwarded row is published with, and its other original values. `None` for any other row.
-fn split_adopted(stored: &Headers) -> Option<(Headers, Headers)> {
+fn split_adopted(stored: &Texts, typed: &BTreeSet<String>) -> Option<(Headers, Texts)> {
     let mut headers = match stored.get("headers") {
         // SQLite stores text that is not UTF-8. The whole object is then read as this one header, and repaired.
         Some(json) if stored.keys().all(|name| name == "headers" || name == SOURCE_POSITION) => {
-            headers_from_json(json.as_bytes())
+            Headers::parse(json.as_bytes())
         }
-        _ if stored.contains_key(ADOPTED) => stored.clone(),
+        _ if stored.contains_key(ADOPTED) => Headers { values: stored.clone(), typed: typed.clone() },
         _ => return None,
     };
-    let mut original = headers_from_json(headers.remove(ADOPTED)?.as_bytes());
+    let mut original = headers_from_json(headers.values.remove(ADOPTED)?.as_bytes());
     original.remove("from")?;
     for name in ["headers", "columns"] {
-        headers
-            .extend(original.remove(name).map(|json| headers_from_json(json.as_bytes())).unwrap_or_default());
+        headers.extend(original.remove(name).map(|json| Headers::parse(json.as_bytes())).unwrap_or_default());
     }
     Some((headers, original))
 }
 
 /// The headers that a row with these stored ones is published with.
-pub(crate) fn published_headers(stored: &Headers) -> Cow<'_, Headers> {
-    split_adopted(stored).map_or(Cow::Borrowed(stored), |(headers, _)| Cow::Owned(headers))
+pub(crate) fn published_headers(stored: &Texts) -> Cow<'_, Texts> {
+    split_adopted(stored, &BTreeSet::new())
+        .map_or(Cow::Borrowed(stored), |(headers, _)| Cow::Owned(headers.values))
 }
 
 fn from_hex(digits: &str) -> Option<Bytes> {
@@ -169,9 +200,8 @@ pub struct Key {
     id_at: usize,
     /// Precomputed, because the relay looks up each record's key about a dozen times.
     hash: u64,
-    /// See [`Record::is_adopted`] and [`Record::outbox`]. They are here because `Record` cannot gain a field. Comparisons
-    /// ignore them.
-    is_adopted: bool,
+    /// These two describe the record. They are here because `Record` cannot gain a field. Comparisons ignore them.
+    row: Option<Arc<RowDetails>>,
     outbox: Option<Arc<Origin>>,
 }
 
@@ -181,7 +211,7 @@ impl Key {
         static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
         let text = [aggregate_type, aggregate_id].concat();
         let hash = HASHER.hash_one((aggregate_type.len(), text.as_str()));
-        Self { text: text.into(), id_at: aggregate_type.len(), hash, is_adopted: false, outbox: None }
+        Self { text: text.into(), id_at: aggregate_type.len(), hash, row: None, outbox: None }
     }
 
     /// The aggregate type, or an empty string.

@@ -136,7 +136,7 @@ impl Script {
             return Ok(Literal::raw(format!("CONVERT({} USING utf8mb4)", variable.as_sql())));
         }
         // The server cannot build such a document, but it can copy the stored one.
-        if stored.headers.contains_key(overflow::HEADER) {
+        if overflow::has_originals(stored) {
             let text = format!(
                 "the headers of the message {} do not fit in a branch; raise max_allowed_packet",
                 stored.id

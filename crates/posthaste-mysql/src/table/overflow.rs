@@ -2,9 +2,12 @@
 //!
 //! The column gets a stand-in: the start of the value and a hash of the whole. A header keeps the value. Requests to a branch
 //! are translated to stand-ins and results are translated back, so callers see only the values. The format must never change.
+//!
+//! The same header lists the headers that are not JSON strings. A branch stores them as strings, because the server would
+//! rewrite their text.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use posthaste::dialect::headers_from_json;
 use posthaste::{Error, Key, Keys, MessageInfo, Page, ReadRequest, Record};
@@ -17,6 +20,8 @@ use crate::table::value::{Literal, primary_keys};
 
 /// Holds a JSON object with the value of each stand-in.
 pub(crate) const HEADER: &str = "x-outbox-overflow";
+/// The entry of [`HEADER`] with a JSON array of the names of typed headers. Earlier releases ignore it.
+const TYPED: &str = "x-outbox-typed-headers";
 const MAX_NAME_CHARS: usize = 128;
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
 const PREFIX_BYTES: usize = 95;
@@ -60,11 +65,20 @@ pub(crate) fn shorten(record: &Record) -> Record {
     let mut originals: BTreeMap<_, _> = pairs.filter(|(stored, value)| stored != value).collect();
     // A producer's own header of that name is kept in the same way.
     originals.extend(record.headers.get(HEADER).map(|value| (HEADER, value.as_str())));
+    let typed = record.typed_header_names();
+    let names = (!typed.is_empty()).then(|| typed.iter().cloned().collect::<Value>().to_string());
+    originals.extend(names.as_deref().map(|names| (TYPED, names)));
     if !originals.is_empty() {
         let json = Value::from_iter(originals).to_string();
         stored.headers.insert(HEADER.to_owned(), json);
     }
     stored
+}
+
+/// Whether the result of [`shorten`] has values that only its [`HEADER`] can restore.
+pub(crate) fn has_originals(stored: &Record) -> bool {
+    let originals = stored.headers.get(HEADER).map(|json| Originals::parse(json.as_bytes()));
+    originals.is_some_and(|originals| originals.0.keys().any(|name| name != TYPED))
 }
 
 fn columns(record: &Record) -> [&str; 5] {
@@ -94,6 +108,7 @@ pub(crate) async fn restore_page(table: &Table, page: &mut Page) -> Result<(), E
     for record in page.records.iter_mut().chain(&mut page.gone) {
         let Some(originals) = Originals::take(&mut record.headers) else { continue };
         originals.restore_key(&mut record.aggregate);
+        record.set_typed_header_names(originals.typed_header_names());
         originals.restore([&mut record.event_type]);
         originals.restore(record.content_type.iter_mut().chain(&mut record.idempotency_key));
     }
@@ -142,10 +157,14 @@ impl Originals {
 
     pub(crate) fn restore<'a>(&self, columns: impl IntoIterator<Item = &'a mut String>) {
         for column in columns {
-            if let Some(value) = self.0.get(column) {
+            if let Some(value) = self.0.get(column).filter(|_| column != TYPED) {
                 column.clone_from(value);
             }
         }
+    }
+
+    fn typed_header_names(&self) -> BTreeSet<String> {
+        self.0.get(TYPED).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
     }
 
     fn restore_key(&self, key: &mut Key) {

@@ -1,9 +1,10 @@
 //! Decodes the result of `fetch.sql` and `fetch_due.sql` into a page while the server is still sending it.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use posthaste::dialect::{LoadedRow, PageBuilder, Selection, headers_from_json};
+use posthaste::dialect::{LoadedRow, PageBuilder, Selection};
 use posthaste::{Error, ErrorKind, Key, Lane, MessageId, Position, Record};
 use tokio_postgres::Row;
 
@@ -207,7 +208,7 @@ fn key_of(row: &Row) -> Key {
 
 /// Decodes a record. Columns that the statement omits get their defaults.
 fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
-    Record {
+    let mut record = Record {
         id: MessageId::from_stored(row.get(column::ID)),
         lane,
         position: Position::from_sequence(row.get(column::SEQ)),
@@ -215,12 +216,12 @@ fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
         aggregate,
         payload: payload_of(row, column::PAYLOAD),
         content_type: row.get::<_, Option<_>>(column::CONTENT_TYPE).map(text),
-        headers: headers_from_json(
-            row.get::<_, Option<Text<'_>>>(column::HEADERS).map_or(b"{}", |json| json.0),
-        ),
+        headers: BTreeMap::new(),
         idempotency_key: idempotency_key(row.get(column::IDEMPOTENCY_KEY)),
         attempts: attempts(row.get::<_, Option<_>>(column::ATTEMPTS).unwrap_or_default()),
         enqueued_at: time(row.get(column::CREATED_AT)),
         held_back: false,
-    }
+    };
+    record.set_stored_headers(row.get::<_, Option<Text<'_>>>(column::HEADERS).map_or(b"{}", |json| json.0));
+    record
 }

@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
-use posthaste::Error;
 use posthaste::dialect::SqliteTable;
 use posthaste::fan_out::{Transfer, branch_pattern, branch_table};
+use posthaste::{Error, Record};
 use rusqlite::{ErrorCode, params};
+use serde_json::Value;
 
 use crate::connection::Session;
 use crate::error;
@@ -44,10 +45,8 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
         for (branch, records) in branches.iter().zip(transfer.copies.values()) {
             let mut insert = tx.prepare(&format!("{}\n{source}", branch.fill(include_str!("insert.sql"))))?;
             for record in records.iter().filter(|record| pending.contains(&record.position.major)) {
-                let (seq, mut headers) = (record.position.major, record.headers.clone());
-                headers.insert(Transfer::POSITION_HEADER.to_owned(), seq.to_string());
-                let headers = serde_json::Value::from_iter(headers).to_string();
-                despite_checks(tx, || insert.execute(params![seq, headers]))?;
+                let headers = copy_headers(record);
+                despite_checks(tx, || insert.execute(params![record.position.major, headers]))?;
             }
         }
         let mut delete = tx.prepare(&table.name().fill(include_str!("delete.sql")))?;
@@ -55,6 +54,19 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
     });
     let explain = |error, branch| Catalog::new(branch).explain(session.connection(), error);
     moved.map_err(|error| branches.into_iter().fold(error, explain))
+}
+
+/// The headers of a record's copy, as JSON. Each value keeps its type and its text.
+fn copy_headers(record: &Record) -> String {
+    let mut headers = record.headers.clone();
+    headers.insert(Transfer::POSITION_HEADER.to_owned(), record.position.major.to_string());
+
+    let members = headers.into_iter().map(|(name, value)| {
+        let is_json = record.typed_header_names().contains(&name);
+        let json = if is_json { value } else { Value::String(value).to_string() };
+        format!("{}:{json}", Value::String(name))
+    });
+    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
 }
 
 /// A producer can store a row that breaks the checks, and the relay publishes it. So a branch must accept it too.

@@ -1,5 +1,6 @@
 //! Reads a page in one snapshot: scans the indexes, and loads only the rows that the page needs.
 
+use std::collections::BTreeMap;
 use std::collections::HashSet;
 use std::pin::pin;
 use std::slice;
@@ -14,9 +15,7 @@ use rusqlite::Row;
 use super::rewind::Rewinds;
 use super::schedule::{self, Cursor, Schedule};
 use crate::connection::{Session, SessionLocal, Statement};
-use crate::table::value::{
-    attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text,
-};
+use crate::table::value::{attempts, idempotency_key, integer, message_id, optional_text, payload, text};
 use crate::table::{LANE, Table, Transaction, statements, time};
 
 statements! { scan_unscheduled, load_row, revision }
@@ -164,7 +163,7 @@ fn load(statement: &mut Statement<'_>, position: Position, key: Key) -> rusqlite
 }
 
 fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result<Record> {
-    Ok(Record {
+    let mut record = Record {
         id: message_id(row.get_ref(0)?),
         lane: LANE,
         position,
@@ -172,10 +171,12 @@ fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result
         aggregate,
         payload: payload(row.get_ref(7)?),
         content_type: optional_text(row.get_ref(4)?),
-        headers: headers(row.get_ref(5)?),
+        headers: BTreeMap::new(),
         idempotency_key: idempotency_key(row.get_ref(6)?),
         attempts: attempts(row.get_ref(2)?),
         enqueued_at: time::from_millis(integer(row.get_ref(3)?)),
         held_back: false,
-    })
+    };
+    record.set_stored_headers(row.get_ref(5)?.as_bytes().unwrap_or(b"{}"));
+    Ok(record)
 }

@@ -1,10 +1,12 @@
 //! Decodes the rows and index entries of a read.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use mysql_async::Row;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::FromValue;
-use posthaste::dialect::{LoadedRow, headers_from_json, key_from_bytes};
+use posthaste::dialect::{LoadedRow, key_from_bytes};
 use posthaste::{Error, Key, MessageId, Position, Record};
 use uuid::Uuid;
 
@@ -70,7 +72,7 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
     let bytes: Option<usize> = take(&mut row, 12)?;
     let payload: Option<Vec<u8>> = take(&mut row, 13)?;
     let blocker: Option<Vec<u8>> = take(&mut row, 16)?;
-    let record = Record {
+    let mut record = Record {
         id: MessageId::from_stored(Uuid::from_u128(position.minor)),
         lane: lane(take(&mut row, 14)?),
         position,
@@ -78,13 +80,14 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
         aggregate: decode_key(&mut row)?,
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
         content_type: take::<Option<_>>(&mut row, 7)?.map(lossy),
-        headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
+        headers: BTreeMap::new(),
         // An empty key would make unrelated messages look like duplicates.
         idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
         attempts: attempts(take(&mut row, 10)?),
         enqueued_at: system_time(take(&mut row, 15)?),
         held_back: false,
     };
+    record.set_stored_headers(headers.as_deref().unwrap_or(b"{}"));
     let mut decoded = PendingRow {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
         deferred: !tombstone && record.payload.is_none(),
