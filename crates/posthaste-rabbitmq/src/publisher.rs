@@ -161,11 +161,7 @@ impl Publisher for RabbitPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let settings = &self.0.settings;
         let record = settings.overrides.apply(record)?;
-        let content = Content::new(&record, &settings.routing_key, settings.persistent)?;
-        let content = settings
-            .header_properties
-            .iter()
-            .try_fold(content, |content, it| content.with_property(*it, &record))?;
+        let content = Content::of(&record, settings)?;
         let deadline = Instant::now() + settings.publish_timeout;
         match timeout_at(deadline + TIMEOUT_MARGIN, self.send(content, deadline)).await {
             Ok(result) => result.map_err(|refusal| {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mysql_async::Row;
-use posthaste::dialect::headers_from_json;
 use posthaste::{Error, ErrorKind, MessageId, Page, Record};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -65,7 +64,7 @@ impl LargeJson {
 
     async fn reload(&self, session: &mut Session, record: &mut Record) -> Result<(), Failure> {
         let headers = self.read_column(session, record.id, "headers").await?;
-        record.headers = headers_from_json(headers.as_deref().unwrap_or(b"{}"));
+        record.set_stored_headers(headers.as_deref().unwrap_or(b"{}"));
         if record.payload.as_ref().is_some_and(Bytes::is_empty) {
             record.payload = self.read_column(session, record.id, "payload").await?.map(Bytes::from);
         }
