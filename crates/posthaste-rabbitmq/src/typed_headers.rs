@@ -45,7 +45,7 @@ fn convert_at(json: &str, depth: usize) -> Result<AMQPValue, &'static str> {
 
 fn number(json: &str) -> Option<AMQPValue> {
     if let Ok(integer) = json.parse::<i64>() {
-        // Celery's client reads RabbitMQ's 64-bit type as unsigned.
+        // Older versions of Celery's client read RabbitMQ's 64-bit type as unsigned.
         return Some(i32::try_from(integer).map_or(AMQPValue::LongLongInt(integer), AMQPValue::LongInt));
     }
 

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod script;
+mod verbatim;
 
 use posthaste::Error;
 use posthaste::fan_out::Transfer;

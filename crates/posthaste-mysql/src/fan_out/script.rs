@@ -7,11 +7,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use posthaste::fan_out::Transfer;
+use posthaste::internal::branch::copy_headers;
 use posthaste::internal::stored_report::ascii_json;
 use posthaste::{Error, ErrorKind, Record};
-use serde_json::Value;
 use uuid::Uuid;
 
+use super::verbatim::is_verbatim;
 use crate::connection::Session;
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, null, text, uuid};
 use crate::table::{Table, overflow, statements};
@@ -103,9 +104,10 @@ impl Script {
     }
 
     fn copy(&mut self, number: usize, record: &Record) -> Result<CopyRow, Error> {
-        let mut stored = overflow::shorten(record);
-        stored.headers.insert(Transfer::POSITION_HEADER.to_owned(), record.position.major.to_string());
-        let json = Value::from_iter(stored.headers.clone()).to_string();
+        let stored = overflow::shorten(record, |json| {
+            is_verbatim(json, self.is_mariadb) && (json.is_ascii() || !self.escapes_headers)
+        });
+        let json = copy_headers(&stored);
         let json = if self.escapes_headers { ascii_json(&json) } else { json };
         let is_sorted = json.len() <= MAX_SORTED_HEADER_BYTES;
         let headers = if is_sorted { None } else { Some(self.large_headers(&stored, &json)?) };
@@ -131,7 +133,7 @@ impl Script {
         if json.len() <= self.max_literal() {
             return Ok(text(json));
         }
-        if json.len() + stored.headers.len() * HEADER_OVERHEAD <= self.max_packet {
+        if json.len() + (stored.headers.len() + 1) * HEADER_OVERHEAD <= self.max_packet {
             let variable = self.upload(json.as_bytes());
             return Ok(Literal::raw(format!("CONVERT({} USING utf8mb4)", variable.as_sql())));
         }

@@ -3,8 +3,7 @@
 //! The column gets a stand-in: the start of the value and a hash of the whole. A header keeps the value. Requests to a branch
 //! are translated to stand-ins and results are translated back, so callers see only the values. The format must never change.
 //!
-//! The same header lists the headers that are not JSON strings. A branch stores them as strings, because the server would
-//! rewrite their text.
+//! A header whose JSON text the server would rewrite is stored as a string. The same header lists those, to restore their types.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +19,7 @@ use crate::table::value::{Literal, primary_keys};
 
 /// Holds a JSON object with the value of each stand-in.
 pub(crate) const HEADER: &str = "x-outbox-overflow";
-/// The entry of [`HEADER`] with a JSON array of the names of typed headers. Earlier releases ignore it.
+/// The entry of [`HEADER`] with a JSON array of the names of the headers that were turned into strings.
 const TYPED: &str = "x-outbox-typed-headers";
 const MAX_NAME_CHARS: usize = 128;
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
@@ -52,8 +51,8 @@ pub(crate) fn stored_idempotency_key(key: &str) -> String {
     if key.len() > MAX_IDEMPOTENCY_KEY_BYTES { stand_in(key) } else { key.to_owned() }
 }
 
-/// A record as a branch stores it.
-pub(crate) fn shorten(record: &Record) -> Record {
+/// A record as a branch stores it. `is_verbatim` tells whether the server keeps the text of a JSON value.
+pub(crate) fn shorten(record: &Record, is_verbatim: impl Fn(&str) -> bool) -> Record {
     let mut stored = Record {
         event_type: stored_name(&record.event_type),
         aggregate: stored_key(&record.aggregate),
@@ -61,12 +60,15 @@ pub(crate) fn shorten(record: &Record) -> Record {
         idempotency_key: record.idempotency_key.as_deref().map(stored_idempotency_key),
         ..record.clone()
     };
+    let is_kept = |name: &String| record.headers.get(name).is_some_and(|json| is_verbatim(json));
+    let (kept, quoted): (BTreeSet<_>, _) = record.typed_header_names().iter().cloned().partition(is_kept);
+    stored.set_typed_header_names(kept);
+
     let pairs = columns(&stored).into_iter().zip(columns(record));
     let mut originals: BTreeMap<_, _> = pairs.filter(|(stored, value)| stored != value).collect();
     // A producer's own header of that name is kept in the same way.
     originals.extend(record.headers.get(HEADER).map(|value| (HEADER, value.as_str())));
-    let typed = record.typed_header_names();
-    let names = (!typed.is_empty()).then(|| typed.iter().cloned().collect::<Value>().to_string());
+    let names = (!quoted.is_empty()).then(|| Value::from_iter(quoted).to_string());
     originals.extend(names.as_deref().map(|names| (TYPED, names)));
     if !originals.is_empty() {
         let json = Value::from_iter(originals).to_string();
@@ -107,8 +109,9 @@ pub(crate) fn stored_request(request: &ReadRequest) -> Cow<'_, ReadRequest> {
 pub(crate) async fn restore_page(table: &Table, page: &mut Page) -> Result<(), Error> {
     for record in page.records.iter_mut().chain(&mut page.gone) {
         let Some(originals) = Originals::take(&mut record.headers) else { continue };
+        let typed = record.typed_header_names() | &originals.typed_header_names();
         originals.restore_key(&mut record.aggregate);
-        record.set_typed_header_names(originals.typed_header_names());
+        record.set_typed_header_names(typed);
         originals.restore([&mut record.event_type]);
         originals.restore(record.content_type.iter_mut().chain(&mut record.idempotency_key));
     }

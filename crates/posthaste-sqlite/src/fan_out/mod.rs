@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
+use posthaste::Error;
 use posthaste::dialect::SqliteTable;
 use posthaste::fan_out::{Transfer, branch_pattern, branch_table};
-use posthaste::{Error, Record};
+use posthaste::internal::branch::copy_headers;
 use rusqlite::{ErrorCode, params};
-use serde_json::Value;
 
 use crate::connection::Session;
 use crate::error;
@@ -54,19 +54,6 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
     });
     let explain = |error, branch| Catalog::new(branch).explain(session.connection(), error);
     moved.map_err(|error| branches.into_iter().fold(error, explain))
-}
-
-/// The headers of a record's copy, as JSON. Each value keeps its type and its text.
-fn copy_headers(record: &Record) -> String {
-    let mut headers = record.headers.clone();
-    headers.insert(Transfer::POSITION_HEADER.to_owned(), record.position.major.to_string());
-
-    let members = headers.into_iter().map(|(name, value)| {
-        let is_json = record.typed_header_names().contains(&name);
-        let json = if is_json { value } else { Value::String(value).to_string() };
-        format!("{}:{json}", Value::String(name))
-    });
-    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
 }
 
 /// A producer can store a row that breaks the checks, and the relay publishes it. So a branch must accept it too.

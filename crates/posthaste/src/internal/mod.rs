@@ -1,6 +1,7 @@
 //! Code that Posthaste's own crates share. It is not public API, and may change in any release.
 
 pub mod backoff;
+pub mod branch;
 pub mod grants;
 pub mod lease_watch;
 pub mod maintenance;
