@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
 
-use crate::Parameters;
+use crate::preview::Preview;
+use crate::{Overrides, Parameters};
 
 /// A configuration key, and the type of its value.
 pub type Setting = (&'static str, Type);
@@ -42,6 +43,9 @@ pub struct Kind {
     pub settings: &'static [&'static [Setting]],
     /// Parses its URL and settings.
     pub configure: Configure,
+    /// Parses the settings that decide where a record goes.
+    #[doc(hidden)]
+    pub preview: fn(Spec<'_>) -> Result<Preview, Error>,
 }
 
 impl Kind {
@@ -55,7 +59,22 @@ impl Kind {
         example: &'static str,
         configure: Configure,
     ) -> Self {
-        Self { name, schemes, example, system: schemes[0], settings: &[], configure }
+        Self {
+            name,
+            schemes,
+            example,
+            system: schemes[0],
+            settings: &[],
+            configure,
+            preview: without_address,
+        }
+    }
+
+    /// Sets what `posthaste config route` shows. Default: no address.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_preview(self, preview: fn(Spec<'_>) -> Result<Preview, Error>) -> Self {
+        Self { preview, ..self }
     }
 
     /// Sets its `messaging.system`.
@@ -70,10 +89,14 @@ impl Kind {
         Self { settings, ..self }
     }
 
-    /// Its configuration keys, followed by those of [`Overrides`](crate::Overrides), which every kind must accept.
+    /// Its configuration keys, followed by those of [`Overrides`], which every kind must accept.
     pub fn keys(&self) -> impl Iterator<Item = &'static Setting> + use<> {
         self.settings.iter().copied().flatten().chain(OVERRIDES)
     }
+}
+
+fn without_address(mut spec: Spec<'_>) -> Result<Preview, Error> {
+    Ok(Preview::new(Overrides::take_from(&mut spec.settings)?, |_| Ok(Vec::new())))
 }
 
 /// How the value of a setting is validated and printed.

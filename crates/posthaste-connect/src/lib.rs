@@ -29,6 +29,8 @@ mod overrides;
 mod parameters;
 #[doc(hidden)]
 pub mod pool;
+#[doc(hidden)]
+pub mod preview;
 mod proxy;
 mod redact;
 mod reload;

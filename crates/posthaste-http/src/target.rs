@@ -93,17 +93,44 @@ impl Target {
         let text = self.path_and_query.render_with(record, encode)?;
         with_path_and_query(self.url.clone(), &text).map_err(PublishError::rejected)
     }
+
+    /// A record's URL, with `***` for what may be a secret in the configured one. The values of placeholders are shown.
+    pub(crate) fn redacted_url_for(&self, record: &Record) -> Result<String, PublishError> {
+        let url = self.url_for(record)?;
+        // Values are percent-encoded, so this has the same segments and parameters as the URL.
+        let literal = self.path_and_query.sample_with("");
+        let (path, query) = literal.split_once('?').unwrap_or((&literal, ""));
+        let is_public = |text: &str| hide_tokens(text) == text;
+
+        let mut shown = url.origin().ascii_serialization();
+        for (segment, literal) in url.path().split('/').zip(path.split('/')).skip(1) {
+            shown.extend(["/", if is_public(literal) { segment } else { "***" }]);
+        }
+
+        let pairs = url.query().unwrap_or_default().split_terminator('&');
+        for (index, (pair, literal)) in pairs.zip(query.split('&')).enumerate() {
+            shown.push(if index == 0 { '?' } else { '&' });
+            match literal.split_once('=').filter(|(name, _)| is_public(name)) {
+                Some((name, "")) if !is_secret_name(name) => shown.push_str(pair),
+                Some((name, _)) => shown.extend([name, "=***"]),
+                None => shown.push_str("***"),
+            }
+        }
+        Ok(shown)
+    }
 }
 
 pub(crate) fn encode(text: &mut String, value: &str) {
     text.extend(utf8_percent_encode(value, ENCODED));
 }
 
+fn hide_tokens(path: &str) -> String {
+    const ORIGIN: &str = "http://host/";
+    redact_url(&format!("{ORIGIN}{path}")).strip_prefix(ORIGIN).unwrap_or("***").to_owned()
+}
+
 /// Hides path segments that look like tokens, and all of the query but the parameters that begin with a placeholder.
 fn redact(path_and_query: &Template) -> Template {
-    const ORIGIN: &str = "http://host/";
-    let hide_tokens =
-        |path: &str| redact_url(&format!("{ORIGIN}{path}")).strip_prefix(ORIGIN).unwrap_or("***").to_owned();
     let mut is_in_query = false;
     path_and_query.redacted(|literal| {
         let (path, separator, query) = match literal.split_once('?') {

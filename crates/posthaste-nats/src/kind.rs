@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use posthaste::{Error, Publisher};
+use posthaste_connect::Endpoint;
 use posthaste_connect::kind::{CLOUD_EVENTS, Config, Kind, Setting, Spec, TLS, Type};
+use posthaste_connect::preview::{Preview, SERVER, remove_credentials};
 
-use crate::{NatsOptions, NatsPublisher};
+use crate::options::merge_urls;
+use crate::{NatsOptions, NatsPublisher, message};
 
 /// The keys, URL schemes and trace attributes of this destination.
 pub const KIND: Kind =
-    Kind::new("NATS", &["nats", "tls", "nats+tls"], "nats://host?subject=events", configure).settings(&[
-        SETTINGS,
-        TLS,
-        CLOUD_EVENTS,
-    ]);
+    Kind::new("NATS", &["nats", "tls", "nats+tls"], "nats://host?subject=events", configure)
+        .with_preview(preview)
+        .settings(&[SETTINGS, TLS, CLOUD_EVENTS]);
 
 const SETTINGS: &[Setting] = &[
     ("subject", Type::Text),
@@ -31,6 +32,20 @@ const SETTINGS: &[Setting] = &[
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
     Ok(Box::new(NatsOptions::from_settings(spec.url, spec.settings)?.publish_timeout(spec.publish_timeout)))
+}
+
+fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
+    let mut endpoint = Endpoint::parse(&merge_urls(spec.url), spec.settings)?;
+    remove_credentials(&mut endpoint.parameters);
+    // TLS would load the system's certificates.
+    endpoint.scheme = "nats".into();
+    let mut options = NatsOptions::from_endpoint(endpoint)?;
+
+    Ok(Preview::new(std::mem::take(&mut options.overrides), move |record| {
+        let subject = message::subject(&record, &options)?;
+        message::headers(&record, &options)?;
+        Ok(vec![(SERVER, options.servers().join(",")), ("subject", subject)])
+    }))
 }
 
 impl Config for NatsOptions {

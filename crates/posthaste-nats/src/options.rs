@@ -52,8 +52,11 @@ impl NatsOptions {
     /// # Errors
     /// As [`from_url`](Self::from_url).
     pub fn from_settings(url: &str, settings: Parameters) -> Result<Self, Error> {
-        let Endpoint { scheme, hosts, path, mut parameters, .. } =
-            Endpoint::parse(&merge_urls(url), settings)?;
+        Self::from_endpoint(Endpoint::parse(&merge_urls(url), settings)?)
+    }
+
+    pub(crate) fn from_endpoint(endpoint: Endpoint) -> Result<Self, Error> {
+        let Endpoint { scheme, hosts, path, mut parameters, .. } = endpoint;
         if !matches!(&*scheme, "nats" | "tls" | "nats+tls") || !path.is_empty() {
             return Err(invalid("expected nats://host?subject=… or tls://host?subject=…, without a path"));
         }
@@ -212,7 +215,7 @@ impl NatsOptions {
 }
 
 /// Turns `nats://login@a,nats://login@b`, as other NATS tools take it, into `nats://login@a,b`.
-fn merge_urls(list: &str) -> String {
+pub(crate) fn merge_urls(list: &str) -> String {
     let Some((scheme, _)) = list.split_once("://") else { return list.to_owned() };
     let separator = format!(",{scheme}://");
     match list.split_once(&separator).and_then(|(first, _)| first.rsplit_once('@')) {

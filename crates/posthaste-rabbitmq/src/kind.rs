@@ -4,14 +4,17 @@ use std::sync::Arc;
 
 use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
 use posthaste_connect::kind::{Config, Kind, Setting, Spec, Type, diagnose_and_close};
+use posthaste_connect::preview::{Preview, SERVER};
 use posthaste_connect::{Parameters, SetSome};
 
 use crate::baseline::BareClient;
+use crate::content::Content;
 use crate::{HeaderProperty, RabbitOptions, RabbitPublisher};
 
 /// The keys, URL schemes and trace attributes of this destination.
 pub const KIND: Kind =
     Kind::new("RabbitMQ", &["amqp", "amqps"], "amqp://host/vhost?exchange=events", configure)
+        .with_preview(preview)
         .system("rabbitmq")
         .settings(&[SETTINGS]);
 
@@ -34,6 +37,22 @@ fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
         apply(RabbitOptions::from_url(spec.url)?, spec.settings)?.publish_timeout(spec.publish_timeout);
     options.check()?;
     Ok(Box::new(options))
+}
+
+fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
+    let mut settings =
+        apply(RabbitOptions::from_url(spec.url)?, spec.settings)?.into_settings_without_tls()?;
+
+    Ok(Preview::new(std::mem::take(&mut settings.overrides), move |record| {
+        let content = Content::of(&record, &settings)?;
+        let authority = &settings.uri.authority;
+        Ok(vec![
+            (SERVER, format!("{}:{}", authority.host, authority.port)),
+            ("vhost", settings.uri.vhost.clone()),
+            ("exchange", settings.exchange.to_string()),
+            ("routing_key", content.routing_key.to_string()),
+        ])
+    }))
 }
 
 fn apply(options: RabbitOptions, mut settings: Parameters) -> Result<RabbitOptions, Error> {

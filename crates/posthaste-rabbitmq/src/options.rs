@@ -300,6 +300,13 @@ impl RabbitOptions {
 
     /// Validates the options, and loads the TLS files.
     pub(crate) fn into_settings(self) -> Result<Settings, Error> {
+        let settings = self.clone().into_settings_without_tls()?;
+        let tls = self.transport.load_tls(&settings.uri.scheme, self.ca_file)?;
+        Ok(Settings { tls, ..settings })
+    }
+
+    /// Validates the other options. The result must not be used to connect.
+    pub(crate) fn into_settings_without_tls(self) -> Result<Settings, Error> {
         let uri = self.amqp_uri()?;
         check_name("the exchange's name", &self.exchange)?;
         if !(1..=MAX_CHANNELS).contains(&self.channels) {
@@ -316,10 +323,9 @@ impl RabbitOptions {
         if let Some(topology) = &self.declare {
             topology.check(&self.exchange)?;
         }
-        let tls = self.transport.load_tls(&uri.scheme, self.ca_file)?;
         Ok(Settings {
             uri,
-            tls,
+            tls: None,
             exchange: ShortString::try_new(self.exchange).unwrap_or_default(),
             routing_key: Template::parse("routing_key", &self.routing_key)?,
             mandatory: self.mandatory,

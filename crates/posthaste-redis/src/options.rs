@@ -57,7 +57,11 @@ impl RedisOptions {
     /// # Errors
     /// As [`from_url`](Self::from_url).
     pub fn from_settings(url: &str, settings: Parameters) -> Result<Self, Error> {
-        let Endpoint { scheme, hosts, path, mut parameters, .. } = Endpoint::parse(url, settings)?;
+        Self::from_endpoint(Endpoint::parse(url, settings)?)
+    }
+
+    pub(crate) fn from_endpoint(endpoint: Endpoint) -> Result<Self, Error> {
+        let Endpoint { scheme, hosts, path, mut parameters, .. } = endpoint;
         if !matches!(&*scheme, "redis" | "rediss") {
             return Err(invalid("a Redis URL begins with redis:// or rediss://"));
         }

@@ -13,6 +13,7 @@ use hashbrown::DefaultHashBuilder;
 
 use crate::headers::{Headers, headers_from_json};
 use crate::id::MessageId;
+use crate::message::Message;
 
 /// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
 const ADOPTED: &str = "x-outbox-adopted";
@@ -69,6 +70,34 @@ pub struct Record {
 }
 
 impl Record {
+    /// The record of a message that has just been enqueued.
+    pub(crate) fn newly_enqueued(message: &Message, lane: Lane, position: Position, now: SystemTime) -> Self {
+        Self {
+            id: message.id(),
+            lane,
+            position,
+            event_type: message.event_type().to_owned(),
+            aggregate: Key::new(message.aggregate_type(), message.aggregate_id()),
+            payload: message.payload_bytes().cloned(),
+            content_type: message.content_type_str().map(str::to_owned),
+            headers: message.headers().clone(),
+            idempotency_key: message.idempotency_key_str().map(str::to_owned),
+            attempts: 0,
+            enqueued_at: now,
+            held_back: false,
+        }
+    }
+
+    /// The record that the relay of an outbox would read for a message.
+    #[doc(hidden)]
+    pub fn for_preview(message: &Message, outbox: &str, is_one_of_several: bool) -> Self {
+        let origin = Origin { name: Some(outbox.to_owned()), is_one_of_several, shared_destination: None };
+        let mut record =
+            Self::newly_enqueued(message, Lane(0), Position::from_sequence(1), SystemTime::UNIX_EPOCH);
+        record.set_outbox(&Arc::new(origin));
+        record
+    }
+
     /// The number of this attempt; the first is 1.
     pub fn attempt(&self) -> u32 {
         self.attempts.saturating_add(1)

@@ -78,7 +78,9 @@ impl Route {
         })
     }
 
-    pub(crate) fn matches(&self, record: &Record) -> bool {
+    /// Whether all of its patterns match a record.
+    #[doc(hidden)]
+    pub fn matches_record(&self, record: &Record) -> bool {
         self.matches_types(&record.event_type, record.aggregate.aggregate_type())
             && self.matches_headers(&record.headers)
     }

@@ -10,7 +10,7 @@ use super::table::Table;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
 use crate::outbox::{Answer, Dialect, Memory, OutboxTransaction, Pending, Progress, Work, run_script};
-use crate::record::{Key, Record};
+use crate::record::Record;
 use crate::wake::Receipt;
 
 /// A producer's transaction on a [`MemoryStore`]. Dropping it rolls it back.
@@ -210,20 +210,7 @@ fn release(table: &mut Table, row: &Row) {
 }
 
 fn new_row(table: &mut Table, message: &Message, now: SystemTime) -> Row {
-    let record = Record {
-        id: message.id(),
-        lane: table.lane_of(message),
-        position: table.next_position(),
-        event_type: message.event_type().to_owned(),
-        aggregate: Key::new(message.aggregate_type(), message.aggregate_id()),
-        payload: message.payload_bytes().cloned(),
-        content_type: message.content_type_str().map(str::to_owned),
-        headers: message.headers().clone(),
-        idempotency_key: message.idempotency_key_str().map(str::to_owned),
-        attempts: 0,
-        enqueued_at: now,
-        held_back: false,
-    };
+    let record = Record::newly_enqueued(message, table.lane_of(message), table.next_position(), now);
     let next_attempt_at = match message.due() {
         Due::Now => None,
         Due::After(delay) => Some(deadline(now, delay)),

@@ -68,7 +68,7 @@ impl Copier {
         let mut transfer = Transfer { records: records.to_vec(), copies: BTreeMap::new() };
         transfer.records.sort_unstable_by_key(|record| record.position);
         for record in &transfer.records {
-            let route = self.routes.iter().find(|route| route.matches(record));
+            let route = self.routes.iter().find(|route| route.matches_record(record));
             for name in route.into_iter().flat_map(|route| &route.to) {
                 transfer.copies.entry(name.clone()).or_default().push(record.clone());
             }

@@ -49,7 +49,7 @@ impl Routing {
         }
         self.routes
             .iter()
-            .find(|(route, _)| route.matches(record))
+            .find(|(route, _)| route.matches_record(record))
             .map_or(Routed::Unrouted, |(_, routed)| *routed)
     }
 }
