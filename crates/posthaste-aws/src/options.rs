@@ -52,11 +52,19 @@ impl AwsOptions {
     /// # Errors
     /// As [`from_url`](Self::from_url).
     pub fn from_settings(url: &str, settings: Parameters) -> Result<Self, Error> {
-        let (scheme, resource, mut parameters) = parse_url(url, settings)?;
+        let (scheme, resource, parameters) = parse_url(url, settings)?;
+        Self::from_parts(&scheme, &resource, parameters)
+    }
+
+    pub(crate) fn from_parts(
+        scheme: &str,
+        resource: &str,
+        mut parameters: Parameters,
+    ) -> Result<Self, Error> {
         let service = SERVICES.iter().find(|service| service.scheme == scheme).ok_or_else(|| {
             invalid("an AWS URL begins with sqs:// or sns://, and needs the Cargo feature of that name")
         })?;
-        let resource = (service.parse)(&resource)?;
+        let resource = (service.parse)(resource)?;
         let access_key =
             match (parameters.take("access_key_id"), parameters.take_secret("secret_access_key")?) {
                 (Some(id), Some(secret)) => Some((id, secret)),

@@ -91,27 +91,13 @@ impl AwsPublisher {
             .with_timeout()
     }
 
-    fn entry(&self, index: usize, record: &Arc<Record>) -> Result<Entry, PublishError> {
-        let options = &self.0.options;
-        let record = options.overrides.apply(record.clone())?;
-        let entry = Entry::new(index, &record, options.resource.is_fifo())?
-            .set_some(options.message_group.as_ref(), |entry, template| entry.in_group(template, &record));
-        let (size, limit) = (entry.size(), options.max_message_bytes);
-        if size > limit {
-            return Err(PublishError::rejected(format!(
-                "message too large: {size} bytes with its attributes and encoding, but max_message_bytes is {limit}"
-            )));
-        }
-        Ok(entry)
-    }
-
     /// Encodes the first records that fit in one request. Returns their entries, and for each of those records the reason
     /// why it has none, if any.
     fn fill_batch(&self, records: &[Arc<Record>]) -> (Vec<Entry>, Vec<Option<PublishError>>) {
         let options = &self.0.options;
         let (mut entries, mut rejections, mut size) = (Vec::<Entry>::new(), Vec::new(), 0);
         for (index, record) in records.iter().enumerate().take(options.batching.max_records) {
-            match self.entry(index, record) {
+            match encode(index, record, options) {
                 Ok(entry) => {
                     size += entry.size();
                     if size > options.max_message_bytes {
@@ -125,6 +111,24 @@ impl AwsPublisher {
         }
         (entries, rejections)
     }
+}
+
+/// The entry of a record, at this index of its batch.
+pub(crate) fn encode(
+    index: usize,
+    record: &Arc<Record>,
+    options: &AwsOptions,
+) -> Result<Entry, PublishError> {
+    let record = options.overrides.apply(record.clone())?;
+    let entry = Entry::new(index, &record, options.resource.is_fifo())?
+        .set_some(options.message_group.as_ref(), |entry, template| entry.in_group(template, &record));
+    let (size, limit) = (entry.size(), options.max_message_bytes);
+    if size > limit {
+        return Err(PublishError::rejected(format!(
+            "message too large: {size} bytes with its attributes and encoding, but max_message_bytes is {limit}"
+        )));
+    }
+    Ok(entry)
 }
 
 #[async_trait]

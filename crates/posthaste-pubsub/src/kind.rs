@@ -3,12 +3,17 @@
 use std::sync::Arc;
 
 use posthaste::{Error, Publisher};
+use posthaste_connect::Overrides;
+use posthaste_connect::cloud::parse_url;
 use posthaste_connect::kind::{BATCHES, Config, Kind, Setting, Spec, TLS, Type};
+use posthaste_connect::preview::Preview;
 
-use crate::{PubSubOptions, PubSubPublisher};
+use crate::options::parse_topic;
+use crate::{PubSubOptions, PubSubPublisher, message};
 
 /// The keys, URL schemes and trace attributes of this destination.
 pub const KIND: Kind = Kind::new("Pub/Sub", &["pubsub"], "pubsub://PROJECT/TOPIC", configure)
+    .with_preview(preview)
     .system("gcp_pubsub")
     .settings(&[SETTINGS, BATCHES, TLS]);
 
@@ -22,6 +27,16 @@ const SETTINGS: &[Setting] = &[
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
     Ok(Box::new(PubSubOptions::from_settings(spec.url, spec.settings)?.publish_timeout(spec.publish_timeout)))
+}
+
+fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
+    let (_, resource, mut parameters) = parse_url(spec.url, spec.settings)?;
+    let topic = parse_topic(&resource)?;
+
+    Ok(Preview::new(Overrides::take_from(&mut parameters)?, move |record| {
+        message::encode(&record)?;
+        Ok(vec![("topic", topic.clone())])
+    }))
 }
 
 impl Config for PubSubOptions {

@@ -184,7 +184,7 @@ impl PubSubOptions {
     }
 }
 
-fn parse_topic(text: &str) -> Result<String, Error> {
+pub(crate) fn parse_topic(text: &str) -> Result<String, Error> {
     let parts: Vec<_> = text.trim_start_matches("pubsub.googleapis.com/").split('/').collect();
     let (["projects", project, "topics", topic] | [project, topic]) = parts[..] else {
         return Err(invalid(
