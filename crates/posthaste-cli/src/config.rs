@@ -12,6 +12,7 @@ mod file;
 mod keys;
 mod nearest;
 mod outboxes;
+mod preview;
 mod recipe;
 mod route_warnings;
 mod routes;
@@ -34,8 +35,9 @@ pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
 pub(crate) use self::effective::Configuration;
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::outboxes::outbox_key;
+pub(crate) use self::preview::Delivery;
 pub(crate) use self::recipe::Recipe;
-pub(crate) use self::routes::Routes;
+pub(crate) use self::routes::{Route, Routes};
 pub(crate) use self::routing::{check_name as check_destination_name, parse_routes};
 pub(crate) use self::sources::Sources;
 

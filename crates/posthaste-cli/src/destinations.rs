@@ -8,12 +8,12 @@ pub(crate) use posthaste_connect::kind::{Config, Kind, Setting, Spec, Type};
 
 pub(crate) use self::null::Null;
 pub(crate) use self::reloading::reloading;
-pub(crate) use self::stdout::TERMINATION as STDOUT_TERMINATION;
+pub(crate) use self::stdout::{KIND as STDOUT, TERMINATION as STDOUT_TERMINATION};
 use crate::failure::Failure;
 
 macro_rules! optional_kinds {
     ($($feature:literal, $scheme:literal => $kind:path;)*) => {
-        const KINDS: &[Kind] = &[$(#[cfg(feature = $feature)] $kind,)* stdout::KIND, null::KIND];
+        const KINDS: &[Kind] = &[$(#[cfg(feature = $feature)] $kind,)* STDOUT, null::KIND];
         /// The start of a URL scheme, and the Cargo feature that provides it.
         const FEATURES: &[(&str, &str)] = &[$(($scheme, $feature)),*];
     };
@@ -48,7 +48,7 @@ pub(crate) fn find_kind(to: &str, origin: &str) -> Result<&'static Kind, Failure
 }
 
 pub(crate) fn is_stdout(kind: &Kind) -> bool {
-    kind.name == stdout::KIND.name
+    kind.name == STDOUT.name
 }
 
 /// Whether no receiver gets what is published to it.

@@ -9,6 +9,7 @@ mod discovery;
 mod location;
 mod lock;
 mod named;
+pub(crate) mod offline;
 mod outbox;
 pub(crate) mod select;
 mod set;

@@ -1,5 +1,7 @@
 //! `posthaste config check`: validate a configuration and print the effective settings.
 
+pub(crate) mod route;
+
 use clap::{Command, Subcommand};
 
 use super::relay::{Plan, RelayArgs};
@@ -9,16 +11,25 @@ use crate::outboxes::{Outboxes, select};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = OVERVIEW)]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: ConfigCommand,
+}
+
+impl Args {
+    /// Whether the command works without a database URL and without secret files.
+    pub(crate) fn is_offline(&self) -> bool {
+        matches!(self.command, ConfigCommand::Route(_))
+    }
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
     /// Validate a relay's configuration, and print every setting with its source
     Check(Box<Check>),
+    /// Show the route that a message would take, and where each destination would send it
+    Route(Box<route::Args>),
 }
 
 #[derive(Debug, clap::Args)]
@@ -27,6 +38,11 @@ pub(crate) struct Check {
     #[command(flatten)]
     pub(crate) settings: RelayArgs,
 }
+
+const OVERVIEW: &str = "\
+Examples:
+  posthaste config check --config posthaste.toml
+  posthaste config route --config posthaste.toml --event-type order.paid";
 
 const EXAMPLES: &str = "\
 Takes the same file, variables and options as `posthaste relay`, and opens no connection. The output \

@@ -177,17 +177,23 @@ fn message(event_type: String, args: Single, max_payload_bytes: usize) -> Result
             message = message.header(name, value);
         }
     }
-    for (name, value) in args.headers {
-        if message.headers().contains_key(&name) {
-            return Err(Failure::bad_input(format!("header {name:?} is given twice")));
-        }
-        message = message.header(name, value);
-    }
+    message = with_headers(message, args.headers)?;
     if let Some(key) = args.idempotency_key {
         message = message.idempotency_key(key);
     }
     if let Some(delay) = args.delay {
         message = message.delay(delay);
+    }
+    Ok(message)
+}
+
+/// Adds the values of `--header`.
+pub(super) fn with_headers(mut message: Message, headers: Vec<(String, String)>) -> Result<Message, Failure> {
+    for (name, value) in headers {
+        if message.headers().contains_key(&name) {
+            return Err(Failure::bad_input(format!("header {name:?} is given twice")));
+        }
+        message = message.header(name, value);
     }
     Ok(message)
 }
@@ -275,7 +281,7 @@ fn cannot_read(path: &Path, error: &io::Error) -> Failure {
     Failure::bad_input(format!("{} cannot be read: {error}", path.display()))
 }
 
-fn aggregate(text: &str) -> Result<(String, String), String> {
+pub(super) fn aggregate(text: &str) -> Result<(String, String), String> {
     match text.split_once('/') {
         Some(("", _)) => Err("has no type; write TYPE/ID, as in order/7".into()),
         Some((_, "")) => Err("has no id; write TYPE/ID, as in order/7".into()),
@@ -284,7 +290,7 @@ fn aggregate(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn header(text: &str) -> Result<(String, String), String> {
+pub(super) fn header(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("must be NAME=VALUE, as in tenant=acme".into()),

@@ -17,7 +17,7 @@ pub(crate) struct FileValue {
 }
 
 /// The commands whose options a file sets.
-const COMMANDS: [&[&str]; 3] = [&["relay"], &["doctor"], &["config", "check"]];
+const COMMANDS: [&[&str]; 4] = [&["relay"], &["doctor"], &["config", "check"], &["config", "route"]];
 
 /// Checks that every key is known and that its option accepts the value.
 pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<FileValue>, Failure> {

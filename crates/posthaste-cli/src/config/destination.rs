@@ -216,14 +216,20 @@ impl Destination {
         let mut args = DestinationArgs::default();
         if name != DEFAULT_DESTINATION {
             args = DestinationArgs::from_arg_matches(&matches).map_err(invalid)?;
-            args.to = sources.secret("to", "to_file")?.or(args.to);
-            if args.to.is_none() {
-                let failure = Failure::bad_input(format!("destinations.{name} has no `to`"));
-                return Err(failure
-                    .hint("set `to` to the destination's URL, or `to_file` to a file that contains it"));
-            }
         }
         Ok(Self { name: name.to_owned(), args, url_file: url_file(&sources), sources })
+    }
+
+    /// Reads the `to_file` of a named destination, and checks that it has a URL.
+    pub(super) fn require_url(&mut self) -> Result<(), Failure> {
+        self.args.to = self.sources.secret("to", "to_file")?.or(self.args.to.take());
+        if self.args.to.is_none() {
+            let failure = Failure::bad_input(format!("destinations.{} has no `to`", self.name));
+            return Err(
+                failure.hint("set `to` to the destination's URL, or `to_file` to a file that contains it")
+            );
+        }
+        Ok(())
     }
 
     /// Makes the destination that `--to` names follow the relay's `--to-file`.
@@ -256,13 +262,17 @@ impl Destination {
 
     /// The settings from which its publisher is built.
     pub(crate) fn recipe(&self, to: &str, publish_timeout: Duration) -> Result<Recipe, Failure> {
-        let kind = self.kind(to)?;
+        Ok(self.recipe_as(self.kind(to)?, to, publish_timeout))
+    }
+
+    /// Those of its settings that a kind accepts.
+    pub(super) fn recipe_as(&self, kind: &'static Kind, to: &str, publish_timeout: Duration) -> Recipe {
         let used = self
             .sources
             .values
             .iter()
             .filter(|(key, _)| accepts(kind, key) && !self.sources.is_overridden(key));
-        Ok(Recipe {
+        Recipe {
             kind,
             location: (self.name != DEFAULT_DESTINATION).then(|| table(&self.name)),
             to: to.to_owned(),
@@ -270,7 +280,7 @@ impl Destination {
             url_file: self.url_file.clone().filter(|_| to.contains(':')),
             settings: used.map(|(key, value)| (key.clone(), value.text.clone())).collect(),
             publish_timeout,
-        })
+        }
     }
 }
 

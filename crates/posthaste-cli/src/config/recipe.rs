@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use posthaste_connect::preview::Preview;
 use posthaste_connect::{Parameters, Secret};
 
 use crate::destinations::{self, Config, Kind, Spec};
@@ -47,6 +48,18 @@ impl Recipe {
 
     /// As [`configure`](Self::configure), with the files of an outbox.
     pub(crate) fn configure_for(&self, outbox: &str) -> Result<Box<dyn Config>, Failure> {
+        self.for_outbox(outbox)?.configure()
+    }
+
+    /// Validates the settings that decide where the messages of an outbox go.
+    pub(super) fn preview(&self, outbox: &str) -> Result<Preview, Failure> {
+        let own = if self.is_per_outbox() { &self.for_outbox(outbox)? } else { self };
+        let parameters = own.settings.iter().map(|(key, value)| (key.as_str(), value)).collect();
+        let spec = Spec::new(self.to.trim(), parameters, self.publish_timeout);
+        (self.kind.preview)(spec).map_err(|error| self.location.iter().fold(error.into(), Failure::at))
+    }
+
+    fn for_outbox(&self, outbox: &str) -> Result<Self, Failure> {
         // Whoever can create a schema chooses this name.
         if outbox.contains(['/', '\\']) || outbox.contains("..") || outbox == "." {
             let text = format!("the outbox name {outbox:?} cannot be part of a file name");
@@ -56,7 +69,7 @@ impl Recipe {
         for (_, path) in own.settings.iter_mut().filter(|setting| is_template(setting)) {
             *path = path.replace(OUTBOX, outbox);
         }
-        own.configure()
+        Ok(own)
     }
 
     /// Validates as much as is possible without the files of an outbox.

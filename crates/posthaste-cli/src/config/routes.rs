@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use posthaste::Glob;
+use posthaste::{Glob, Record};
 
 use super::nearest::nearest;
 use crate::failure::Failure;
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 pub(super) const OUTBOX: &str = "{outbox}";
 
 /// A route. An absent pattern matches everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct Route {
     pub(crate) outbox: Option<String>,
     pub(crate) event_type: Option<String>,
@@ -106,10 +106,22 @@ impl Routes {
 
     /// The routes that apply to an outbox, each with its destinations.
     pub(crate) fn resolve(&self, outbox: &str) -> impl Iterator<Item = Route> {
+        self.numbered(outbox).map(|(_, route)| route)
+    }
+
+    /// The route that a record of an outbox takes, and its number.
+    pub(crate) fn find(&self, outbox: &str, record: &Record) -> Option<(Option<usize>, Route)> {
+        self.numbered(outbox).find(|(_, route)| route.convert().matches_record(record))
+    }
+
+    /// Numbers start at 1. The implied route to the only destination has none.
+    fn numbered(&self, outbox: &str) -> impl Iterator<Item = (Option<usize>, Route)> {
         let only = self.destinations.first().filter(|_| self.all.is_empty());
         let implied = only.map(|only| Route { to: vec![only.clone()], ..Route::default() });
         let matching = self.candidates(outbox).filter(|(_, route)| route.is_for(outbox));
-        matching.filter_map(|(_, route)| self.apply(route, outbox)).chain(implied)
+        let configured =
+            matching.filter_map(|(index, route)| Some((Some(index + 1), self.apply(route, outbox)?)));
+        configured.chain(implied.map(|route| (None, route)))
     }
 
     /// The routes of an outbox, as a relay applies them.

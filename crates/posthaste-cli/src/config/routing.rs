@@ -110,7 +110,10 @@ impl Routing {
             Destination::load(name, values, sets.get(name).map_or(&[], Vec::as_slice))
         };
         let unnamed = names.is_empty().then(|| load(DEFAULT_DESTINATION)).transpose()?;
-        let destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
+        let mut destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
+        if !is_config_route(matches) {
+            destinations.iter_mut().try_for_each(Destination::require_url)?;
+        }
         let overrides = parse_routes(&option_values(matches, "route"))?;
         let routes = if overrides.is_empty() { file_routes(entries)? } else { overrides };
         let name = |destination: &Destination| destination.name.clone();
@@ -132,6 +135,11 @@ impl Routing {
     pub(crate) fn relay_routes(&self, outbox: &str) -> Vec<posthaste::Route> {
         self.routes.of(outbox)
     }
+}
+
+/// That command works without URLs, because they can be secrets.
+fn is_config_route(matches: &ArgMatches) -> bool {
+    matches!(matches.subcommand(), Some(("config", inner)) if inner.subcommand_name() == Some("route"))
 }
 
 /// Two destinations must not share their variables.

@@ -5,10 +5,16 @@ use std::sync::Arc;
 use posthaste::{Error, PublishError, Publisher, Record, TraceAddress, async_trait};
 use posthaste_connect::Overrides;
 use posthaste_connect::kind::{Config, Kind};
+use posthaste_connect::preview::Preview;
 
 pub(super) const KIND: Kind = Kind::new("null", &["null"], "null", |mut spec| {
     Overrides::take_from(&mut spec.settings)?;
     Ok(Box::new(Null))
+})
+.with_preview(|mut spec| {
+    // It accepts the overrides, but does not apply them.
+    Overrides::take_from(&mut spec.settings)?;
+    Ok(Preview::new(Overrides::default(), |_| Ok(Vec::new())))
 });
 
 pub(crate) struct Null;

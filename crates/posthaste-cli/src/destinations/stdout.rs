@@ -14,7 +14,7 @@ use tokio::sync::SetOnce;
 use self::publisher::StdoutPublisher;
 use crate::failure::note;
 
-pub(super) const KIND: Kind = Kind::new("stdout", &["stdout"], "stdout", |mut spec| {
+pub(crate) const KIND: Kind = Kind::new("stdout", &["stdout"], "stdout", |mut spec| {
     let overrides = Overrides::take_from(&mut spec.settings)?;
     Ok(Box::new(Stdout { timeout: spec.publish_timeout, overrides }))
 });

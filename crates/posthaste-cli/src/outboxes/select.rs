@@ -9,7 +9,7 @@ use crate::failure::{Failure, warn};
 use crate::output::name_list;
 
 /// Errors list at most this many names.
-const MAX_LISTED: usize = 40;
+pub(super) const MAX_LISTED: usize = 40;
 
 /// Which of several outboxes a command works on, unless `--outbox` or `--table` selects one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

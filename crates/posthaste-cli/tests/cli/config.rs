@@ -1,5 +1,7 @@
 //! `posthaste.toml`, `config check`, and the precedence of file, environment and command line.
 
+mod route;
+
 use std::process::Command;
 
 use crate::support::{Fixture, RunResult, run};

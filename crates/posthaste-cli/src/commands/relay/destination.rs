@@ -59,9 +59,25 @@ enum Publishers {
     PerOutbox(Recipe),
 }
 
+/// Takes a destination, its URL and its publish timeout.
+type RecipeOf = fn(&Destination, &str, Duration) -> Result<Recipe, Failure>;
+
 impl Plan {
     /// Validates the settings without connecting.
     pub(crate) fn new(settings: &RelayArgs, config: &Configuration) -> Result<Self, Failure> {
+        Self::with(settings, config, Destination::recipe)
+    }
+
+    /// Validates the routes and the relay's settings, as if every destination were `null`.
+    pub(crate) fn check_without_destinations(
+        settings: &RelayArgs,
+        config: &Configuration,
+    ) -> Result<(), Failure> {
+        Self::with(settings, config, |_, _, timeout| Destination::unnamed().recipe("null", timeout))?
+            .validate(settings)
+    }
+
+    fn with(settings: &RelayArgs, config: &Configuration, recipe_of: RecipeOf) -> Result<Self, Failure> {
         let routing = &config.routing;
         if routing.unnamed.is_none() && config.has_to() {
             return Err(
@@ -73,8 +89,9 @@ impl Plan {
                 .hint("remove relay.to_name, which applies only to --to"));
         }
         let all = routing.unnamed.iter().chain(&routing.destinations);
-        let destinations: Vec<_> =
-            all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
+        let destinations: Vec<_> = all
+            .map(|destination| Planned::new(destination, settings, recipe_of))
+            .collect::<Result<_, _>>()?;
         let names = destinations.iter().map(|planned| planned.name.clone());
         let is_unrouted = |name: &str| name == DEFAULT_DESTINATION || !routing.routes.is_named(name);
         let plan = Self {
@@ -283,13 +300,13 @@ impl Plan {
 }
 
 impl Planned {
-    fn new(destination: &Destination, settings: &RelayArgs) -> Result<Self, Failure> {
+    fn new(destination: &Destination, settings: &RelayArgs, recipe_of: RecipeOf) -> Result<Self, Failure> {
         let (name, args, serve) =
             (destination.name.clone(), destination.args.clone(), &settings.routing.serve);
         let to = args.to.as_ref().unwrap_or(&settings.to);
         let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
         let is_served = serve.iter().all(String::is_empty) || serve.contains(&name);
-        let recipe = destination.recipe(to, timeout)?;
+        let recipe = recipe_of(destination, to, timeout)?;
         let kind = recipe.kind;
         let publishers = if !is_served {
             Publishers::None
