@@ -116,6 +116,7 @@ impl Command {
             Self::Demo(_) | Self::Bench(_) | Self::Completions(_) => Reach::OwnTables,
             Self::Migrate(args) if args.prints() => Reach::One,
             Self::Adopt(_) | Self::Enqueue(_) => Reach::One,
+            Self::Config(args) if args.is_offline() => Reach::OwnTables,
             Self::Config(_) => Reach::Configuration,
             Self::Migrate(_) | Self::Relay(_) | Self::Status(_) | Self::Ui(_) | Self::Doctor(_) => Reach::Set,
             Self::List(_) | Self::Tail(_) | Self::Show(_) | Self::Explain(_) => Reach::Reads,
@@ -143,13 +144,15 @@ impl Command {
 impl Cli {
     /// Loads the secrets that are configured as files, and validates dependent options.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
+        if matches!(&self.command, Command::Config(args) if args.is_offline()) {
+            return Ok(());
+        }
         if let Some(url) = sources.secret("database_url", "database_url_file")? {
             self.global.database_url = Some(url);
         }
         match &mut self.command {
             Command::Relay(args) => args.settings.resolve(sources),
-            Command::Config(args) => {
-                let config::ConfigCommand::Check(check) = &mut args.command;
+            Command::Config(config::Args { command: config::ConfigCommand::Check(check) }) => {
                 check.settings.resolve(sources)
             }
             Command::Doctor(args) => args.settings.resolve(sources),
@@ -173,7 +176,7 @@ pub(crate) enum Command {
     Enqueue(enqueue::Args),
     /// Publish messages until stopped, in order per key
     Relay(Box<relay::Args>),
-    /// Check the configuration of a relay
+    /// Check the configuration of a relay, or the route of a message
     Config(config::Args),
     /// Show how many messages are ready, waiting and dead, and which relays run
     Status(status::Args),

@@ -132,10 +132,10 @@ async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration)
         Command::Adopt(args) => commands::adopt::run(target, &args).await,
         Command::Enqueue(args) => commands::enqueue::run(target, args).await,
         Command::Relay(args) => commands::relay::run(outboxes, *args, config).await,
-        Command::Config(args) => {
-            let ConfigCommand::Check(check) = args.command;
-            commands::config::run(outboxes, &check, config, &Cli::command())
-        }
+        Command::Config(args) => match args.command {
+            ConfigCommand::Check(check) => commands::config::run(outboxes, &check, config, &Cli::command()),
+            ConfigCommand::Route(route) => commands::config::route::run(&target.table, &route, config),
+        },
         Command::Status(args) => commands::status::run(outboxes, &args, config).await,
         Command::Ui(args) => commands::ui::run(outboxes, args, config).await,
         Command::Doctor(args) => commands::doctor::run(outboxes, &args, config).await,
