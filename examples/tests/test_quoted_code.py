@@ -1,0 +1,33 @@
+"""The code on these pages is that of the examples, which `./test full` runs."""
+
+import re
+
+from conftest import ROOT
+
+
+def unindented(code):
+    return "\n".join(line.strip() for line in code.strip().splitlines())
+
+
+def check_page(name):
+    """Checks that each block is in the file that is linked before it. Returns the third part of those files' paths."""
+    page = (ROOT / "docs" / name).read_text("utf-8")
+    linked, checked = None, set()
+    for path, language, code in re.findall(r"\]\(\.\./(examples/[^)]+)\)|^```(\w+)\n(.*?)^```", page, re.M | re.S):
+        if path:
+            linked = ROOT / path
+        elif language not in ("sh", "console"):
+            source = unindented(linked.read_text("utf-8"))
+            for paragraph in code.split("\n\n"):
+                assert unindented(paragraph) in source, f"{linked} does not contain:\n{paragraph}"
+            checked.add(linked.relative_to(ROOT).parts[2])
+    return checked
+
+
+def test_the_testing_and_celery_pages():
+    assert check_page("testing.md") == {"tests", "posthaste.toml"}
+    assert check_page("celery.md") == {"celery_tasks.py"}
+
+
+def test_the_frameworks_page():
+    assert check_page("frameworks.md") == {path.name for path in (ROOT / "examples/frameworks").iterdir() if path.is_dir()}
