@@ -14,6 +14,7 @@ use crate::connection::row::missing_result;
 use crate::connection::target::Target;
 use crate::error::Failure;
 
+const PRIVILEGE_REQUIRED: u16 = 1227;
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A driver connection with the store's session settings.
@@ -94,10 +95,29 @@ impl Connection {
             connection.server_id = hasher.finish();
             connection.max_packet =
                 text(2).and_then(|bytes| bytes.parse().ok()).ok_or_else(missing_result)?;
+            if let Some(image) = source.current().row_image {
+                connection.set_row_image(image).await?;
+            }
             connection.configure(timeouts).await
         });
         set_up.await.unwrap_or(Err(Failure::TimedOut))?;
         Ok(connection)
+    }
+
+    async fn set_row_image(&mut self, image: &str) -> Result<(), Failure> {
+        let result = self.query(&format!("SET SESSION binlog_row_image = '{image}'")).await;
+        match result.map_err(Failure::from) {
+            Err(failure) if failure.code() == Some(PRIVILEGE_REQUIRED) => {
+                let privilege =
+                    if self.server.is_mariadb { "BINLOG ADMIN" } else { "SESSION_VARIABLES_ADMIN" };
+                let text = format!(
+                    "binlog_row_image in the database URL needs the privilege {privilege}; \
+                     grant it on *.*, or remove the parameter"
+                );
+                Err(Error::new(ErrorKind::PermissionDenied, text).into())
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Applies the session settings.

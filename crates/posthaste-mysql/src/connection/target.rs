@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mysql_async::{Opts, OptsBuilder, SslOpts};
 use posthaste::Error;
-use posthaste_connect::{ConnectionString, Engine, Host, Parameters, Tls, invalid, pool};
+use posthaste_connect::{ConnectionString, Engine, Host, Parameters, Tls, choose, invalid, pool};
 use tokio_rustls::TlsConnector;
 
 use crate::connection::ssl::{self, SslMode};
@@ -45,6 +45,8 @@ pub(crate) struct Target {
     pub(crate) needs_tunnel: AtomicBool,
     /// The URL's connect timeout. It replaces the store's, and does not count against an operation's time limit.
     pub(crate) connect_timeout: Option<Duration>,
+    /// The `binlog_row_image` of the store's sessions, unless it is the server's.
+    pub(super) row_image: Option<&'static str>,
 }
 
 impl Target {
@@ -85,6 +87,7 @@ impl Target {
             // A stored row can be larger than the server's current limit, which applies only to what it receives.
             .max_allowed_packet(Some(1 << 30));
         let connect_timeout = connect_timeout(&mut parameters)?;
+        let row_image = row_image(&mut parameters)?;
         parameters.finish(IGNORED)?;
         Ok(Self {
             opts: builder.into(),
@@ -95,12 +98,14 @@ impl Target {
             tls,
             needs_tunnel: AtomicBool::new(false),
             connect_timeout,
+            row_image,
         })
     }
 
     /// Whether the connections of both are interchangeable, apart from their default database.
     pub(crate) fn connects_like(&self, other: &Self) -> bool {
         pool::Target::has_same_login(self, other)
+            && self.row_image == other.row_image
             && (self.opts.pass(), self.opts.enable_cleartext_plugin(), self.mode, self.tls.options())
                 == (other.opts.pass(), other.opts.enable_cleartext_plugin(), other.mode, other.tls.options())
     }
@@ -152,6 +157,13 @@ fn address(parameters: &mut Parameters, hosts: &[Host]) -> Result<Opts, Error> {
     Ok(OptsBuilder::default().ip_or_hostname(name).tcp_port(port.unwrap_or(3306)).socket(socket).into())
 }
 
+/// A Go DSN has quotes around the value of a session variable.
+fn row_image(parameters: &mut Parameters) -> Result<Option<&'static str>, Error> {
+    const NAME: &str = "binlog_row_image";
+    let images = ["MINIMAL", "NOBLOB", "FULL"].map(|image| (image, image));
+    parameters.take(NAME).map(|value| choose(NAME, value.trim_matches('\''), &images)).transpose()
+}
+
 /// `connect_timeout` in seconds, JDBC's `connectTimeout` in milliseconds, or Go's `timeout` with a unit.
 fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Error> {
     const MAX: Duration = Duration::from_hours(24);
@@ -190,6 +202,17 @@ mod tests {
             let target = Target::parse(&format!("mysql://h/d?{parameter}")).unwrap();
             assert_eq!(target.connect_timeout, Some(Duration::from_secs(90)), "{parameter}");
         }
+    }
+
+    #[test]
+    fn only_a_known_row_image_is_accepted() {
+        let parse = |value| Target::parse(&format!("mysql://h/d?binlog_row_image={value}"));
+        for value in ["MINIMAL", "minimal", "%27MINIMAL%27"] {
+            assert_eq!(parse(value).unwrap().row_image, Some("MINIMAL"), "{value}");
+        }
+        let error = parse("MINIMAL%27%3BDO%201").err().unwrap().to_string();
+        assert!(error.contains("binlog_row_image") && error.contains("NOBLOB"), "{error}");
+        assert!(!parse("MINIMAL").unwrap().connects_like(&Target::parse("mysql://h/d").unwrap()));
     }
 
     #[test]

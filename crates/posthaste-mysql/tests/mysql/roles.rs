@@ -269,3 +269,33 @@ async fn partition_maintenance_needs_drop_only_to_drop() {
         role.drop(&fixture.database).await;
     }
 }
+
+#[tokio::test]
+async fn a_minimal_row_image_needs_a_privilege_and_applies_to_settles() {
+    for server in SERVERS {
+        let fixture = Fixture::migrated(server, |options| options).await;
+        let database = &fixture.database;
+        let record_image = "CREATE TRIGGER record_image BEFORE UPDATE ON outbox FOR EACH ROW \
+                            SET NEW.last_error = @@session.binlog_row_image";
+        database.execute(record_image).await;
+        enqueue(database, &fixture.store.outbox(), &[Message::new("e")]).await;
+        let role = Role::documented(database, "img", "relay").await;
+        let mut options = database.options();
+        options.url =
+            server.url_for(&database.name, Some(&format!("{}:x", role.user))) + "?binlog_row_image=MINIMAL";
+        let store = MySqlStore::new(options).unwrap();
+
+        let privilege = match server {
+            support::Server::MySql => "SESSION_VARIABLES_ADMIN",
+            support::Server::MariaDb => "BINLOG ADMIN",
+        };
+        let error = store.read(&everything()).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
+        assert!(error.to_string().contains(privilege), "{error}");
+
+        database.execute(&format!("GRANT {privilege} ON *.* TO '{}'@'%'", role.user)).await;
+        assert_eq!(support::Recording::new(std::sync::Arc::new(store)).drain().await, ["e"]);
+        assert_eq!(database.value::<String>("SELECT last_error FROM outbox").await, "MINIMAL");
+        role.drop(database).await;
+    }
+}
