@@ -46,7 +46,10 @@ fn values(order: Order) -> Vec<(&'static str, Literal)> {
         format!("SELECT {} AS id, {created_ts} AS created_ts, {rest}", id.as_sql())
     };
     let outcomes = ids().into_iter().map(outcome).collect::<Vec<_>>().join(" UNION ALL ");
+    let range = order.around(Some(position(1, Uuid::nil())), Some(position(900, Uuid::nil())));
+    let ranges: Vec<_> = (0..8).map(|lane| format!("(t.lane = {lane} AND {})", range.as_sql())).collect();
     let mut values = vec![
+        ("ranges", Literal::raw(ranges.join(" OR "))),
         ("lanes", list((0..64).map(int))),
         ("crowded", int(-1)),
         ("ids", list(ids().into_iter().map(uuid))),
@@ -90,6 +93,8 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
         one("read/snapshot/any_scheduled", 0, &["posthaste_held"]),
         one("read/snapshot/lane_revisions", 0, &["posthaste_ready"]),
         arms("read/snapshot/ready_entries", &["posthaste_ready"]),
+        arms("read/rows/load_range", &["posthaste_ready"]),
+        one("read/snapshot/scanned_entries", 0, &["posthaste_ready"]),
         arms("read/snapshot/landmark", &["posthaste_ready"]),
         arms("read/snapshot/due_by_time", &["posthaste_ready"]),
         arms("read/snapshot/scheduled_by_key", &["posthaste_held"]),

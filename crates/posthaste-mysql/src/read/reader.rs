@@ -12,7 +12,7 @@ use crate::read::pending::PendingScanner;
 use crate::read::rows::large_json::LargeJson;
 use crate::read::rows::loader::RowLoader;
 use crate::read::snapshot::scanner::{Snapshot, SnapshotScanner};
-use crate::read::snapshot::uncommitted::UncommittedCheck;
+use crate::read::snapshot::uncommitted::{UncommittedCheck, UncommittedSql};
 use crate::read::watermark::Watermarks;
 use crate::table::{Order, OrderCache, Table};
 
@@ -24,6 +24,7 @@ pub(crate) struct Reader {
     order: Arc<OrderCache>,
     pending: PendingScanner,
     snapshots: SnapshotScanner,
+    uncommitted: UncommittedSql,
     watermarks: Watermarks,
     rows: RowLoader,
     large_json: Arc<LargeJson>,
@@ -41,6 +42,7 @@ impl Reader {
             order: order.clone(),
             pending: PendingScanner::new(table, may_share_lanes),
             snapshots: SnapshotScanner::new(table),
+            uncommitted: UncommittedSql::new(&table.name),
             watermarks: Watermarks::new(table),
             rows: RowLoader::new(&table.name),
             large_json: large_json.clone(),
@@ -105,7 +107,10 @@ impl Reader {
     ) -> Result<(Fetched, Vec<MessageId>), Failure> {
         let request = selection.read;
         session.require_primary();
-        let horizon = if selection.wants_horizon {
+        // With a horizon, each page of a backlog begins where the last one ended. Times are less reliable than a
+        // sequence, so a table without one gets a horizon only if the relay cannot do without.
+        let is_draining = order == Order::Sequence && self.snapshots.continues_backlog(selection);
+        let horizon = if selection.wants_horizon || is_draining {
             Some(self.watermarks.read_horizon(session, order).await?)
         } else {
             None
@@ -114,19 +119,20 @@ impl Reader {
             self.snapshots.read(session, order, selection).await?;
 
         // The checks that must follow the snapshot share the round trip of its COMMIT.
-        let uncommitted = horizon
-            .map(|_| UncommittedCheck::new(&self.snapshots, order, request, &fetched.page.reached, &listed));
+        let uncommitted = horizon.map(|_| {
+            UncommittedCheck::new(&self.uncommitted, order, request, &fetched.page.reached, &listed)
+        });
         let rewind = self.watermarks.rewind_check(order).filter(|_| horizon.is_some() || resumes(selection));
-        let mut statements = vec!["COMMIT"];
-        statements.extend(uncommitted.iter().flat_map(|check| &check.statements).map(String::as_str));
-        statements.extend(rewind.iter().map(|check| check.sql.as_str()));
+        let mut statements = vec!["COMMIT".to_owned()];
+        statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statements));
+        statements.extend(rewind.iter().map(|check| check.sql.clone()));
         let mut results = session.query(&statements.join(";")).await?;
         let is_rewound = match rewind {
             Some(check) => check.is_rewound(&results.pop().ok_or_else(missing_result)?.rows)?,
             None => false,
         };
         if let Some(check) = uncommitted {
-            fetched.uncommitted = check.finish(results)?;
+            fetched.uncommitted = check.finish(session, results).await?;
         }
         if is_rewound {
             self.watermarks.rewind();

@@ -67,6 +67,19 @@ impl Order {
         Literal::raw(format!("{lower} AND {upper}"))
     }
 
+    /// A condition that includes the rows of [`between`](Self::between) and few others. It is cheaper to plan.
+    pub(crate) fn around(self, after: Option<Position>, until: Option<Position>) -> Literal {
+        match self {
+            // All rows of a statement have the same time.
+            Self::Time => self.between(after, until),
+            Self::Sequence => {
+                let first = after.map_or(i64::MIN, |after| after.major);
+                let last = until.map_or(i64::MAX, |until| until.major);
+                Literal::raw(format!("t.seq BETWEEN {first} AND {last}"))
+            }
+        }
+    }
+
     fn compare(self, position: Position, by_major: &str, by_id: &str) -> String {
         let major = match (self, position.major) {
             (Self::Sequence, major) => int(major),

@@ -9,6 +9,7 @@ use posthaste_testkit::helpers::settle_request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::drain::Pager;
 use crate::support::{Fixture, SERVERS, Server, everything, numbers};
 
 const COM_QUERY: u8 = 3;
@@ -149,5 +150,22 @@ async fn the_checks_after_a_snapshot_share_a_round_trip() {
         // After a second, a fetch first tries to scan the ready index again.
         queries.retain(|sql| !sql.contains("is_read_only"));
         assert_eq!(queries.len(), 4, "{server:?}: the horizon, the entries, the rows and the COMMIT");
+    }
+}
+
+#[tokio::test]
+async fn a_page_of_a_backlog_is_loaded_without_a_listing() {
+    for server in SERVERS {
+        let observed = Observed::new(server).await;
+        observed.insert(3_000).await;
+        let mut pager = Pager::new(&observed.store);
+        pager.fetch().await;
+        observed.take();
+
+        assert_eq!(pager.fetch().await.page.records.len(), 512, "{server:?}");
+        let mut queries = observed.take();
+        queries.retain(|sql| !sql.contains("is_read_only"));
+        assert_eq!(queries.len(), 3, "{server:?}: the horizon, the rows and the COMMIT");
+        assert!(!queries.concat().contains("(PRIMARY)"), "{server:?}: no row is looked up again");
     }
 }

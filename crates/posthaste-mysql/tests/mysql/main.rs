@@ -10,6 +10,7 @@ mod conformance;
 mod conformance_partitioned;
 mod cost;
 mod dedicated_server;
+mod drain;
 mod errors;
 mod fan_out;
 mod freeze;

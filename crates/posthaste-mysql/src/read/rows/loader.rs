@@ -1,9 +1,9 @@
-//! Loads rows by primary key.
+//! Loads rows by primary key, or by their range in a lane.
 
 use std::collections::HashMap;
 
 use ::bytes::Bytes;
-use posthaste::{Key, Keys, MessageId, ReadRequest};
+use posthaste::{Key, Keys, MessageId, ReadRequest, Scan};
 
 use crate::connection::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
@@ -21,7 +21,7 @@ pub(crate) type Rows = HashMap<RowId, PendingRow>;
 
 statements! {
     /// Builds and runs the statements that load rows and payloads.
-    pub(crate) struct RowLoader { begin_snapshot, load_rows, load_payloads }
+    pub(crate) struct RowLoader { begin_snapshot, load_rows, load_range, load_payloads }
 }
 
 impl RowLoader {
@@ -37,13 +37,29 @@ impl RowLoader {
         let lookup = |chunk: &[RowId]| {
             let values = [
                 ("rows", list(chunk.iter().map(stored_primary_key))),
-                ("max_payload", limit((request.max_bytes / rows.len()).min(MAX_INLINE_PAYLOAD))),
+                ("max_payload", max_payload(request, rows.len())),
                 ("wanted", wanted.clone()),
                 ("with_blocker", int(!prefiltered)),
             ];
             order.bind(&self.load_rows, &values)
         };
         rows.chunks(MAX_ROWS_PER_STATEMENT).map(lookup).collect()
+    }
+
+    /// The statement that loads every row that the request's scans may examine.
+    pub(crate) fn ranges(&self, order: Order, request: &ReadRequest) -> String {
+        let rows = request.max_scanned * request.scans.len();
+        let arm = |scan: &Scan| {
+            let values = [
+                ("lane", int(scan.lane.0)),
+                ("range", order.between(scan.after, scan.until)),
+                ("limit", limit(request.max_scanned)),
+                ("max_payload", max_payload(request, rows)),
+                ("wanted", int(1)),
+            ];
+            order.bind(&self.load_range, &values)
+        };
+        request.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
     }
 
     /// Loads deferred payloads. A message whose row is gone has been settled, and is missing from the result.
@@ -68,7 +84,12 @@ impl RowLoader {
     }
 }
 
-/// Decodes the results of [`RowLoader::lookups`].
+/// The largest payload that is loaded with one of this many rows.
+fn max_payload(request: &ReadRequest, rows: usize) -> Literal {
+    limit((request.max_bytes / rows).min(MAX_INLINE_PAYLOAD))
+}
+
+/// Decodes the results of [`RowLoader::lookups`] and [`RowLoader::ranges`].
 pub(crate) fn decode_rows(results: impl IntoIterator<Item = ResultSet>) -> Result<Rows, Failure> {
     results.into_iter().flat_map(|result| result.rows).map(decode_row).collect()
 }

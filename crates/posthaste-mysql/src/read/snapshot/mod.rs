@@ -5,6 +5,8 @@
 //! only the rows of a large open transaction.
 
 mod gaps;
+mod listing;
+mod page_loader;
 pub(super) mod scanner;
 pub(super) mod schedule;
 pub(super) mod uncommitted;

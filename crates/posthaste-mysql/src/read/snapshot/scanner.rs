@@ -1,50 +1,39 @@
 //! Reads a page lane by lane in one snapshot: first index entries, then the rows that the page needs.
 //!
 //! If rows may be blocked or excluded, the entries come with their keys, so that such rows are skipped without being
-//! loaded.
+//! loaded. In a backlog of which the page needs nearly every row, the rows are loaded at once instead of their entries.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mysql_async::Row;
-use posthaste::dialect::{DueSearch, PageBuilder, Selection};
-use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, ReadRequest};
+use posthaste::dialect::{DueSearch, Selection};
+use posthaste::{Fetched, Keys, Lane, MessageId, Page, Position, ReadRequest};
 use uuid::Uuid;
 
-use crate::connection::{Session, get, missing_result};
+use crate::connection::{ResultSet, Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
-use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
+use crate::read::rows::loader::{RowLoader, Rows};
 use crate::read::snapshot::gaps::{Crossing, Gaps};
-use crate::read::snapshot::schedule::{Cursor, Schedule, ScheduleSql};
-use crate::table::value::{Literal, int, lane, limit, list, uuid};
+use crate::read::snapshot::listing::{Listing, ListingSql};
+use crate::read::snapshot::page_loader::PageLoader;
+use crate::read::snapshot::schedule::{Schedule, ScheduleSql};
+use crate::table::value::{int, lane, list, uuid};
 use crate::table::{MAX_ARMS, Order, Table, statements};
 
-const KEY_COLUMNS: &str =
-    ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
-/// `MariaDB` checks the end of a range on uncommitted entries only with index condition pushdown, which needs a column outside
-/// the index. Otherwise each scan crosses those of all later lanes.
-const UNINDEXED_COLUMN: &str = ", t.tombstone";
-
-statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, ready_entries, repair_created_ts } }
+statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, repair_created_ts } }
 
 /// Reads a page lane by lane in one snapshot.
 pub(crate) struct SnapshotScanner {
     sql: Sql,
     schedule_sql: ScheduleSql,
+    listings: ListingSql,
     rows: RowLoader,
     gaps: Gaps,
     /// Whether the last read returned at least as many records as it scanned lanes, and no key had a scheduled row.
     is_busy: AtomicBool,
-}
-
-/// One query for the entries of unscheduled rows.
-struct Listing {
-    /// The scans, by their index in the request, and where each starts.
-    scans: Vec<(usize, Option<Position>)>,
-    /// The limit for each scan.
-    limit: usize,
-    with_keys: bool,
+    /// Whether the last fetch of the lanes' tails left rows unread. It is assumed before the first.
+    has_backlog: AtomicBool,
 }
 
 /// The results of the first round trip.
@@ -55,13 +44,16 @@ struct Overview {
     scheduled: HashSet<Lane>,
     has_blockers: bool,
     /// The result of the first listing, if it was part of that round trip.
-    entries: Option<Vec<Row>>,
+    listed: Option<ResultSet>,
 }
 
-struct Entry {
-    scan: usize,
-    id: RowId,
-    key: Option<Key>,
+/// What the first round trip reads from the lanes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Opening {
+    /// Which of them are empty. That is cheapest unless the last page was full.
+    Probes,
+    Entries,
+    Rows,
 }
 
 /// The result of reading one snapshot.
@@ -77,10 +69,17 @@ impl SnapshotScanner {
         Self {
             sql: Sql::new(&table.name),
             schedule_sql: ScheduleSql::new(&table.name),
+            listings: ListingSql::new(&table.name),
             rows: RowLoader::new(&table.name),
             gaps: Gaps::new(table),
             is_busy: AtomicBool::new(false),
+            has_backlog: AtomicBool::new(true),
         }
+    }
+
+    /// Whether a request reads the next page of a backlog.
+    pub(crate) fn continues_backlog(&self, selection: &Selection<'_>) -> bool {
+        fetches_tails(selection) && self.has_backlog.load(Ordering::Relaxed)
     }
 
     /// Reads a page, and leaves the COMMIT to the caller. Reads again if it had to repair the `created_ts` of a row.
@@ -118,13 +117,14 @@ impl SnapshotScanner {
         };
         let crossing = self.gaps.plan(session, order, selection).await?;
         let crowded = crossing.as_ref().map_or(&[][..], |crossing| &crossing.crowded);
-        let Overview { revisions, empty, scheduled, has_blockers, entries } =
-            self.begin(session, order, request, &listing, crowded).await?;
+        let opening = self.opening(selection, &listing, crowded);
+        let Overview { revisions, empty, scheduled, has_blockers, listed } =
+            self.begin(session, order, request, opening, &listing, crowded).await?;
         let mut quiet = match &crossing {
             Some(crossing) => self.quiet_lanes(session, order, selection, crossing, &revisions).await?,
             None => HashSet::new(),
         };
-        let entries = entries.filter(|_| listing.with_keys || !has_blockers);
+        let listed = listed.filter(|_| listing.with_keys || !has_blockers);
         listing.with_keys |= has_blockers;
 
         let (mut search, may_be_due) = (DueSearch::new(selection), !scheduled.is_empty());
@@ -138,7 +138,8 @@ impl SnapshotScanner {
         }
 
         let mut loader = PageLoader {
-            scanner: self,
+            listings: &self.listings,
+            rows: &self.rows,
             order,
             selection,
             schedule,
@@ -147,6 +148,7 @@ impl SnapshotScanner {
             has_blockers,
             mismatched_ids,
             listed: Vec::new(),
+            preloaded: Rows::new(),
         };
         let due: Vec<_> = loader.search.chosen().map(|(id, ..)| id).collect();
         for row in loader.load(&due).await?.into_values() {
@@ -160,13 +162,23 @@ impl SnapshotScanner {
             loader.page.end(scan);
         }
         listing.scans.truncate(MAX_ARMS);
+        let entries = match listed {
+            Some(rows) if opening == Opening::Rows => {
+                listing.limit = request.max_scanned;
+                loader.preload(rows)?
+            }
+            Some(entries) => loader.decode(&listing, entries.rows)?,
+            None => loader.list(&listing).await?,
+        };
         let scans = loader.scan(&listing, entries).await?;
         if loader.page.is_short() && listing.limit < scan_limit {
-            loader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
+            let rest = Listing { scans, limit: scan_limit - listing.limit, with_keys: true };
+            let entries = loader.list(&rest).await?;
+            loader.scan(&rest, entries).await?;
         }
+
         let ((fetched, deferred), listed) = (loader.search.finish(loader.page), loader.listed);
-        let is_busy = !has_blockers && fetched.page.records.len() >= request.scans.len();
-        self.is_busy.store(is_busy, Ordering::Relaxed);
+        self.remember(selection, &fetched.page, has_blockers);
         if let Some(crossing) = &crossing {
             let firsts: HashMap<_, _> = listed.iter().rev().copied().collect();
             let seen = listing.scans.iter().map(|&(scan, _)| {
@@ -180,6 +192,32 @@ impl SnapshotScanner {
             self.gaps.record(crossing, request, seen, has_ended);
         }
         Ok(Snapshot { fetched, deferred, listed })
+    }
+
+    /// Notes what the next read can expect.
+    fn remember(&self, selection: &Selection<'_>, page: &Page, has_blockers: bool) {
+        let is_full = page.records.len() >= selection.read.scans.len();
+        if fetches_tails(selection) {
+            let has_unread_rows = page.reached.iter().any(|reached| !reached.end);
+            self.has_backlog.store(is_full && has_unread_rows, Ordering::Relaxed);
+        }
+        self.is_busy.store(is_full && !has_blockers, Ordering::Relaxed);
+    }
+
+    fn opening(&self, selection: &Selection<'_>, listing: &Listing, crowded: &[Lane]) -> Opening {
+        let request = selection.read;
+        if request.scans.len() > MAX_ARMS || !crowded.is_empty() || !self.is_busy.load(Ordering::Relaxed) {
+            return Opening::Probes;
+        }
+
+        let scanned = request.max_scanned.saturating_mul(request.scans.len());
+        let fits_page = (1..=selection.lookahead()).contains(&scanned);
+        let skips_rows = listing.with_keys || request.in_hand.len() > scanned / 8;
+        if self.continues_backlog(selection) && fits_page && !skips_rows {
+            Opening::Rows
+        } else {
+            Opening::Entries
+        }
     }
 
     /// The lanes that have no row after their gap, apart from those that the relay has.
@@ -201,7 +239,7 @@ impl SnapshotScanner {
         for scans in scans.chunks(MAX_ARMS) {
             let listing =
                 Listing { scans: scans.to_vec(), limit: request.in_hand.len() + 1, with_keys: false };
-            for mut row in session.rows(&self.listing(session, order, request, &listing)).await? {
+            for mut row in session.rows(&self.listings.statement(session, order, request, &listing)).await? {
                 let scan: usize = take(&mut row, 0)?;
                 if !selection.is_in_hand(RowId::decode(&mut row)?.position) {
                     quiet.remove(&request.scans[scan].lane);
@@ -211,17 +249,17 @@ impl SnapshotScanner {
         Ok(quiet)
     }
 
-    /// Starts the snapshot. After a full page it lists all lanes at once; otherwise probing for empty lanes is cheaper.
+    /// Starts the snapshot.
     async fn begin(
         &self,
         session: &mut Session,
         order: Order,
         request: &ReadRequest,
+        opening: Opening,
         listing: &Listing,
         crowded: &[Lane],
     ) -> Result<Overview, Failure> {
-        let probes =
-            request.scans.len() > MAX_ARMS || !crowded.is_empty() || !self.is_busy.load(Ordering::Relaxed);
+        let probes = opening == Opening::Probes;
         let sql = &self.sql;
         let lanes = [
             ("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0)))),
@@ -229,14 +267,15 @@ impl SnapshotScanner {
             ("crowded", list(crowded.iter().map(|lane| int(lane.0)).chain([int(-1)]))),
         ];
         let mut statements = vec![self.rows.begin_snapshot.text(), sql.any_scheduled.text()];
-        if probes {
-            statements.push(sql.probe_lanes.bind(&lanes));
-        } else {
-            statements
-                .extend([sql.lane_revisions.bind(&lanes), self.listing(session, order, request, listing)]);
+        statements.push(if probes { &sql.probe_lanes } else { &sql.lane_revisions }.bind(&lanes));
+        match opening {
+            Opening::Probes => {}
+            Opening::Entries => statements.push(self.listings.statement(session, order, request, listing)),
+            Opening::Rows => statements.push(self.rows.ranges(order, request)),
         }
+
         let mut results = session.query(&statements.join(";")).await?;
-        let entries = if probes { None } else { results.pop().map(|result| result.rows) };
+        let listed = if probes { None } else { results.pop() };
         let [_, _, any_scheduled, lanes] = &results[..] else { return Err(missing_result()) };
         let (mut revisions, mut empty, mut scheduled) = (HashMap::new(), HashSet::new(), HashSet::new());
         let has_blockers = !any_scheduled.rows.is_empty();
@@ -246,161 +285,11 @@ impl SnapshotScanner {
             scheduled.extend(get::<bool>(row, "held")?.then_some(lane));
             empty.extend((probes && get::<Option<i64>>(row, "ready")?.is_none()).then_some(lane));
         }
-        Ok(Overview { revisions, empty, scheduled, has_blockers, entries })
-    }
-
-    fn listing(&self, session: &Session, order: Order, request: &ReadRequest, listing: &Listing) -> String {
-        let has_range =
-            |&(scan, after): &(usize, Option<Position>)| after.or(request.scans[scan].until).is_some();
-        let columns = if listing.with_keys {
-            KEY_COLUMNS
-        } else if session.server().is_mariadb && listing.scans.iter().any(has_range) {
-            UNINDEXED_COLUMN
-        } else {
-            ""
-        };
-        let arm = |&(scan, after): &(usize, Option<Position>)| {
-            let range = order.between(after, request.scans[scan].until);
-            self.arm(order, (scan, request.scans[scan].lane), range, listing.limit, columns)
-        };
-        listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
-    }
-
-    /// The query for the unscheduled entries of one scan, which is given by its index and lane.
-    pub(super) fn arm(
-        &self,
-        order: Order,
-        scan: (usize, Lane),
-        range: Literal,
-        max: usize,
-        columns: &str,
-    ) -> String {
-        let values = [
-            ("scan", limit(scan.0)),
-            ("key_columns", Literal::raw(columns)),
-            ("lane", int(scan.1.0)),
-            ("range", range),
-            ("limit", limit(max)),
-        ];
-        order.bind(&self.sql.ready_entries, &values)
+        Ok(Overview { revisions, empty, scheduled, has_blockers, listed })
     }
 }
 
-struct PageLoader<'a> {
-    scanner: &'a SnapshotScanner,
-    order: Order,
-    selection: &'a Selection<'a>,
-    schedule: Schedule<'a>,
-    search: DueSearch<'a, Cursor, RowId>,
-    page: PageBuilder<'a>,
-    has_blockers: bool,
-    mismatched_ids: &'a mut Vec<Uuid>,
-    /// The unscheduled rows that the snapshot showed, each with the index of its scan.
-    listed: Vec<(usize, Position)>,
-}
-
-impl PageLoader<'_> {
-    async fn load(&mut self, ids: &[RowId]) -> Result<Rows, Failure> {
-        if ids.is_empty() {
-            return Ok(Rows::new());
-        }
-        self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
-        let lookups = self.scanner.rows.lookups(self.order, self.selection.read, ids, true).join(";");
-        decode_rows(self.schedule.session.query(&lookups).await?)
-    }
-
-    /// Adds the rows of a listing to the page. Returns the scans that could continue, and from where.
-    async fn scan(
-        &mut self,
-        listing: &Listing,
-        result: Option<Vec<Row>>,
-    ) -> Result<Vec<(usize, Option<Position>)>, Failure> {
-        let rows = match result {
-            Some(rows) => rows,
-            None if listing.scans.is_empty() => Vec::new(),
-            None => {
-                let sql =
-                    self.scanner.listing(self.schedule.session, self.order, self.selection.read, listing);
-                self.schedule.session.rows(&sql).await?
-            }
-        };
-        let mut entries = Vec::with_capacity(rows.len());
-        for mut row in rows {
-            let key = listing.with_keys.then(|| self.schedule.key(&mut row)).transpose()?;
-            entries.push(Entry { scan: take(&mut row, 0)?, id: RowId::decode(&mut row)?, key });
-        }
-        entries.sort_by_key(|entry| (entry.scan, entry.id.position));
-        self.listed.extend(entries.iter().map(|entry| (entry.scan, entry.id.position)));
-        let mut rest = &entries[..];
-        // Batches double in size, in case most rows are skipped.
-        let mut size = self.selection.lookahead();
-        while !rest.is_empty() {
-            let end =
-                rest.iter().enumerate().filter(|(_, entry)| self.may_need(entry)).nth(size).map(|it| it.0);
-            let (batch, later) = rest.split_at(end.unwrap_or(rest.len()));
-            self.add(batch).await?;
-            (rest, size) = (later, size.saturating_mul(2));
-        }
-        let mut open = Vec::new();
-        for &(scan, _) in &listing.scans {
-            let [start, end] =
-                [scan, scan + 1].map(|scan| entries.partition_point(|entry| entry.scan < scan));
-            if end - start < listing.limit {
-                self.page.end(scan);
-            } else if self.page.is_open(scan) {
-                open.push((scan, Some(entries[end - 1].id.position)));
-            }
-        }
-        Ok(open)
-    }
-
-    fn may_need(&self, entry: &Entry) -> bool {
-        self.page.capacity() > 0
-            && self.page.is_open(entry.scan)
-            && match &entry.key {
-                Some(key) => self.page.wants(entry.id.position, key),
-                None => !self.selection.is_in_hand(entry.id.position),
-            }
-    }
-
-    /// The rows to load: those that may be needed, up to the limit of each key.
-    fn needed(&self, entries: &[Entry]) -> Vec<RowId> {
-        let mut counts = HashMap::<&Key, usize>::new();
-        let mut ids = Vec::new();
-        for entry in entries.iter().filter(|entry| self.may_need(entry)) {
-            if let Some(key) = entry.key.as_ref().filter(|key| !key.aggregate_id().is_empty()) {
-                let count = counts.entry(key).or_default();
-                *count += 1;
-                if *count > self.selection.read.max_per_key {
-                    continue;
-                }
-            }
-            ids.push(entry.id);
-        }
-        ids
-    }
-
-    async fn add(&mut self, entries: &[Entry]) -> Result<(), Failure> {
-        if self.has_blockers {
-            let mut keys: Vec<_> =
-                entries.iter().filter(|it| self.may_need(it)).filter_map(|it| it.key.clone()).collect();
-            keys.dedup();
-            self.search.find_blockers(&mut self.schedule, &keys, &mut self.page).await?;
-        }
-        let mut rows = self.load(&self.needed(entries)).await?;
-        for Entry { scan, id, key } in entries {
-            let row = rows.remove(id);
-            let Some(key) = key.as_ref().or(row.as_ref().map(|row| &row.record.aggregate)) else {
-                self.page.skip(*scan, id.position);
-                continue;
-            };
-            if self.page.visit(*scan, id.position, key) {
-                match row {
-                    Some(row) => self.page.push(*scan, row.loaded()),
-                    None => self.page.stop(*scan),
-                }
-            }
-        }
-        Ok(())
-    }
+/// Whether a request looks for new rows. The relay's other fetches read ranges that it has seen.
+fn fetches_tails(selection: &Selection<'_>) -> bool {
+    selection.takes_runs && selection.read.scans.iter().all(|scan| scan.until.is_none())
 }

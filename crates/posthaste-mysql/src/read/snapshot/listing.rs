@@ -1,0 +1,62 @@
+//! The query for the index entries of unscheduled rows.
+
+use std::collections::HashMap;
+
+use posthaste::{Lane, Position, ReadRequest};
+
+use crate::connection::Session;
+use crate::table::value::{Literal, int, limit};
+use crate::table::{Order, statements};
+
+const KEY_COLUMNS: &str =
+    ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
+/// `MariaDB` checks the end of a range on uncommitted entries only with index condition pushdown, which needs a column outside
+/// the index. Otherwise each scan crosses those of all later lanes.
+const UNINDEXED_COLUMN: &str = ", t.tombstone";
+
+statements! { pub(super) struct ListingSql { ready_entries } }
+
+/// One query for the entries of unscheduled rows.
+pub(super) struct Listing {
+    /// The scans, by their index in the request, and where each starts.
+    pub(super) scans: Vec<(usize, Option<Position>)>,
+    /// The limit for each scan.
+    pub(super) limit: usize,
+    pub(super) with_keys: bool,
+}
+
+impl ListingSql {
+    pub(super) fn statement(
+        &self,
+        session: &Session,
+        order: Order,
+        request: &ReadRequest,
+        listing: &Listing,
+    ) -> String {
+        let has_range =
+            |&(scan, after): &(usize, Option<Position>)| after.or(request.scans[scan].until).is_some();
+        let columns = if listing.with_keys {
+            KEY_COLUMNS
+        } else if session.server().is_mariadb && listing.scans.iter().any(has_range) {
+            UNINDEXED_COLUMN
+        } else {
+            ""
+        };
+        let arm = |&(scan, after): &(usize, Option<Position>)| {
+            let values = [
+                ("scan", limit(scan)),
+                ("key_columns", Literal::raw(columns)),
+                ("lane", int(request.scans[scan].lane.0)),
+                ("range", order.between(after, request.scans[scan].until)),
+                ("limit", limit(listing.limit)),
+            ];
+            order.bind(&self.ready_entries, &values)
+        };
+        listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
+    }
+}
+
+/// The index of each lane's scan in a request.
+pub(super) fn scans_by_lane(request: &ReadRequest) -> HashMap<Lane, usize> {
+    request.scans.iter().enumerate().map(|(index, scan)| (scan.lane, index)).collect()
+}

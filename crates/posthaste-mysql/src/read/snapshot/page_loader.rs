@@ -1,0 +1,175 @@
+//! Fills a page from listed entries, and loads only the rows that it may need.
+
+use std::collections::HashMap;
+
+use mysql_async::Row;
+use posthaste::dialect::{DueSearch, PageBuilder, Selection};
+use posthaste::{Key, Position};
+use uuid::Uuid;
+
+use crate::connection::{ResultSet, missing_result};
+use crate::error::Failure;
+use crate::read::rows::decode::{RowId, take};
+use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
+use crate::read::snapshot::listing::{Listing, ListingSql, scans_by_lane};
+use crate::read::snapshot::schedule::{Cursor, Schedule};
+use crate::table::Order;
+
+/// How many more rows are loaded than a page lacks, once some have been skipped.
+const MIN_MARGIN: usize = 64;
+
+pub(super) struct Entry {
+    scan: usize,
+    id: RowId,
+    key: Option<Key>,
+}
+
+pub(super) struct PageLoader<'a> {
+    pub(super) listings: &'a ListingSql,
+    pub(super) rows: &'a RowLoader,
+    pub(super) order: Order,
+    pub(super) selection: &'a Selection<'a>,
+    pub(super) schedule: Schedule<'a>,
+    pub(super) search: DueSearch<'a, Cursor, RowId>,
+    pub(super) page: PageBuilder<'a>,
+    pub(super) has_blockers: bool,
+    pub(super) mismatched_ids: &'a mut Vec<Uuid>,
+    /// The unscheduled rows that the snapshot showed, each with the index of its scan.
+    pub(super) listed: Vec<(usize, Position)>,
+    /// The rows that came with the first listing.
+    pub(super) preloaded: Rows,
+}
+
+impl PageLoader<'_> {
+    pub(super) async fn load(&mut self, ids: &[RowId]) -> Result<Rows, Failure> {
+        self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
+        let mut rows = Rows::with_capacity(ids.len());
+        let mut missing = Vec::new();
+        for id in ids {
+            if let Some(row) = self.preloaded.remove(id) {
+                rows.insert(*id, row);
+            } else {
+                missing.push(*id);
+            }
+        }
+
+        if !missing.is_empty() {
+            let lookups = self.rows.lookups(self.order, self.selection.read, &missing, true);
+            rows.extend(decode_rows(self.schedule.session.query(&lookups.join(";")).await?)?);
+        }
+        Ok(rows)
+    }
+
+    /// Keeps the rows of [`RowLoader::ranges`], and returns their entries.
+    pub(super) fn preload(&mut self, rows: ResultSet) -> Result<Vec<Entry>, Failure> {
+        self.preloaded = decode_rows([rows])?;
+        let scans = scans_by_lane(self.selection.read);
+        let entries = self.preloaded.iter().map(|(id, row)| {
+            let scan = *scans.get(&row.record.lane).ok_or_else(missing_result)?;
+            Ok(Entry { scan, id: *id, key: None })
+        });
+        entries.collect()
+    }
+
+    pub(super) async fn list(&mut self, listing: &Listing) -> Result<Vec<Entry>, Failure> {
+        if listing.scans.is_empty() {
+            return Ok(Vec::new());
+        }
+        let sql = self.listings.statement(self.schedule.session, self.order, self.selection.read, listing);
+        let rows = self.schedule.session.rows(&sql).await?;
+        self.decode(listing, rows)
+    }
+
+    pub(super) fn decode(&mut self, listing: &Listing, rows: Vec<Row>) -> Result<Vec<Entry>, Failure> {
+        let mut entries = Vec::with_capacity(rows.len());
+        for mut row in rows {
+            let key = listing.with_keys.then(|| self.schedule.key(&mut row)).transpose()?;
+            entries.push(Entry { scan: take(&mut row, 0)?, id: RowId::decode(&mut row)?, key });
+        }
+        Ok(entries)
+    }
+
+    /// Adds the rows of a listing to the page. Returns the scans that could continue, and from where.
+    pub(super) async fn scan(
+        &mut self,
+        listing: &Listing,
+        mut entries: Vec<Entry>,
+    ) -> Result<Vec<(usize, Option<Position>)>, Failure> {
+        entries.sort_by_key(|entry| (entry.scan, entry.id.position));
+        self.listed.extend(entries.iter().map(|entry| (entry.scan, entry.id.position)));
+        let mut rest = &entries[..];
+        // The first batch is what the page has room for. Later ones grow, in case most rows are skipped.
+        let mut margin = 0;
+        while !rest.is_empty() {
+            let size = self.page.capacity().saturating_add(margin);
+            let end =
+                rest.iter().enumerate().filter(|(_, entry)| self.may_need(entry)).nth(size).map(|it| it.0);
+            let (batch, later) = rest.split_at(end.unwrap_or(rest.len()));
+            self.add(batch).await?;
+            rest = later;
+            margin = (margin * 2).max(self.page.capacity()).max(MIN_MARGIN).min(rest.len());
+        }
+
+        let mut open = Vec::new();
+        for &(scan, _) in &listing.scans {
+            let [start, end] =
+                [scan, scan + 1].map(|scan| entries.partition_point(|entry| entry.scan < scan));
+            if end - start < listing.limit {
+                self.page.end(scan);
+            } else if self.page.is_open(scan) {
+                open.push((scan, Some(entries[end - 1].id.position)));
+            }
+        }
+        Ok(open)
+    }
+
+    fn may_need(&self, entry: &Entry) -> bool {
+        self.page.capacity() > 0
+            && self.page.is_open(entry.scan)
+            && match &entry.key {
+                Some(key) => self.page.wants(entry.id.position, key),
+                None => !self.selection.is_in_hand(entry.id.position),
+            }
+    }
+
+    /// The rows to load: those that may be needed, up to the limit of each key.
+    fn needed(&self, entries: &[Entry]) -> Vec<RowId> {
+        let mut counts = HashMap::<&Key, usize>::new();
+        let mut ids = Vec::new();
+        for entry in entries.iter().filter(|entry| self.may_need(entry)) {
+            if let Some(key) = entry.key.as_ref().filter(|key| !key.aggregate_id().is_empty()) {
+                let count = counts.entry(key).or_default();
+                *count += 1;
+                if *count > self.selection.read.max_per_key {
+                    continue;
+                }
+            }
+            ids.push(entry.id);
+        }
+        ids
+    }
+
+    async fn add(&mut self, entries: &[Entry]) -> Result<(), Failure> {
+        if self.has_blockers {
+            let mut keys: Vec<_> =
+                entries.iter().filter(|it| self.may_need(it)).filter_map(|it| it.key.clone()).collect();
+            keys.dedup();
+            self.search.find_blockers(&mut self.schedule, &keys, &mut self.page).await?;
+        }
+        let mut rows = self.load(&self.needed(entries)).await?;
+        for Entry { scan, id, key } in entries {
+            let row = rows.remove(id);
+            let Some(key) = key.as_ref().or(row.as_ref().map(|row| &row.record.aggregate)) else {
+                self.page.skip(*scan, id.position);
+                continue;
+            };
+            if self.page.visit(*scan, id.position, key) {
+                match row {
+                    Some(row) => self.page.push(*scan, row.loaded()),
+                    None => self.page.stop(*scan),
+                }
+            }
+        }
+        Ok(())
+    }
+}
