@@ -78,6 +78,40 @@ fn copied_postgres_functions_write_to_their_own_schema() {
     assert_eq!((original.drain().len(), copy.drain().len()), (1, 5));
 }
 
+/// Whether each call of the function searches `pg_proc`.
+fn searches_the_catalog(db: &Db, function: &str) -> bool {
+    // Filling the session's caches takes some hundred scans.
+    let scans = db.schema().sql(&format!(
+        "SET search_path = {{}};
+         DO $$ BEGIN PERFORM {function}('e', 'x', idempotency_key => gen_random_uuid()) FROM generate_series(1, 2000); END $$;
+         SELECT idx_scan + seq_scan FROM pg_stat_xact_sys_tables WHERE relname = 'pg_proc'"
+    ));
+    scans.trim().parse::<u32>().unwrap() >= 2_000
+}
+
+#[test]
+fn postgres_functions_search_for_their_outbox_only_between_a_restore_and_a_migration() {
+    let db = postgres();
+    assert!(!searches_the_catalog(&db, "outbox_enqueue"));
+    assert!(!searches_the_catalog(
+        &db,
+        "set_config('search_path', 'public', false); PERFORM {}.outbox_enqueue"
+    ));
+
+    // In a restored database, the table has another OID than the functions know.
+    db.schema().sql(
+        "DO $$ DECLARE f oid; BEGIN
+         FOR f IN SELECT oid FROM pg_proc WHERE proname = 'outbox_enqueue' AND pronamespace = '{}'::regnamespace LOOP
+             EXECUTE regexp_replace(pg_get_functiondef(f), 'posthaste table [0-9]+', 'posthaste table 1');
+         END LOOP; END $$",
+    );
+    assert!(searches_the_catalog(&db, "outbox_enqueue"));
+    doctor(&db, "").expect("enqueue_function", "ok");
+    db.ok(&["migrate"]);
+    assert!(!searches_the_catalog(&db, "outbox_enqueue"));
+    assert_eq!(db.schema().sql("SELECT count(*) FROM {}.outbox").trim(), "8000");
+}
+
 #[test]
 fn postgres_routines_follow_renamed_tables() {
     let db = postgres();

@@ -57,6 +57,8 @@ fn script(table: &PostgresTable, groups: &[String]) -> String {
     let (installation, grants) =
         (include_str!("enqueue_installation.sql"), include_str!("enqueue_grants.sql"));
     let template = format!("{}\n{installation}\n{grants}", groups.join("\n"))
+        .replace("{installed_schema}", "(parse_ident({text:outbox_enqueue}))[1]")
+        .replace("{installed_name}", "(parse_ident({text:outbox_enqueue}))[2]")
         .replace("$enqueue$", &dollar_quote("enqueue", &table.to_string()));
     table.fill_names(&template, 0)
 }
@@ -155,8 +157,13 @@ async fn update(table: &Table, client: &Client, overloads: String) -> Result<(),
 }
 
 pub(crate) async fn state(table: &Table, client: &Client) -> Result<State, Failure> {
-    let (schema, name) = (table.name().schema(), table.name().derived("enqueue"));
-    let rows = client.query_typed(FIND_OVERLOADS, &[(&schema, Type::TEXT), (&name, Type::TEXT)]).await?;
+    let schema = table.name().schema();
+    let name = table.name().derived("enqueue");
+    let outbox = table.name().derived("");
+    let rows = client
+        .query_typed(FIND_OVERLOADS, &[(&schema, Type::TEXT), (&name, Type::TEXT), (&outbox, Type::TEXT)])
+        .await?;
+
     let group = |key_type: Type| -> Vec<_> {
         rows.iter().filter(|row| row.get::<_, Option<u32>>("key_type") == Some(key_type.oid())).collect()
     };
@@ -188,7 +195,11 @@ fn overload_state(table: &Table, row: &Row) -> Routine {
     let call = format!("RETURN {}(", table.name().qualified("enqueue"));
     let is_wrapper = row.get::<_, &str>("body").contains(&call);
     let target = if is_wrapper { call } else { format!("INSERT INTO {} (", table.name()) };
-    routine_state(row, "posthaste installation", &target)
+    match routine_state(row, "posthaste installation", &target) {
+        // After a restore, the table has another OID.
+        Routine::Current if !row.get::<_, bool>("knows_table") => Routine::Outdated,
+        state => state,
+    }
 }
 
 fn works(state: Routine) -> bool {

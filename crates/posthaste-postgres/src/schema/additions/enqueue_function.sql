@@ -8,11 +8,9 @@ CREATE OR REPLACE FUNCTION {outbox_enqueue}(
     content_type text DEFAULT NULL, idempotency_key text DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS $enqueue$
 DECLARE
-    installation CONSTANT text := 'posthaste installation 00000000-0000-0000-0000-000000000000';
-    installed_as CONSTANT name[] := parse_ident({text:outbox_enqueue});
     -- A UUID v7: a random UUID with the time in its first 48 bits, and the version changed from 4 to 7.
     new_id uuid := overlay(overlay(replace(gen_random_uuid()::text, '-', '') PLACING '7' FROM 13)
-        PLACING lpad(to_hex(floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, '0') FROM 1)::uuid;
+        PLACING lpad(to_hex(floor(date_part('epoch', clock_timestamp()) * 1000)::bigint), 12, '0') FROM 1)::uuid;
     problem text := CASE
         WHEN coalesce(char_length(event_type), 0) NOT BETWEEN 1 AND 128 THEN 'event_type must have 1 to 128 characters'
         WHEN char_length(content_type) > 128 THEN 'content_type is longer than 128 characters'
@@ -21,6 +19,9 @@ DECLARE
     END;
     due_at timestamptz := CASE WHEN delay > interval '0' THEN clock_timestamp() + delay END;
     stack text;
+    is_in_place boolean;
+    installation text;
+    installed_as name[];
     called name[];
     routine name;
     home name;
@@ -37,7 +38,7 @@ BEGIN
 
 {locate}
 
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         IF idempotency_key IS NOT NULL THEN
             INSERT INTO {outbox_key} (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING;
             IF NOT FOUND THEN

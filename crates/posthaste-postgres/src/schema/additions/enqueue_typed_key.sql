@@ -8,17 +8,19 @@ CREATE OR REPLACE FUNCTION {outbox_enqueue}(
     content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS $enqueue$
 DECLARE
-    installation CONSTANT text := 'posthaste installation 00000000-0000-0000-0000-000000000000';
-    installed_as CONSTANT name[] := parse_ident({text:outbox_enqueue});
     new_id uuid;
     stack text;
+    is_in_place boolean;
+    installation text;
+    installed_as name[];
     called name[];
     routine name;
     home name;
     homes name[];
 BEGIN
     IF pg_typeof(idempotency_key) = 'text'::regtype THEN
-        RAISE undefined_function USING MESSAGE = format('an overload of %I is missing; run `posthaste migrate`', installed_as[2]);
+        RAISE undefined_function
+            USING MESSAGE = format('an overload of %I is missing; run `posthaste migrate`', {installed_name});
     END IF;
     -- A delay in the key's position would make messages look like duplicates. Checking the text also admits domains.
     IF idempotency_key::text !~ '^(-?[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$' THEN
@@ -28,7 +30,7 @@ BEGIN
 
 {locate}
 
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         RETURN {outbox_enqueue}(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
                                 idempotency_key::text, delay);
     END IF;
