@@ -4,10 +4,12 @@
 //! call closes its connection instead of leaving it in an unknown state.
 //!
 //! An outbox makes one call at a time for each [`Purpose`] but [`Purpose::Outcomes`]. In a private pool, each purpose has
-//! its own slot. In a shared pool any free slot serves, within the limits of `admission.rs`. `source.rs` and `password.rs` supply the credentials.
+//! its own slot. In a shared pool any free slot serves, within the limits of `admission.rs` and as `affinity.rs` prefers.
+//! `source.rs` and `password.rs` supply the credentials.
 //! A private pool becomes a shared one of the same size when its outbox opens a branch.
 
 mod admission;
+mod affinity;
 mod password;
 mod source;
 
@@ -17,10 +19,11 @@ use std::time::Duration;
 
 use posthaste::Error;
 use posthaste::internal::backoff::{equal_jitter, exponential};
-use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit};
+use tokio::sync::{Notify, OwnedMutexGuard, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use self::admission::{Admission, Class};
+use self::affinity::{Affinity, PATIENCE};
 pub use self::password::{Login, PasswordProvider};
 pub use self::source::{Source, Target, read_url};
 
@@ -85,6 +88,9 @@ pub trait Connector: Send + Sync {
     type Connection: Send;
     type Error;
 
+    /// Whether the server keeps memory for every table that a connection has used.
+    const CACHES_TABLES: bool = false;
+
     /// The error for a checkout that exceeded its time limit.
     fn timed_out() -> Self::Error;
 
@@ -108,8 +114,8 @@ pub struct Pool<C: Connector> {
     gates: Vec<Arc<tokio::sync::Mutex<bool>>>,
     /// One for each call for outcomes that may run at a time.
     turns: Vec<Arc<tokio::sync::Mutex<bool>>>,
-    /// The slot of a shared pool that this outbox prefers, so that its statements are prepared on few connections.
-    home: usize,
+    /// Its number in a shared pool. That selects a preferred slot, so that its statements are prepared on few connections.
+    outbox: usize,
 }
 
 struct Slots<C: Connector> {
@@ -120,6 +126,9 @@ struct Slots<C: Connector> {
     counts_dedicated: bool,
     /// A slot that is in use is `None`.
     free: Mutex<Vec<Option<Slot<C>>>>,
+    freed: Notify,
+    /// It is locked after `free`.
+    affinity: Mutex<Affinity>,
     /// The generation and the server of the newest connection. The generation grows when the server may have changed.
     newest: Mutex<(u64, Option<u64>)>,
     outboxes: AtomicUsize,
@@ -176,19 +185,22 @@ impl<C: Connector> Pool<C> {
             is_shared: AtomicBool::new(is_shared),
             counts_dedicated: is_shared,
             free: Mutex::new((0..size).map(|_| Some(Slot::default())).collect()),
+            freed: Notify::new(),
+            affinity: Mutex::new(Affinity::new(size)),
             newest: Mutex::default(),
             outboxes: AtomicUsize::new(0),
         };
         Self::for_outbox(Arc::new(slots), 0)
     }
 
-    fn for_outbox(slots: Arc<Slots<C>>, home: usize) -> Self {
+    fn for_outbox(slots: Arc<Slots<C>>, outbox: usize) -> Self {
+        lock(&slots.affinity).add_outbox();
         let size = lock(&slots.free).len();
         let is_shared = slots.is_shared();
         // Leases and reads keep their connections, and one outbox takes at most a quarter of a shared pool for its settles.
         let settles = if is_shared { size / 4 } else { size.saturating_sub(2) }.clamp(1, MAX_SETTLES);
         let gates = if is_shared { PURPOSES + settles - 1 } else { size.min(MAX_SETTLES + 2) };
-        Self { slots, gates: new_gates(gates), turns: new_gates(settles), home }
+        Self { slots, gates: new_gates(gates), turns: new_gates(settles), outbox }
     }
 
     /// Another outbox's access to the same connections. In a private pool it counts as the same outbox.
@@ -198,7 +210,8 @@ impl<C: Connector> Pool<C> {
         if self.is_shared() {
             Self::for_outbox(slots, self.slots.outboxes.fetch_add(1, Ordering::Relaxed))
         } else {
-            Self { home: self.home, gates: self.gates.clone(), turns: self.turns.clone(), slots }
+            lock(&slots.affinity).add_outbox();
+            Self { outbox: self.outbox, gates: self.gates.clone(), turns: self.turns.clone(), slots }
         }
     }
 
@@ -239,13 +252,13 @@ impl<C: Connector> Pool<C> {
             } else {
                 Class::Work { is_stalled }
             };
-            let home = if self.is_shared() { self.home } else { number };
-            let mut claim = self.claim(class, home).await.ok_or_else(C::timed_out)?;
+            let preferred = if self.is_shared() { self.outbox } else { number };
+            let mut claim = self.claim(class, preferred).await.ok_or_else(C::timed_out)?;
             (claim.gate, claim.turn) = (Some(gate), turn);
             let idle = claim.slot.idle.take().filter(|idle| connector.is_reusable(idle));
             let connection = match idle {
                 Some(connection) => connection,
-                None => claim.slot.connect(&self.slots).await?,
+                None => claim.slot.connect(claim.index, &self.slots).await?,
             };
             let now = Instant::now();
             claim.busy_since = Some(now);
@@ -282,22 +295,23 @@ impl<C: Connector> Pool<C> {
         if !self.slots.counts_dedicated {
             return Ok(Reservation(None));
         }
-        let claim = tokio::time::timeout(limit, self.claim(Class::Dedicated, self.home)).await;
+        let claim = tokio::time::timeout(limit, self.claim(Class::Dedicated, self.outbox)).await;
         let mut claim = claim.ok().flatten().ok_or_else(C::timed_out)?;
         claim.slot.idle = None;
         Ok(Reservation(Some(claim)))
     }
 
-    /// Takes a free slot, starting the search at `home`. The permits or the gate guarantee that there is one.
-    async fn claim(&self, class: Class, home: usize) -> Option<Claim<C>> {
+    /// Takes a free slot. The permits or the gate guarantee that there is one.
+    async fn claim(&self, class: Class, preferred: usize) -> Option<Claim<C>> {
         let permits = self.slots.admission.admit(class).await;
-        let mut free = lock(&self.slots.free);
-        let (size, wants_open) = (free.len(), !matches!(class, Class::Dedicated));
-        let candidates = (0..if self.is_shared() { size } else { 1 }).map(|step| (home % size + step) % size);
-        let ranked =
-            candidates.filter_map(|index| Some((index, free[index].as_ref()?.idle.is_some() != wants_open)));
-        let (index, _) = ranked.min_by_key(|(_, is_second_choice)| *is_second_choice)?;
-        let slot = free[index].take()?;
+        let has_affinity = C::CACHES_TABLES && self.is_shared() && lock(&self.slots.affinity).is_needed();
+        let (index, slot) = if has_affinity {
+            self.take_with_affinity(class).await?
+        } else {
+            let mut free = lock(&self.slots.free);
+            let index = self.find_free(&free, class, preferred)?;
+            (index, free[index].take()?)
+        };
         Some(Claim {
             slots: self.slots.clone(),
             index,
@@ -307,6 +321,52 @@ impl<C: Connector> Pool<C> {
             busy_since: None,
             _permits: permits,
         })
+    }
+
+    /// Takes the outbox's home, or after a short wait the first free slot. Displaced calls thus share few connections.
+    async fn take_with_affinity(&self, class: Class) -> Option<(usize, Slot<C>)> {
+        let latest = Instant::now() + PATIENCE;
+        loop {
+            let freed = self.slots.freed.notified();
+            let until = {
+                let mut free = lock(&self.slots.free);
+                let mut affinity = lock(&self.slots.affinity);
+                let now = Instant::now();
+                let home = affinity.home(self.outbox, now).filter(|_| !class.is_slow());
+                let free_home = home.filter(|home| free[*home].is_some());
+                let until = home.and_then(|home| affinity.wait_until(home, self.outbox)).min(Some(latest));
+
+                if free_home.is_some() || until <= Some(now) {
+                    let index = free_home.or_else(|| self.find_free(&free, class, 0))?;
+                    let is_quiet = free.iter().all(Option::is_some);
+                    let mut slot = free[index].take()?;
+                    if is_quiet && affinity.is_due_for_replacement(index, now) {
+                        slot.idle = None;
+                    }
+                    affinity.begin_call(index, self.outbox, class.is_slow(), now);
+                    return Some((index, slot));
+                }
+                until?
+            };
+            let _ = tokio::time::timeout_at(until, freed).await;
+        }
+    }
+
+    /// The first free slot from `start` on. One with a connection is preferred, except for a dedicated connection.
+    fn find_free(&self, free: &[Option<Slot<C>>], class: Class, start: usize) -> Option<usize> {
+        let size = free.len();
+        let wants_open = !matches!(class, Class::Dedicated);
+        let candidates =
+            (0..if self.is_shared() { size } else { 1 }).map(|step| (start % size + step) % size);
+        let ranked =
+            candidates.filter_map(|index| Some((index, free[index].as_ref()?.idle.is_some() != wants_open)));
+        ranked.min_by_key(|(_, is_second_choice)| *is_second_choice).map(|(index, _)| index)
+    }
+}
+
+impl<C: Connector> Drop for Pool<C> {
+    fn drop(&mut self) {
+        lock(&self.slots.affinity).remove_outbox();
     }
 }
 
@@ -332,7 +392,8 @@ impl<C: Connector> Default for Slot<C> {
 
 impl<C: Connector> Slot<C> {
     /// Connects at once after one failure, and with exponential backoff after more.
-    async fn connect(&mut self, slots: &Slots<C>) -> Result<C::Connection, C::Error> {
+    async fn connect(&mut self, index: usize, slots: &Slots<C>) -> Result<C::Connection, C::Error> {
+        lock(&slots.affinity).connecting(index, Instant::now());
         if let Some(retry_at) = self.retry_at {
             tokio::time::sleep_until(retry_at).await;
         }
@@ -344,6 +405,7 @@ impl<C: Connector> Slot<C> {
         });
         let connection = slots.connector.connect(slots.is_shared()).await?;
         (self.failures, self.retry_at) = (0, None);
+        lock(&slots.affinity).connected(index);
         // In a shared pool, an outbox that keeps losing connections must not make all others read from the start.
         let server = C::server_id(&connection).filter(|_| slots.is_shared());
         let mut newest = lock(&slots.newest);
@@ -359,6 +421,7 @@ impl<C: Connector> Drop for Claim<C> {
             **is_stalled = self.busy_since.is_some_and(|since| since.elapsed() >= STALL_TIME);
         }
         lock(&self.slots.free)[self.index] = Some(std::mem::take(&mut self.slot));
+        self.slots.freed.notify_waiters();
     }
 }
 

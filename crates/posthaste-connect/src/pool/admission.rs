@@ -20,6 +20,13 @@ pub(super) enum Class {
     Private,
 }
 
+impl Class {
+    /// Whether such a call is likely to keep its connection for long.
+    pub(super) fn is_slow(self) -> bool {
+        matches!(self, Self::Lease { is_stalled: true } | Self::Work { is_stalled: true } | Self::Dedicated)
+    }
+}
+
 pub(super) struct Admission {
     all: Arc<Semaphore>,
     /// Everything but leases, which have the rest in reserve.

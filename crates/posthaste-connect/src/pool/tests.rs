@@ -1,5 +1,6 @@
 use std::sync::atomic::AtomicU32;
 
+use super::affinity::REOPEN_INTERVAL;
 use super::*;
 
 const LIMIT: Duration = Duration::from_secs(5);
@@ -10,11 +11,14 @@ struct Counter {
     attempts: AtomicU32,
     server: AtomicU64,
     is_down: AtomicBool,
+    refuses_logins: AtomicBool,
 }
 
 impl Connector for Counter {
     type Connection = (u32, u64);
     type Error = &'static str;
+
+    const CACHES_TABLES: bool = true;
 
     fn timed_out() -> &'static str {
         "timed out"
@@ -35,7 +39,8 @@ impl Connector for Counter {
     async fn connect(&self, _is_shared: bool) -> Result<(u32, u64), &'static str> {
         let connection =
             (self.attempts.fetch_add(1, Ordering::Relaxed) + 1, self.server.load(Ordering::Relaxed));
-        if self.is_down.load(Ordering::Relaxed) { Err("refused") } else { Ok(connection) }
+        let is_refused = self.is_down.load(Ordering::Relaxed) || self.refuses_logins.load(Ordering::Relaxed);
+        if is_refused { Err("refused") } else { Ok(connection) }
     }
 }
 
@@ -197,4 +202,75 @@ async fn a_private_pool_keeps_its_size_and_connections_when_it_becomes_shared() 
     assert!(pool.checkout(Purpose::Read, LIMIT).await.is_err(), "the last connection is for leases");
     assert_eq!(pool.connector().attempts.load(Ordering::Relaxed), 4);
     assert!(pool.reserve(LIMIT).await.is_ok(), "a migration does not wait for a slot");
+}
+
+/// 200 outboxes on five open connections. Those whose numbers differ by five have the same home.
+async fn many_outboxes() -> Vec<Pool<Counter>> {
+    let outboxes = outboxes(&Pool::shared(Counter::default(), 5), 200);
+    take_all(&outboxes[..5], Purpose::Lease).await.into_iter().for_each(|call| call.release(true));
+    outboxes
+}
+
+/// Makes a call of some duration, and returns the number of its connection.
+async fn call(outbox: &Pool<Counter>, duration: Duration) -> Result<u32, &'static str> {
+    let checkout = outbox.checkout(Purpose::Read, LIMIT).await?;
+    let connection = checkout.connection.0;
+    tokio::time::sleep(duration).await;
+    checkout.release(true);
+    Ok(connection)
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_many_outboxes_waits_for_its_connection_only_behind_a_short_call() {
+    let outboxes = many_outboxes().await;
+    let short = PATIENCE / 5;
+    let calls = tokio::join!(call(&outboxes[2], short), call(&outboxes[7], short));
+    assert_eq!(calls, (Ok(3), Ok(3)));
+
+    let _stuck = outboxes[2].checkout(Purpose::Read, LIMIT).await.unwrap();
+    let began = Instant::now();
+    outboxes[2].checkout(Purpose::Lease, LIMIT).await.unwrap().release(true);
+    assert_eq!(began.elapsed(), Duration::ZERO, "an outbox does not wait for itself");
+    for outbox in &outboxes[3..] {
+        outbox.checkout(Purpose::Read, LIMIT).await.unwrap().release(true);
+    }
+    assert_eq!(began.elapsed(), PATIENCE, "only the first neighbour waits");
+}
+
+/// Lets each connection serve every outbox.
+async fn crowd(outboxes: &[Pool<Counter>]) {
+    for free in 0..5 {
+        let mut held = take_all(&outboxes[..5], Purpose::Lease).await;
+        held.remove(free).release(true);
+        for outbox in outboxes {
+            call(outbox, Duration::ZERO).await.unwrap();
+        }
+        held.into_iter().for_each(|call| call.release(true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_has_served_many_outboxes_is_replaced_once() {
+    let outboxes = many_outboxes().await;
+    crowd(&outboxes).await;
+    for first_connection in [1, 6, 6] {
+        for (outbox, number) in outboxes.iter().zip(0..) {
+            assert_eq!(call(outbox, Duration::ZERO).await, Ok(first_connection + number % 5));
+        }
+        tokio::time::advance(REOPEN_INTERVAL).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn working_connections_are_kept_while_logins_fail() {
+    let outboxes = many_outboxes().await;
+    crowd(&outboxes).await;
+    outboxes[0].connector().refuses_logins.store(true, Ordering::Relaxed);
+    for _ in 0..10 {
+        tokio::time::advance(REOPEN_INTERVAL).await;
+        assert_eq!(call(&outboxes[0], Duration::ZERO).await, Err("refused"));
+        for outbox in &outboxes {
+            call(outbox, Duration::ZERO).await.unwrap();
+        }
+    }
 }

@@ -65,6 +65,8 @@ impl Connector for PostgresConnector {
     type Connection = Connection;
     type Error = Failure;
 
+    const CACHES_TABLES: bool = true;
+
     fn timed_out() -> Failure {
         Failure::TimedOut
     }
