@@ -121,6 +121,9 @@ pub struct Baseline {
     /// The run's throughput divided by this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ratio: Option<f64>,
+    /// The CPU time of this process per message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu_micros_per_message: Option<f64>,
 }
 
 impl Run {
@@ -153,7 +156,17 @@ impl Run {
     /// Adds a baseline with a throughput of `per_second`.
     pub fn compare_with(&mut self, what: impl Into<String>, per_second: f64) {
         let ratio = (self.per_second > 0.0).then(|| self.per_second / per_second);
-        self.baselines.push(Baseline { what: what.into(), per_second, ratio });
+        self.baselines.push(Baseline { what: what.into(), per_second, ratio, cpu_micros_per_message: None });
+    }
+
+    /// Adds baselines that this process has measured, each with its name.
+    pub(crate) fn compare_with_all(&mut self, baselines: impl IntoIterator<Item = (String, Self)>) {
+        for (what, measured) in baselines {
+            self.compare_with(what, measured.per_second);
+            if let Some(added) = self.baselines.last_mut() {
+                added.cpu_micros_per_message = Some(measured.cpu_micros_per_message);
+            }
+        }
     }
 
     /// The median of each value separately, or `None` without runs. Of two middle values it takes the lower one, so every

@@ -63,7 +63,7 @@ impl Scenario {
         let earlier = if baselines_first { self.baselines(trial).await? } else { Vec::new() };
         let mut run = self.measure(trial, baselines_first).await?;
         let baselines = if baselines_first { earlier } else { self.baselines(trial).await? };
-        baselines.into_iter().for_each(|(what, per_second)| run.compare_with(what, per_second));
+        run.compare_with_all(baselines);
         Ok(run)
     }
 
@@ -80,20 +80,20 @@ impl Scenario {
                 let gauge = Gauge::start();
                 let baselines = [baseline::insert(trial).await?, baseline::update(trial).await?];
                 let mut run = Run { per_second: 0.0, ..gauge.stop(trial.load().messages()) };
-                baselines.into_iter().for_each(|(what, per_second)| run.compare_with(what, per_second));
+                run.compare_with_all(baselines);
                 Ok(run)
             }
         }
     }
 
-    /// Returns the name and throughput of each baseline.
-    async fn baselines(self, trial: &Trial<'_>) -> Result<Vec<(String, f64)>, Error> {
+    /// Returns the name and the measurements of each baseline.
+    async fn baselines(self, trial: &Trial<'_>) -> Result<Vec<(String, Run)>, Error> {
         let load = trial.load();
         Ok(match (self, trial.settings.destination) {
             _ if !trial.settings.baselines || load.degraded.is_some() => Vec::new(),
             (Self::Drain, _) if load.velmie_stand_in => stand_in::run(trial).await?,
             (Self::Drain, _) if load.fan_out.is_some() => {
-                vec![("one destination".to_owned(), outbox::drain(trial).await?.per_second)]
+                vec![("one destination".to_owned(), outbox::drain(trial).await?)]
             }
             (Self::Drain, None) => vec![baseline::update(trial).await?],
             (Self::Drain, Some(to)) => {

@@ -12,7 +12,12 @@ const EXCERPT_BYTES: usize = 300;
 /// Returns the beginning of the body as one line of text, if it is `wanted` and not blank. The status has decided, so a slow or
 /// broken body only costs the connection.
 pub(crate) async fn read(mut response: Response, wanted: bool) -> Option<String> {
-    let (mut kept, mut bytes) = (Vec::new(), 0);
+    if response.content_length() == Some(0) {
+        return None;
+    }
+
+    let mut kept = Vec::new();
+    let mut bytes = 0;
     let read = async {
         while bytes <= MAX_BYTES
             && let Ok(Some(chunk)) = response.chunk().await

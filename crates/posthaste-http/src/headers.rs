@@ -14,6 +14,8 @@ use crate::options::HttpOptions;
 use crate::signature::{self, Signer};
 
 const BATCH_CONTENT_TYPE: &str = "application/cloudevents-batch+json";
+/// How many headers the publisher and the client usually add.
+const OWN_HEADERS: usize = 12;
 const MAX_HEADERS: usize = 1_000;
 const MAX_HEADER_BYTES: usize = 64 * 1024;
 
@@ -89,7 +91,9 @@ impl Headers {
     pub(crate) fn for_record(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, PublishError> {
         metadata::check_reserved(record, |name| is_among(name, &RESERVED) || is_among(name, &ROUTING))?;
         let mut headers = self.build(record, now).map_err(PublishError::rejected)?;
-        headers.extend(self.rendered(record)?);
+        if !self.templates.is_empty() {
+            headers.extend(self.rendered(record)?);
+        }
         if headers.get(CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
             self.warn_of_untyped_json(record);
         }
@@ -148,7 +152,8 @@ impl Headers {
         if record.headers.len() > MAX_HEADERS || bytes > MAX_HEADER_BYTES {
             return Err(format!("headers are too large: the limits are {MAX_HEADERS} headers and 64 KiB"));
         }
-        let mut headers = HeaderMap::with_capacity(record.headers.len() + 16);
+        let mut headers =
+            HeaderMap::with_capacity(record.headers.len() + self.configured.len() + OWN_HEADERS);
         for (name, value) in &record.headers {
             let (name, value) = parse(name, value)?;
             headers.append(name, value);
@@ -157,16 +162,16 @@ impl Headers {
             // It would replace the proxy's credentials, so that one message could cause an outage.
             headers.remove(PROXY_AUTHORIZATION);
         }
-        let mut set =
-            |name: &str, value: &str| parse(name, value).map(|(name, value)| headers.insert(name, value));
         if let Some(content_type) = &record.content_type {
-            set(CONTENT_TYPE.as_str(), content_type.trim_matches(' '))?;
+            let value = parse_value(CONTENT_TYPE.as_str(), content_type.trim_matches(' '))?;
+            headers.insert(CONTENT_TYPE, value);
         }
         for (name, value) in metadata::headers(record) {
-            set(name, &percent_encode(&value))?;
+            insert_own(&mut headers, name, &percent_encode(&value))?;
         }
         for (name, value) in self.cloud_events.iter().flat_map(|events| events.attributes(record)) {
-            set(&format!("ce-{name}"), &percent_encode(&value))?;
+            let (name, value) = parse(&format!("ce-{name}"), &percent_encode(&value))?;
+            headers.insert(name, value);
         }
         self.complete(headers, &record.message_id(), record.payload.as_deref().unwrap_or_default(), now)
     }
@@ -180,12 +185,13 @@ impl Headers {
         now: SystemTime,
     ) -> Result<HeaderMap, String> {
         for (name, value) in self.signer.headers(id, body, now) {
-            let (name, value) = parse(name, &value)?;
-            headers.insert(name, value);
+            insert_own(&mut headers, name, &value)?;
         }
         // Some servers require a length even for an empty body.
         headers.insert(CONTENT_LENGTH, body.len().into());
-        headers.extend(self.configured.clone());
+        for (name, value) in &self.configured {
+            headers.insert(name, value.clone());
+        }
         Ok(headers)
     }
 }
@@ -193,7 +199,8 @@ impl Headers {
 /// Whether a payload is a JSON object or array.
 fn is_json_document(payload: &[u8]) -> bool {
     let text = payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload).trim_ascii_start();
-    matches!(text.first(), Some(b'{' | b'[')) && serde_json::from_slice::<serde_json::Value>(text).is_ok()
+    matches!(text.first(), Some(b'{' | b'['))
+        && serde_json::from_slice::<&serde_json::value::RawValue>(text).is_ok()
 }
 
 fn is_among(name: &str, names: &[&str]) -> bool {
@@ -208,12 +215,21 @@ fn parse(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
             name.split_inclusive([':', ' ', '=']).take(1).flat_map(str::chars).take(64).collect();
         format!("the header name that starts with {start:?} is not valid in HTTP")
     })?;
+    Ok((parsed, parse_value(name, value)?))
+}
+
+fn parse_value(name: &str, value: &str) -> Result<HeaderValue, String> {
     if value.trim_matches([' ', '\t']) != value {
         return Err(format!("header {name} starts or ends with whitespace, which HTTP would remove"));
     }
-    let value = HeaderValue::from_bytes(value.as_bytes())
-        .map_err(|_| format!("header {name} contains CR, LF or another control character"))?;
-    Ok((parsed, value))
+    HeaderValue::from_bytes(value.as_bytes())
+        .map_err(|_| format!("header {name} contains CR, LF or another control character"))
+}
+
+/// Sets one of the publisher's own headers. The client copies the headers twice, which is free for a static name.
+fn insert_own(headers: &mut HeaderMap, name: &'static str, value: &str) -> Result<(), String> {
+    headers.insert(HeaderName::from_static(name), parse_value(name, value)?);
+    Ok(())
 }
 
 /// A misspelled name would leave the intended header's placeholders active.

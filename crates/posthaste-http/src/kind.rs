@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use posthaste::{Error, Finding, Publisher};
+use posthaste::{Error, Finding, Publisher, async_trait};
 use posthaste_connect::Secret;
 use posthaste_connect::files::is_stream;
 use posthaste_connect::kind::{BATCHES, CLOUD_EVENTS, Config, Kind, Setting, Spec, TLS, Type};
 use posthaste_connect::preview::{Preview, URL, remove_credentials};
 
+use crate::baseline::BareClient;
 use crate::batch::Batcher;
 use crate::headers::Headers;
 use crate::target::Target;
@@ -69,10 +70,15 @@ fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
     }))
 }
 
+#[async_trait]
 impl Config for HttpPublisher {
     fn start(&self) -> Result<Arc<dyn Publisher>, Error> {
         self.log_warnings();
         Ok(Arc::new(self.clone()))
+    }
+
+    async fn start_benchmark(&self, _name: &str) -> Result<[Arc<dyn Publisher>; 2], Error> {
+        Ok([self.start()?, Arc::new(BareClient::new(self.clone()))])
     }
 
     fn warnings(&self) -> Vec<Finding> {

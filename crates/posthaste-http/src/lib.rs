@@ -16,6 +16,7 @@
 //! # }
 //! ```
 
+mod baseline;
 mod batch;
 mod body;
 mod event;

@@ -9,8 +9,8 @@ use posthaste::{
     TraceAddress, async_trait,
 };
 use posthaste_connect::{Proxy, TlsOptions, invalid};
-use reqwest::header::{AUTHORIZATION, HeaderMap};
-use reqwest::{Body, RequestBuilder, Response, StatusCode, Url};
+use reqwest::header::AUTHORIZATION;
+use reqwest::{RequestBuilder, Response, StatusCode};
 
 use crate::batch::{self, Batch, Batcher};
 use crate::headers::Headers;
@@ -107,12 +107,26 @@ impl HttpPublisher {
     }
 
     async fn post_payload(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let Inner { options, target, headers, .. } = &*self.0;
-        let record = &*options.overrides.apply(record)?;
-        options.check_size(record)?;
-        let (url, headers) = (target.url_for(record)?, headers.for_record(record, SystemClock.now())?);
-        let response = self.post(url, headers, record.payload.clone().unwrap_or_default().into()).await?;
+        let record = &*self.0.options.overrides.apply(record)?;
+        let response = self.post(self.request(record)?).await?;
         self.check(response, record).await
+    }
+
+    /// The request for one record, unless it is invalid, or requests have a token or a batch.
+    pub(crate) fn plain_request(&self, record: Arc<Record>) -> Option<RequestBuilder> {
+        if self.0.tokens.is_some() || self.0.batcher.is_some() {
+            return None;
+        }
+        let record = self.0.options.overrides.apply(record).ok()?;
+        self.request(&record).ok()
+    }
+
+    fn request(&self, record: &Record) -> Result<RequestBuilder, PublishError> {
+        let Inner { options, target, headers, transport, .. } = &*self.0;
+        options.check_size(record)?;
+        let url = target.url_for(record)?;
+        let headers = headers.for_record(record, SystemClock.now())?;
+        Ok(transport.post_with_headers(url, headers).body(record.payload.clone().unwrap_or_default()))
     }
 
     /// Posts as many of the first records as one request can hold.
@@ -128,7 +142,8 @@ impl HttpPublisher {
         let post = async {
             let id = batch::id(first.outbox_if_several(), &messages);
             let headers = headers.for_batch(&first, &id, body.as_bytes(), SystemClock.now())?;
-            self.check(self.post(url, headers, body.into()).await?, &first).await
+            let request = self.0.transport.post_with_headers(url, headers).body(body);
+            self.check(self.post(request).await?, &first).await
         };
         match post.await {
             Ok(()) if sent == records.len() => BatchOutcome::Accepted,
@@ -138,8 +153,7 @@ impl HttpPublisher {
         }
     }
 
-    async fn post(&self, url: Url, headers: HeaderMap, body: Body) -> Result<Response, PublishError> {
-        let request = self.0.transport.post(url).headers(headers).body(body);
+    async fn post(&self, request: RequestBuilder) -> Result<Response, PublishError> {
         match &self.0.tokens {
             // Boxed, so that it does not enlarge the future of every publish.
             Some(tokens) => Box::pin(self.send_with_token(request, tokens)).await,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use posthaste::{Error, PublishError};
 use posthaste_connect::{Proxy, ProxyServer, Tls, TlsOptions, install_default_provider, invalid};
-use reqwest::{Client, Method, RequestBuilder, Response, Url, redirect, retry};
+use reqwest::header::HeaderMap;
+use reqwest::{Client, Method, Request, RequestBuilder, Response, Url, redirect, retry};
 use tokio::time::{Instant, timeout};
 
 use crate::{failure, handshake};
@@ -73,6 +74,13 @@ impl Transport {
 
     pub(crate) fn post(&self, url: Url) -> RequestBuilder {
         self.client(MAX_POOL_AGE).post(url)
+    }
+
+    /// A request that takes over a complete map of headers. Adding them to a builder would hash each name again.
+    pub(crate) fn post_with_headers(&self, url: Url, headers: HeaderMap) -> RequestBuilder {
+        let mut request = Request::new(Method::POST, url);
+        *request.headers_mut() = headers;
+        RequestBuilder::from_parts(self.client(MAX_POOL_AGE), request)
     }
 
     pub(crate) async fn send(&self, request: RequestBuilder) -> reqwest::Result<Response> {

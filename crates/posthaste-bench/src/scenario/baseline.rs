@@ -11,17 +11,17 @@ use super::outbox::enqueue;
 use crate::backend::Table;
 use crate::error::join_all;
 use crate::trial::Trial;
-use crate::{Error, Gauge};
+use crate::{Error, Gauge, Run};
 
 const ROWS_PER_STATEMENT: u32 = 1_000;
 
 /// Inserts the messages into a plain table.
-pub(super) async fn insert(trial: &Trial<'_>) -> Result<(String, f64), Error> {
-    Ok(("bare INSERT".to_owned(), enqueue(trial, Table::Bare).await?.per_second))
+pub(super) async fn insert(trial: &Trial<'_>) -> Result<(String, Run), Error> {
+    Ok(("bare INSERT".to_owned(), enqueue(trial, Table::Bare).await?))
 }
 
 /// Marks or deletes the rows of a full outbox without reading, ordering or fencing them.
-pub(super) async fn update(trial: &Trial<'_>) -> Result<(String, f64), Error> {
+pub(super) async fn update(trial: &Trial<'_>) -> Result<(String, Run), Error> {
     let load = trial.load();
     trial.fill(load.messages()).await?;
     let (marked, gauge) = (Cell::new(0), Gauge::start());
@@ -32,16 +32,16 @@ pub(super) async fn update(trial: &Trial<'_>) -> Result<(String, f64), Error> {
         Ok(())
     };
     trial.watch(load.messages(), "marked (baseline)", || marked.get(), work).await?;
-    let per_second = gauge.stop(marked.get()).per_second;
+    let run = gauge.stop(marked.get());
     trial.backend.clear().await?;
-    Ok((format!("server-side {} loop", if load.delete { "DELETE" } else { "UPDATE" }), per_second))
+    Ok((format!("server-side {} loop", if load.delete { "DELETE" } else { "UPDATE" }), run))
 }
 
 /// Publishes the messages one by one with the relay's concurrency, but without a relay or a database.
 pub(super) async fn publish(
     trial: &Trial<'_>,
     publisher: &Arc<dyn Publisher>,
-) -> Result<(String, f64), Error> {
+) -> Result<(String, Run), Error> {
     let (total, next, gauge) = (trial.generator.deliverable(), Arc::<AtomicU64>::default(), Gauge::start());
     let workers = (0..trial.load().in_flight.get()).map(|_| {
         let (publisher, generator, next) = (publisher.clone(), trial.generator.clone(), next.clone());
@@ -61,7 +61,7 @@ pub(super) async fn publish(
         .watch(total, "published (baseline)", || next.load(Relaxed).min(total), join_all(workers.collect()))
         .await?;
     let how = if publisher.batching().is_some() { ", without batches" } else { "" };
-    Ok((format!("confirmed publishes by the same client{how}"), gauge.stop(total).per_second))
+    Ok((format!("confirmed publishes by the same client{how}"), gauge.stop(total)))
 }
 
 fn record(message: &Message) -> Record {

@@ -88,7 +88,7 @@ async fn poll(mut conn: Conn, ledger: Arc<Ledger>, stop: Arc<AtomicBool>) -> Res
 }
 
 /// Fills and drains the stand-in's table once for each setting.
-pub(super) async fn run(trial: &Trial<'_>) -> Result<Vec<(String, f64)>, Error> {
+pub(super) async fn run(trial: &Trial<'_>) -> Result<Vec<(String, Run)>, Error> {
     let ([_, options], messages, mut baselines) = (options(trial)?, trial.load().messages(), Vec::new());
     for (workers, batch) in SETTINGS {
         let mut table = create_table(trial).await?;
@@ -97,8 +97,7 @@ pub(super) async fn run(trial: &Trial<'_>) -> Result<Vec<(String, f64)>, Error> 
         let (ledger, gauge) = (Arc::new(trial.generator.ledger(false)), Gauge::start());
         let tasks = (0..workers).map(|_| work(options.clone(), batch, ledger.clone())).collect();
         trial.watch(messages, "published (stand-in)", || ledger.delivered(), join_all(tasks)).await?;
-        baselines
-            .push((format!("{LABEL}, {workers} workers x {batch} rows"), gauge.stop(messages).per_second));
+        baselines.push((format!("{LABEL}, {workers} workers x {batch} rows"), gauge.stop(messages)));
         ledger.check(messages)?;
         table.0.query_drop("DROP TABLE stand_in").await.map_err(Error::query)?;
     }

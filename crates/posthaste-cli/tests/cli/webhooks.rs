@@ -190,7 +190,8 @@ fn a_benchmark_publishes_to_a_webhook_with_its_settings() {
     command.args(["--to", &receiver.url("/"), "--set", "headers.tenant=acme"]);
     let report = json_lines(&run(command, b"").succeeded()).remove(0);
     assert_eq!(report["to"], "http");
-    // The relay and the baseline each send every message.
+    assert!(report["median"]["floors"][1]["cpu_micros_per_message"].as_f64() > Some(0.0), "{report}");
+    // The relay and the baseline each send 50 requests.
     assert!(receiver.requests().iter().filter(|request| request.headers["tenant"] == "acme").count() >= 100);
 }
 

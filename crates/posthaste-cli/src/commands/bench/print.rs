@@ -69,9 +69,11 @@ pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
     }
     for baseline in &run.baselines {
         let ratio = baseline.ratio.map(|ratio| format!("; ratio {ratio:.2}")).unwrap_or_default();
+        let cpu = baseline.cpu_micros_per_message.filter(|micros| *micros >= 1.0);
+        let cpu = cpu.map(|micros| format!("; {micros:.0} µs of CPU per message")).unwrap_or_default();
         table.field(
             &format!("  baseline: {}", baseline.what),
-            format!("{}/s{ratio}", group_digits(baseline.per_second)),
+            format!("{}/s{ratio}{cpu}", group_digits(baseline.per_second)),
         );
     }
     for (name, latency) in [("  latency", run.latency), ("  enqueue latency", run.enqueue_latency)] {
