@@ -43,6 +43,7 @@ pub(super) struct Found {
 
 pub(super) struct Search<'a> {
     table: &'a Table,
+    /// Found positions are removed, so that overlapping regions do not return their rows again.
     wanted: Positions,
     /// How many rows it examines in each region.
     depth: u64,
@@ -58,7 +59,7 @@ impl<'a> Search<'a> {
 
     /// Whether no region can have another wanted row.
     pub(super) fn is_complete(&self) -> bool {
-        self.has_read_table || self.found.len() as u64 == self.wanted.count()
+        self.has_read_table || self.wanted.count() == 0
     }
 
     /// Whether it has left rows for another search.
@@ -115,9 +116,11 @@ impl<'a> Search<'a> {
         if !self.wanted.contains(position) {
             return;
         }
+        self.wanted.remove(position..=position);
+
         let origin = row.try_get::<_, &str>("origin").ok().and_then(|text| text.parse().ok());
         let arrival = Arrival { id: MessageId::from_stored(row.get("id")), position, origin };
-        self.found.entry(position).or_insert(Found { arrival, published_at: row.get("published_at") });
+        self.found.insert(position, Found { arrival, published_at: row.get("published_at") });
         if self.found.len() > MAX_ROWS {
             self.found.pop_last();
         }
