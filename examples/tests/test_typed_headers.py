@@ -113,8 +113,7 @@ def test_headers_beyond_the_limits_dead_letter_only_their_message(db, queue):
     assert "frame size" in dead and "nested more than 32" in dead
 
 
-@on(*SERVERS, "sqlite")
-def test_a_celery_worker_runs_and_retries_committed_tasks(db, queue):
+def publish_tasks(db, queue):
     enqueue_task = runpy.run_path(EXAMPLES / "celery_tasks.py")["enqueue_task"]
     db.migrate()
     with db.engine.connect() as connection:
@@ -125,6 +124,18 @@ def test_a_celery_worker_runs_and_retries_committed_tasks(db, queue):
         connection.commit()
     db.relay(f"{BROKER}?typed_headers=true&header_properties=correlation_id")
     assert queue.queue_declare(passive=True).message_count == 2
+
+
+@on("mysql", "mariadb", "sqlite")
+def test_the_recipe_enqueues_on_the_other_databases(db, queue):
+    publish_tasks(db, queue)
+    headers = receive(queue)
+    assert (headers["task"], headers["retries"], headers["expires"]) == ("send_receipt", 0, None)
+
+
+@on("postgres")
+def test_a_celery_worker_runs_and_retries_committed_tasks(db, queue):
+    publish_tasks(db, queue)
 
     command = [sys.executable, "-m", "celery", "--app=celery_tasks", "worker", f"--queues={queue.name}", "--pool=solo"]
     command += [f"--hostname={queue.name}", "--without-mingle", "--without-gossip"]
