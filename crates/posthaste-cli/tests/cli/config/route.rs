@@ -175,7 +175,7 @@ fn what_a_relay_or_a_producer_would_refuse_is_bad_input() {
         (two, "--event-type=e --route=e=a", "no route refers to"),
         (two, "--event-type=e --route=e=a --route=f=b", "unknown field"),
         (two, "--event-type=e --route=e=a,b --to=null", "both set"),
-        ("", "--event-type=", "event type"),
+        ("", "--event-type=", "event_type is empty"),
         ("", "--event-type=e --header=a=1 --header=a=2", "twice"),
     ] {
         route(config, arguments).failed_with(2, &[cause]);
