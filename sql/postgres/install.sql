@@ -155,10 +155,8 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key text DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid := overlay(overlay(replace(gen_random_uuid()::text, ''-'', '''') PLACING ''7'' FROM 13)
-        PLACING lpad(to_hex(floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
+        PLACING lpad(to_hex(floor(date_part(''epoch'', clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
     problem text := CASE
         WHEN coalesce(char_length(event_type), 0) NOT BETWEEN 1 AND 128 THEN ''event_type must have 1 to 128 characters''
         WHEN char_length(content_type) > 128 THEN ''content_type is longer than 128 characters''
@@ -167,6 +165,9 @@ DECLARE
     END\x3B
     due_at timestamptz := CASE WHEN delay > interval ''0'' THEN clock_timestamp() + delay END\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
@@ -181,20 +182,32 @@ BEGIN
     headers := coalesce(nullif(headers, ''null''), jsonb_build_object())\x3B
     idempotency_key := nullif(idempotency_key, '''')\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes = ''25 17 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes = ''25 17 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(stack, ''(text,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes = ''25 17 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes = ''25 17 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         IF idempotency_key IS NOT NULL THEN
             INSERT INTO "public"."outbox_key" (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING\x3B
             IF NOT FOUND THEN
@@ -239,10 +252,8 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key text DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid := overlay(overlay(replace(gen_random_uuid()::text, ''-'', '''') PLACING ''7'' FROM 13)
-        PLACING lpad(to_hex(floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
+        PLACING lpad(to_hex(floor(date_part(''epoch'', clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
     problem text := CASE
         WHEN coalesce(char_length(event_type), 0) NOT BETWEEN 1 AND 128 THEN ''event_type must have 1 to 128 characters''
         WHEN char_length(content_type) > 128 THEN ''content_type is longer than 128 characters''
@@ -251,6 +262,9 @@ DECLARE
     END\x3B
     due_at timestamptz := CASE WHEN delay > interval ''0'' THEN clock_timestamp() + delay END\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
@@ -265,20 +279,32 @@ BEGIN
     headers := coalesce(nullif(headers, ''null''), jsonb_build_object())\x3B
     idempotency_key := nullif(idempotency_key, '''')\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes = ''25 25 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes = ''25 25 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(stack, ''(text,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes = ''25 25 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes = ''25 25 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         IF idempotency_key IS NOT NULL THEN
             INSERT INTO "public"."outbox_key" (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING\x3B
             IF NOT FOUND THEN
@@ -323,10 +349,8 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key text DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid := overlay(overlay(replace(gen_random_uuid()::text, ''-'', '''') PLACING ''7'' FROM 13)
-        PLACING lpad(to_hex(floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
+        PLACING lpad(to_hex(floor(date_part(''epoch'', clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
     problem text := CASE
         WHEN coalesce(char_length(event_type), 0) NOT BETWEEN 1 AND 128 THEN ''event_type must have 1 to 128 characters''
         WHEN char_length(content_type) > 128 THEN ''content_type is longer than 128 characters''
@@ -335,6 +359,9 @@ DECLARE
     END\x3B
     due_at timestamptz := CASE WHEN delay > interval ''0'' THEN clock_timestamp() + delay END\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
@@ -349,20 +376,32 @@ BEGIN
     headers := coalesce(nullif(headers, ''null''), jsonb_build_object())\x3B
     idempotency_key := nullif(idempotency_key, '''')\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes = ''25 114 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes = ''25 114 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(stack, ''(text,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes = ''25 114 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes = ''25 114 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         IF idempotency_key IS NOT NULL THEN
             INSERT INTO "public"."outbox_key" (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING\x3B
             IF NOT FOUND THEN
@@ -407,10 +446,8 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key text DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid := overlay(overlay(replace(gen_random_uuid()::text, ''-'', '''') PLACING ''7'' FROM 13)
-        PLACING lpad(to_hex(floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
+        PLACING lpad(to_hex(floor(date_part(''epoch'', clock_timestamp()) * 1000)::bigint), 12, ''0'') FROM 1)::uuid\x3B
     problem text := CASE
         WHEN coalesce(char_length(event_type), 0) NOT BETWEEN 1 AND 128 THEN ''event_type must have 1 to 128 characters''
         WHEN char_length(content_type) > 128 THEN ''content_type is longer than 128 characters''
@@ -419,6 +456,9 @@ DECLARE
     END\x3B
     due_at timestamptz := CASE WHEN delay > interval ''0'' THEN clock_timestamp() + delay END\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
@@ -433,20 +473,32 @@ BEGIN
     headers := coalesce(nullif(headers, ''null''), jsonb_build_object())\x3B
     idempotency_key := nullif(idempotency_key, '''')\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes = ''25 3802 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes = ''25 3802 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(stack, ''(text,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(stack, ''(text,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes = ''25 3802 25 5077 3802 25 25 1186'' AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes = ''25 3802 25 5077 3802 25 25 1186'' AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         IF idempotency_key IS NOT NULL THEN
             INSERT INTO "public"."outbox_key" (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING\x3B
             IF NOT FOUND THEN
@@ -491,37 +543,51 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
     homes name[]\x3B
 BEGIN
     IF pg_typeof(idempotency_key) = ''text''::regtype THEN
-        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+        RAISE undefined_function
+            USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', (parse_ident(''"public"."outbox_enqueue"''))[2])\x3B
     END IF\x3B
     IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
         RAISE invalid_parameter_value
             USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
     END IF\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes[1] = 17 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes[1] = 17 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes[1] = 17 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes[1] = 17 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
                                 idempotency_key::text, delay)\x3B
     END IF\x3B
@@ -541,37 +607,51 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
     homes name[]\x3B
 BEGIN
     IF pg_typeof(idempotency_key) = ''text''::regtype THEN
-        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+        RAISE undefined_function
+            USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', (parse_ident(''"public"."outbox_enqueue"''))[2])\x3B
     END IF\x3B
     IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
         RAISE invalid_parameter_value
             USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
     END IF\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes[1] = 25 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes[1] = 25 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes[1] = 25 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes[1] = 25 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
                                 idempotency_key::text, delay)\x3B
     END IF\x3B
@@ -591,37 +671,51 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
     homes name[]\x3B
 BEGIN
     IF pg_typeof(idempotency_key) = ''text''::regtype THEN
-        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+        RAISE undefined_function
+            USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', (parse_ident(''"public"."outbox_enqueue"''))[2])\x3B
     END IF\x3B
     IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
         RAISE invalid_parameter_value
             USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
     END IF\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes[1] = 114 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes[1] = 114 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes[1] = 114 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes[1] = 114 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
                                 idempotency_key::text, delay)\x3B
     END IF\x3B
@@ -641,37 +735,51 @@ CREATE OR REPLACE FUNCTION "public"."outbox_enqueue"(
     content_type text DEFAULT NULL, idempotency_key anyelement DEFAULT NULL::uuid, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS E'
 DECLARE
-    installation CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
-    installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
     new_id uuid\x3B
     stack text\x3B
+    is_in_place boolean\x3B
+    installation text\x3B
+    installed_as name[]\x3B
     called name[]\x3B
     routine name\x3B
     home name\x3B
     homes name[]\x3B
 BEGIN
     IF pg_typeof(idempotency_key) = ''text''::regtype THEN
-        RAISE undefined_function USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', installed_as[2])\x3B
+        RAISE undefined_function
+            USING MESSAGE = format(''an overload of \x25I is missing\x3B run `posthaste migrate`'', (parse_ident(''"public"."outbox_enqueue"''))[2])\x3B
     END IF\x3B
     IF idempotency_key::text !~ ''^(-\x3F[0-9]+|[0-9a-f]+(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+)(-[0-9a-f]+))$'' THEN
         RAISE invalid_parameter_value
             USING MESSAGE = format(''idempotency_key must be text, a UUID or an integer, not \x25s'', pg_typeof(idempotency_key))\x3B
     END IF\x3B
     GET DIAGNOSTICS stack = PG_CONTEXT\x3B
-    called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
-    routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
-    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
-    PERFORM FROM pg_catalog.pg_proc p
-    WHERE p.proname = routine AND p.proargtypes[1] = 3802 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
-      AND strpos(p.prosrc, installation) > 0\x3B
-    IF NOT FOUND THEN
-        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
-        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.proname = routine AND p.proargtypes[1] = 3802 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
-        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
-            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+    is_in_place := CASE
+        WHEN split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) IN (
+            ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1]) || ''.'' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]),
+            CASE WHEN current_schema() = (parse_ident(''"public"."outbox_enqueue"''))[1] THEN ''PL/pgSQL function '' || quote_ident((parse_ident(''"public"."outbox_enqueue"''))[2]) END)
+         AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident(''"public"."outbox_enqueue"''))[1])), ''USAGE'')
+        THEN to_regclass(''"public"."outbox"'')::oid = split_part(''posthaste table 0'', '' '', 3)::oid
+    END\x3B
+    IF is_in_place IS NOT TRUE THEN
+        installation := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
+        installed_as := parse_ident(''"public"."outbox_enqueue"'')\x3B
+        called := parse_ident(substring(split_part(replace(stack, ''(information_schema.'', ''(''), ''(character_data,'', 1) FROM ''(\x3F:(\x3F:"[^"]*")+[.]|[a-z0-9_]+[.])\x3F(\x3F:(\x3F:"[^"]*")+|[a-z0-9_]+)$''))\x3B
+        routine := coalesce(called[cardinality(called)], installed_as[2])\x3B
+        home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END\x3B
+        PERFORM FROM pg_catalog.pg_proc p
+        WHERE p.proname = routine AND p.proargtypes[1] = 3802 AND p.proargtypes[6] = 2283 AND p.pronamespace = to_regnamespace(quote_ident(home))
+          AND strpos(p.prosrc, installation) > 0\x3B
+        IF NOT FOUND THEN
+            SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+            FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+            WHERE p.proname = routine AND p.proargtypes[1] = 3802 AND p.proargtypes[6] = 2283 AND strpos(p.prosrc, installation) > 0\x3B
+            home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+                WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END\x3B
+        END IF\x3B
+        is_in_place := home = installed_as[1] AND routine = installed_as[2]\x3B
     END IF\x3B
-    IF home = installed_as[1] AND routine = installed_as[2] THEN
+    IF is_in_place THEN
         RETURN "public"."outbox_enqueue"(event_type::text, payload, aggregate_type, aggregate_id, headers, content_type,
                                 idempotency_key::text, delay)\x3B
     END IF\x3B
@@ -690,13 +798,14 @@ DECLARE
     blank CONSTANT text := ''posthaste installation 00000000-0000-0000-0000-000000000000''\x3B
     installation CONSTANT text := ''posthaste installation '' || gen_random_uuid()\x3B
     installed_as CONSTANT name[] := parse_ident(''"public"."outbox_enqueue"'')\x3B
+    table_marker CONSTANT text := ''posthaste table '' || coalesce(to_regclass(''"public"."outbox"'')::oid, 0)\x3B
     definition text\x3B
 BEGIN
     FOR definition IN
         SELECT pg_get_functiondef(p.oid) FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
         WHERE n.nspname = installed_as[1] AND p.proname = installed_as[2] AND strpos(p.prosrc, blank) > 0
     LOOP
-        EXECUTE replace(definition, blank, installation)\x3B
+        EXECUTE replace(replace(definition, blank, installation), quote_literal(''posthaste table 0''), quote_literal(table_marker))\x3B
     END LOOP\x3B
 END
 ';
