@@ -338,7 +338,7 @@ impl<C: Connector> Pool<C> {
 
                 if free_home.is_some() || until <= Some(now) {
                     let index = free_home.or_else(|| self.find_free(&free, class, 0))?;
-                    let is_quiet = free.iter().all(Option::is_some);
+                    let is_quiet = free.iter().flatten().count() > free.len() * 2 / 3;
                     let mut slot = free[index].take()?;
                     if is_quiet && affinity.is_due_for_replacement(index, now) {
                         slot.idle = None;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// A connection may always serve this many outboxes. A pool with no more than these needs no affinity.
 pub(super) const FEW_OUTBOXES: usize = 64;
 /// The longest wait for a home. A call that has run for this long is not waited for.
-pub(super) const PATIENCE: Duration = Duration::from_millis(10);
+pub(super) const PATIENCE: Duration = Duration::from_millis(40);
 /// The least time before a slot connects again only for the sake of affinity.
 pub(super) const REOPEN_INTERVAL: Duration = Duration::from_secs(20);
 
