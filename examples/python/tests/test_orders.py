@@ -81,7 +81,7 @@ def test_the_production_routes_deliver_an_order(engine, receiver, monkeypatch):
     with engine.begin() as connection:
         create_order(connection, "tea", delay=0, key=None)
 
-    posthaste("relay", "--config", CONFIG, "--drain")
+    posthaste("relay", "--config", CONFIG, "--drain", "--strict")
 
     order = {"id": 1, "note": "tea"}
     assert receiver.bodies == {"/billing/order.created": order, "/bus": order}
