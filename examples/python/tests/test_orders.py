@@ -18,8 +18,9 @@ def posthaste(*arguments):
 
 
 def events():
-    listed = [json.loads(line) for line in posthaste("list", "--json").splitlines()]
-    return [json.loads(posthaste("show", message["id"], "--json")) for message in listed]
+    lines = posthaste("list", "--json", "--limit", "1000").splitlines()
+    ids = sorted({json.loads(line)["id"] for line in lines})  # with fan-out, each copy has a line
+    return [json.loads(posthaste("show", each, "--json").splitlines()[0]) for each in ids]
 
 
 @pytest.fixture
@@ -85,3 +86,4 @@ def test_the_production_routes_deliver_an_order(engine, receiver, monkeypatch):
 
     order = {"id": 1, "note": "tea"}
     assert receiver.bodies == {"/billing/order.created": order, "/bus": order}
+    assert len(events()) == 1
