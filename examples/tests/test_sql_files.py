@@ -67,7 +67,8 @@ def test_nothing_looks_like_a_placeholder(directory):
 def test_psql_installs_the_same_functions_as_migrate(db):
     def functions():
         bodies = db.sql("SELECT prosrc FROM pg_proc WHERE proname LIKE 'outbox%' ORDER BY proname, proargtypes::text")
-        return [re.sub(r"(?m)^ *--.*|installation [0-9a-f-]{36}", "", body).split() for (body,) in bodies]
+        varying = r"(?m)^ *--.*|installation [0-9a-f-]{36}|posthaste table [1-9][0-9]*"
+        return [re.sub(varying, "", body).split() for (body,) in bodies]
 
     def psql(name):
         run("psql", "-X", "-1", "-v", "ON_ERROR_STOP=1", "-f", ROOT / f"sql/postgres/{name}.sql", db.plain_url)

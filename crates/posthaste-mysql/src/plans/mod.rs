@@ -46,7 +46,8 @@ fn values(order: Order) -> Vec<(&'static str, Literal)> {
         format!("SELECT {} AS id, {created_ts} AS created_ts, {rest}", id.as_sql())
     };
     let outcomes = ids().into_iter().map(outcome).collect::<Vec<_>>().join(" UNION ALL ");
-    let range = order.around(Some(position(1, Uuid::nil())), Some(position(900, Uuid::nil())));
+    let range =
+        order.around(Some(position(1, Uuid::nil())), Some(position(2_000_000_000_000_000, Uuid::nil())));
     let ranges: Vec<_> = (0..8).map(|lane| format!("(t.lane = {lane} AND {})", range.as_sql())).collect();
     let mut values = vec![
         ("ranges", Literal::raw(ranges.join(" OR "))),
