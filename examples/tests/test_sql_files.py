@@ -83,6 +83,28 @@ def test_psql_installs_the_same_functions_as_migrate(db):
     assert_empty(db)
 
 
+@on("postgres")
+def test_the_plain_files_do_the_same_as_the_portable_ones(db):
+    def psql(name):
+        run("psql", "-X", "-1", "-v", "ON_ERROR_STOP=1", "-f", ROOT / f"sql/postgres/{name}.sql", db.plain_url)
+
+    def schema():
+        dump = run("pg_dump", "--schema-only", db.plain_url).stdout
+        varying = r"(?m)^ *--.*|^\\(un)?restrict .*|installation [0-9a-f-]{36}|posthaste table [1-9][0-9]*"
+        return re.sub(varying, "", dump).split()
+
+    assert "\\x3B" not in script("postgres", "install.plain") + script("postgres", "uninstall.plain")
+    psql("install")
+    portable = schema()
+    psql("uninstall.plain")
+    assert_empty(db)
+
+    psql("install.plain")
+    assert schema() == portable
+    psql("install.plain")
+    assert_works(db)
+
+
 @on(*SERVERS, "sqlite")
 def test_another_name_by_substitution(db):
     [command] = re.findall(r"^sed '(.*)' ", (ROOT / "docs/frameworks.md").read_text("utf-8"), re.MULTILINE)
