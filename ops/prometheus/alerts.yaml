@@ -73,7 +73,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: The destination {{ $labels.destination }} is unavailable or throttling"
-          description: Run `posthaste status` for the cause. Publishing resumes when it recovers.
+          description: Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` for the cause. Publishing resumes when it recovers.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteTargetsFailing
         expr: max by (job, outbox, destination) (posthaste_destination_failing_targets) > 0
@@ -81,7 +81,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: Some paths, topics or queues of {{ $labels.destination }} fail"
-          description: Run `posthaste status` to list them. Other messages are delivered.
+          description: Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` to list them. Other messages are delivered.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteRelayCannotDeliver
         expr: posthaste_destination_standby == 1 and on (job, outbox, destination) posthaste_destination_outage_seconds == 0
@@ -97,7 +97,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The database refuses to update some messages
-          description: Their keys wait. Run `posthaste status` for their ids and the error.
+          description: Their keys wait. Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` for their ids and the error.
           runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDestinationPaused
         expr: max by (job, outbox, destination) (posthaste_destination_paused) == 1
@@ -105,7 +105,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: The destination {{ $labels.destination }} has been paused for an hour"
-          description: Messages wait until `posthaste resume {{ $labels.destination }}`.
+          description: Messages wait until `posthaste resume '{{ $labels.destination }}'{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}`.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteFailures
         # A destination that has never confirmed a message may have no published series.
