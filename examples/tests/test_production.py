@@ -163,7 +163,7 @@ def test_the_walkthrough(shell, receiver, reserve_port, tmp_path):
 
     # A drain applies the configured retention at once, with the relay's privileges.
     for days in [13, 15]:
-        published = f"now() - interval '{days} days'"
-        sql(f"INSERT INTO events.outbox (event_type, status, created_at, processed_at) VALUES ('age.{days}', 1, {published}, {published})")
+        then = f"now() - interval '{days} days'"
+        sql(f"INSERT INTO events.outbox (event_type, status, created_at, processed_at) VALUES ('age.{days}', 1, {then}, {then})")
     shell("posthaste relay --drain")
     assert sql("SELECT event_type FROM events.outbox WHERE event_type LIKE 'age.%'") == ["age.13"]
