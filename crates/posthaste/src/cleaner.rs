@@ -323,7 +323,8 @@ impl Cleaner {
     ) -> Result<(), Error> {
         let settings = &self.settings;
         let mut expiry = Expiry::new(settings.retention, 0);
-        (expiry.dead, expiry.lock_name) = (dead, settings.lock_name.clone());
+        expiry.dead = dead;
+        expiry.lock_name.clone_from(&settings.lock_name);
         let locked_before = report.locked;
         loop {
             let deleted = usize::try_from(report.processed + report.dead).unwrap_or(usize::MAX);

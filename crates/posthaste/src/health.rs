@@ -188,7 +188,8 @@ mod tests {
             (Unreachable, &[Some(Reachable), None], 22),
             (Reachable, &[Some(Unreachable), None], 22),
         ];
-        let (a, b) = (["a".to_owned()], ["b".to_owned()]);
+        let a = ["a".to_owned()];
+        let b = ["b".to_owned()];
         for (own, others, share) in cases {
             let reports: Vec<_> = others.iter().map(|reach| reach.map(report)).collect();
             let relays = reports.iter().map(|report| (&a[..], report.as_ref())).chain([(&b[..], None)]);

@@ -194,7 +194,8 @@ mod tests {
     #[test]
     fn two_generators_do_not_collide() {
         let clock = ManualClock::default();
-        let (a, b) = (IdGenerator::new(clock.clone(), 1), IdGenerator::new(clock, 2));
+        let a = IdGenerator::new(clock.clone(), 1);
+        let b = IdGenerator::new(clock, 2);
         let made: BTreeSet<_> = (0..10_000).flat_map(|_| [a.generate(), b.generate()]).collect();
         assert_eq!(made.len(), 20_000);
     }

@@ -150,7 +150,8 @@ impl Record {
         record.content_type = take("content_type").or(record.content_type);
         record.idempotency_key = take("message_id").or(record.idempotency_key);
         record.payload = take("payload").and_then(|digits| from_hex(&digits)).or(record.payload);
-        let (kind, id) = (take("aggregate_type"), take("aggregate_id"));
+        let kind = take("aggregate_type");
+        let id = take("aggregate_id");
         let (stored_kind, stored_id) = self.aggregate.parts();
         let key = Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
         let row = RowDetails { is_adopted: true, typed_headers: headers.typed };

@@ -172,7 +172,8 @@ pub struct LeaseRequest {
 impl LeaseRequest {
     /// Creates a request for an unnamed relay that serves the default destination and releases no lanes.
     pub fn new(relay: RelayId, duration: Duration) -> Self {
-        let (name, destinations) = (String::new(), vec![DEFAULT_DESTINATION.to_owned()]);
+        let name = String::new();
+        let destinations = vec![DEFAULT_DESTINATION.to_owned()];
         Self { relay, name, duration, destinations, unrouted: 0, give_back: Vec::new() }
     }
 }

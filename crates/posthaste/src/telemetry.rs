@@ -19,7 +19,9 @@ pub(crate) fn current_headers() -> Vec<(&'static str, String)> {
     if !context.is_valid() {
         return Vec::new();
     }
-    let (trace, span, flags) = (context.trace_id(), context.span_id(), context.trace_flags().to_u8());
+    let trace = context.trace_id();
+    let span = context.span_id();
+    let flags = context.trace_flags().to_u8();
     let mut headers = vec![(TRACEPARENT, format!("00-{trace}-{span}-{flags:02x}"))];
     let state = context.trace_state().header();
     // Omit a state that is not a valid header value, because tracing must not make an enqueue fail.

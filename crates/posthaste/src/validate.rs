@@ -112,7 +112,8 @@ impl Rules {
     fn check_payload(&self, message: &Message) -> Result<(), Error> {
         let Some(payload) = message.payload_bytes() else { return Ok(()) };
         if payload.len() > self.max_payload_bytes {
-            let (bytes, limit) = (payload.len(), self.max_payload_bytes);
+            let bytes = payload.len();
+            let limit = self.max_payload_bytes;
             let text =
                 format!("payload has {bytes} bytes, more than the limit of {limit} (max_payload_bytes)");
             return Err(Error::new(ErrorKind::PayloadTooLarge, text));

@@ -293,7 +293,8 @@ pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
         Ok(stats) => stats,
         Err(error) => return vec![incomplete("relays", &error)],
     };
-    let (health, Stats { lanes_leased, lanes_total, .. }) = (Health::load(admin, &stats).await, &stats);
+    let health = Health::load(admin, &stats).await;
+    let Stats { lanes_leased, lanes_total, .. } = &stats;
     let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count();
     let running = (live > 0).then(|| {
         Finding::ok("relays", format!("{live} running, {lanes_leased} of {lanes_total} lanes leased"))

@@ -29,7 +29,9 @@ enum Owned {
 
 impl StepQuery {
     pub(super) fn new(step: &Step<'_>) -> Self {
-        let (mut parts, mut rest, mut position) = (Vec::new(), &*step.sql, 0);
+        let mut parts = Vec::new();
+        let mut rest = &*step.sql;
+        let mut position = 0;
         while let Some((text, number, after)) = next_placeholder(rest) {
             position = number.unwrap_or(position + 1);
             let value = step.values.get(position - 1).map_or(Owned::Integer(None), Owned::new);

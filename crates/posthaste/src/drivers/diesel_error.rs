@@ -18,8 +18,8 @@ pub(super) fn driver_error(dialect: Dialect, error: DieselError) -> DriverError 
         };
         return DriverError::new(code, error.to_string(), error);
     };
-    let (message, constraint) =
-        (information.message().to_owned(), information.constraint_name().map(str::to_owned));
+    let message = information.message().to_owned();
+    let constraint = information.constraint_name().map(str::to_owned);
     let state = || information.sqlstate().map(|state| ErrorCode::SqlState(state.to_string().into()));
     let code = code_of_kind(dialect, *kind).or_else(|| code_of_message(dialect, &message)).or_else(state);
     DriverError::new(code.unwrap_or(ErrorCode::Unknown), message, error).with_constraint(constraint)

@@ -219,7 +219,8 @@ impl From<tokio_postgres::Error> for DriverError {
         let source = std::error::Error::source(&error);
         if let Some(server) = error.as_db_error() {
             let code = ErrorCode::SqlState(server.code().code().to_owned().into());
-            let (message, (origin, location)) = (server.message().to_owned(), origin(server));
+            let message = server.message().to_owned();
+            let (origin, location) = origin(server);
             // A trigger can choose the constraint name too. The outbox's own constraints have this prefix.
             let constraint =
                 server.constraint().filter(|name| origin != Origin::Raised || name.starts_with("outbox_"));

@@ -126,7 +126,8 @@ impl Branches {
             if !branch.admin.pending_migrations().await?.is_empty() {
                 return Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"));
             }
-            let (relay, id) = (RelayId::random(), MessageId::generate());
+            let relay = RelayId::random();
+            let id = MessageId::generate();
             let record = RecordRef { id, position: Position::from_sequence(0), lane: Lane(0), token: 0 };
             let settlements = vec![Settlement { record, outcome: Outcome::Processed }];
             branch.store.settle(&SettleRequest { relay, delete_processed: false, settlements }).await?;

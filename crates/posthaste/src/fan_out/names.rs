@@ -114,7 +114,8 @@ mod tests {
     #[test]
     fn table_names_are_stable_distinct_and_short_enough() {
         assert_eq!(branch_table("outbox", "audit"), "outbox_to_audit__branch");
-        let (long, wide) = ("x".repeat(63), "ü".repeat(31));
+        let long = "x".repeat(63);
+        let wide = "ü".repeat(31);
         let mut names = BTreeSet::new();
         for outbox in ["outbox", &long, &wide] {
             for destination in ["a_b", "a-b", "a.b", "A_b", &long, &format!("{long}y")] {

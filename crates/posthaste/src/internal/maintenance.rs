@@ -106,7 +106,9 @@ impl<R: Retention> Maintenance<R> {
             None => Deleted::default(),
         };
         store.purge_relays().await?;
-        let (purged, keys_purged, inbox_purged) = (messages.rows, keys.rows, inbox.rows);
+        let purged = messages.rows;
+        let keys_purged = keys.rows;
+        let inbox_purged = inbox.rows;
         let is_full = purged.max(keys_purged).max(inbox_purged) >= request.limit;
         let more = request.limit > 0 && (is_full || !is_complete);
         if !more {

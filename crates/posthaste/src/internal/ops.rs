@@ -36,7 +36,8 @@ pub fn message_counts(
     due: u64,
     dead: u64,
 ) -> Stats {
-    let ([unscheduled, blocked], [scheduled, scheduled_blocked]) = (unscheduled, scheduled);
+    let [unscheduled, blocked] = unscheduled;
+    let [scheduled, scheduled_blocked] = scheduled;
     let cap = cap.unwrap_or(u64::MAX);
     let is_partial = unscheduled > cap || scheduled > cap;
     // Only a scheduled or dead row can block others.

@@ -18,7 +18,8 @@ pub fn tokens<'a>(settlements: impl IntoIterator<Item = &'a Settlement>) -> Toke
 /// Classifies the outcomes, given the number applied and the tokens that the relay still holds.
 pub fn report(settlements: &[Settlement], applied: usize, held: &Tokens) -> SettleReport {
     let lost = settlements.iter().filter(|it| !held.contains(&(it.record.lane, it.record.token)));
-    let (stale, stale_tokens) = (lost.clone().count(), tokens(lost).into_iter().collect());
+    let stale = lost.clone().count();
+    let stale_tokens = tokens(lost).into_iter().collect();
     SettleReport { applied, stale, gone: (settlements.len() - stale).saturating_sub(applied), stale_tokens }
 }
 

@@ -79,7 +79,8 @@ pub fn shares(
     lanes: usize,
     live: &[LiveRelay],
 ) -> Vec<usize> {
-    let (me, empty) = (request.relay.to_string(), RelayReport::default());
+    let me = request.relay.to_string();
+    let empty = RelayReport::default();
     let others = live.iter().filter(|relay| relay.id != me);
     let others: Vec<_> = others.map(|relay| (&relay.destinations[..], relay.stored_report())).collect();
     let others =

@@ -30,7 +30,10 @@ impl<'a> TraceParent<'a> {
             let is_hex = |part: &str| part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             u128::from_str_radix(parts.next().filter(|part| part.len() == digits && is_hex(part))?, 16).ok()
         };
-        let (version, trace_id, span_id, flags) = (hex(2)?, hex(32)?, hex(16)?.try_into().ok()?, hex(2)?);
+        let version = hex(2)?;
+        let trace_id = hex(32)?;
+        let span_id = hex(16)?.try_into().ok()?;
+        let flags = hex(2)?;
         // Later versions may have more fields.
         if version == 0xff || (version == 0 && parts.next().is_some()) || trace_id == 0 || span_id == 0 {
             return None;
@@ -51,7 +54,8 @@ mod tests {
 
     #[test]
     fn traceparents_are_read_strictly() {
-        let (trace, span) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+        let trace = "0af7651916cd43dd8448eb211c80319c";
+        let span = "b7ad6b7169203331";
         for (name, good, is_sampled) in [
             ("traceparent", format!("00-{trace}-{span}-01"), true),
             ("TraceParent", format!(" 00-{trace}-{span}-02 "), false),

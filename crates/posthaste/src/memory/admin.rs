@@ -70,7 +70,8 @@ impl Admin for MemoryStore {
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
         purge.check()?;
-        let (mut table, now) = (self.table(), self.clock.now());
+        let mut table = self.table();
+        let now = self.clock.now();
         let processed = table.purge(Status::Processed, purge.older_than, purge.limit, now);
         let left = if purge.include_dead { purge.limit - processed } else { 0 };
         let dead = table.purge(Status::Dead, purge.older_than, left, now);
@@ -82,7 +83,8 @@ impl Admin for MemoryStore {
         if !expiry.dead {
             return self.purge_with_report(&purge).await.map(Some);
         }
-        let (mut table, now) = (self.table(), self.clock.now());
+        let mut table = self.table();
+        let now = self.clock.now();
         let mut expired = table.oldest_first(|row| {
             row.status == Status::Dead
                 && row.next_attempt_at.is_none()
@@ -98,7 +100,8 @@ impl Admin for MemoryStore {
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
-        let (mut table, now) = (self.table(), self.clock.now());
+        let mut table = self.table();
+        let now = self.clock.now();
         let changed = targets.iter().filter(|target| repair(&mut table, action, target.id, now)).count();
         self.waker.wake();
         Ok(changed as u64)
@@ -118,7 +121,9 @@ impl Admin for MemoryStore {
     }
 
     async fn oldest_overdue_age(&self, _rows: u32) -> Result<Option<Duration>, Error> {
-        let (table, now, mut keys) = (self.table(), self.clock.now(), std::collections::BTreeSet::new());
+        let table = self.table();
+        let now = self.clock.now();
+        let mut keys = std::collections::BTreeSet::new();
         let pending = table.rows.values().filter(|row| row.status == Status::Pending);
         let first_of_key = pending.filter(|row| row.record.key().is_none_or(|key| keys.insert(key)));
         Ok(first_of_key.filter_map(|row| now.duration_since(row.first_due()).ok()).max())

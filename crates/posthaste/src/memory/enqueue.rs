@@ -115,7 +115,8 @@ impl MemoryTransaction {
     }
 
     fn add(&mut self, message: &Message) -> Result<(), Error> {
-        let (now, mut table) = (self.store.clock.now(), self.store.table());
+        let now = self.store.clock.now();
+        let mut table = self.store.table();
         reserve(&mut table, message, self.number)?;
         self.rows.push(new_row(&mut table, message, now));
         Ok(())
@@ -233,9 +234,10 @@ mod tests {
     #[test]
     fn a_key_or_id_of_another_open_transaction_conflicts() {
         let store = MemoryStore::new(4);
-        let (message, duplicate) =
-            (Message::new("a").idempotency_key("key"), Message::new("b").idempotency_key("key"));
-        let (mut first, mut second) = (store.begin(), store.begin());
+        let message = Message::new("a").idempotency_key("key");
+        let duplicate = Message::new("b").idempotency_key("key");
+        let mut first = store.begin();
+        let mut second = store.begin();
         first.enqueue(&message).unwrap();
         for other in [&message, &duplicate] {
             assert_eq!(second.enqueue(other).unwrap_err().kind(), ErrorKind::Conflict);
@@ -255,7 +257,8 @@ mod tests {
         let store = MemoryStore::new(4);
         let watermark = || store.table().watermark().major;
         assert_eq!(watermark(), 0);
-        let (mut slow, mut fast) = (store.begin(), store.begin());
+        let mut slow = store.begin();
+        let mut fast = store.begin();
         slow.enqueue(&Message::new("slow")).unwrap();
         fast.enqueue_all(&[Message::new("fast"), Message::new("fast")]).unwrap();
         fast.commit();

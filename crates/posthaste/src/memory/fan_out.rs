@@ -51,7 +51,8 @@ impl Branching for MemoryStore {
                 let mut copy = Record { position: table.next_position(), attempts: 0, ..row.record.clone() };
                 table.open_positions.remove(&copy.position);
                 copy.headers.insert(Transfer::POSITION_HEADER.to_owned(), record.position.major.to_string());
-                let (status, next_attempt_at) = (Status::Pending, row.next_attempt_at);
+                let status = Status::Pending;
+                let next_attempt_at = row.next_attempt_at;
                 table.insert(Row {
                     record: copy,
                     status,

@@ -22,8 +22,8 @@ pub(super) fn fetch(table: &Table, request: &FetchRequest, now: SystemTime) -> F
     let due = searches.map(|(scan, after)| page.search_due(scan, after.as_ref())).collect();
     let reached = scans.iter().map(|scan| page.scan_ready(scan)).collect();
     let first_open = |scan: &Scan| table.open_positions.iter().copied().find(|open| Some(*open) > scan.after);
-    let (horizon, uncommitted) =
-        (request.wants_horizon.then(|| table.horizon()), scans.iter().map(first_open).collect());
+    let horizon = request.wants_horizon.then(|| table.horizon());
+    let uncommitted = scans.iter().map(first_open).collect();
     Fetched { page: page.finish(reached), due, horizon, uncommitted }
 }
 
@@ -54,7 +54,8 @@ impl<'a> PageBuilder<'a> {
                 blockers.entry(key).or_default().push(row);
             }
         }
-        let (per_key, blocked) = (BTreeMap::new(), BTreeMap::new());
+        let per_key = BTreeMap::new();
+        let blocked = BTreeMap::new();
         Self { table, request, now, due, blockers, rows: Vec::new(), bytes: 0, per_key, blocked }
     }
 
@@ -105,7 +106,8 @@ impl<'a> PageBuilder<'a> {
     }
 
     fn scan_ready(&mut self, scan: &Scan) -> Reached {
-        let (read, revision) = (&self.request.read, self.table.revision(scan.lane));
+        let read = &self.request.read;
+        let revision = self.table.revision(scan.lane);
         let mut reached =
             Reached { position: None, end: false, revision, firm: Some(self.table.watermark()) };
         let rows = self.table.rows.range(scan_range(scan)).map(|(_, row)| row);

@@ -89,7 +89,8 @@ impl LeaseTable {
                 held.change_owner(None);
             }
         }
-        let (mut lanes, mut shares) = (Vec::new(), Vec::new());
+        let mut lanes = Vec::new();
+        let mut shares = Vec::new();
         for (destination, name) in request.destinations.iter().enumerate() {
             self.register(name);
             let share = self.share(request.relay, report.unwrap_or(&RelayReport::default()), name, now);

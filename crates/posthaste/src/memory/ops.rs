@@ -43,10 +43,13 @@ pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: Syst
     let Some(row) = table.ids.get(&id).and_then(|row_key| table.rows.get_mut(row_key)) else {
         return false;
     };
-    let (row_key, is_delayed) = (row.row_key(), row.next_attempt_at > Some(now));
+    let row_key = row.row_key();
+    let is_delayed = row.next_attempt_at > Some(now);
     match (action, row.status) {
         (Action::Cancel, Status::Pending) => {
-            (row.status, row.next_attempt_at, row.settled_at) = (Status::Dead, None, Some(now));
+            row.status = Status::Dead;
+            row.next_attempt_at = None;
+            row.settled_at = Some(now);
             row.last_error = Some(CANCELLED.to_owned());
             if !is_delayed {
                 table.leases.fence_legacy_owners(row_key.0);
@@ -58,8 +61,11 @@ pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: Syst
             table.increment_revision(row_key.0);
         }
         (Action::Replay, Status::Processed) => {
-            (row.status, row.next_attempt_at, row.settled_at) = (Status::Pending, Some(now), None);
-            (row.record.attempts, row.last_error) = (0, None);
+            row.status = Status::Pending;
+            row.next_attempt_at = Some(now);
+            row.settled_at = None;
+            row.record.attempts = 0;
+            row.last_error = None;
             table.increment_revision(row_key.0);
         }
         (Action::Redrive, Status::Dead) => table.redrive(row_key),

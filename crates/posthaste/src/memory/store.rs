@@ -39,7 +39,8 @@ impl Store for MemoryStore {
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        let (mut table, record) = (self.table(), &attempt.record);
+        let mut table = self.table();
+        let record = &attempt.record;
         let is_held = table.leases.holds(attempt.relay, record.lane, record.token);
         let Some(row) = table.pending(record).filter(|_| is_held) else { return Ok(false) };
         row.record.attempts = attempt.attempts;
@@ -55,7 +56,9 @@ impl Store for MemoryStore {
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        let (mut table, now, mut report) = (self.table(), self.clock.now(), SettleReport::default());
+        let mut table = self.table();
+        let now = self.clock.now();
+        let mut report = SettleReport::default();
         for settlement in &request.settlements {
             let record = &settlement.record;
             if !table.leases.holds(request.relay, record.lane, record.token) {
@@ -77,7 +80,9 @@ impl Store for MemoryStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        let (mut table, now, limit) = (self.table(), self.clock.now(), request.limit);
+        let mut table = self.table();
+        let now = self.clock.now();
+        let limit = request.limit;
         if !table.leases.acquire_maintenance(request.relay, request.lease, now) {
             return Ok(UpkeepReport::default());
         }

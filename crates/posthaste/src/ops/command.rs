@@ -8,7 +8,8 @@ use crate::{Error, Key};
 /// # Errors
 /// [`InvalidInput`](crate::ErrorKind::InvalidInput) if there is no separator.
 pub fn parse_aggregate(text: &str) -> Result<Key, Error> {
-    let (mut aggregate_type, mut chars) = (String::new(), text.chars());
+    let mut aggregate_type = String::new();
+    let mut chars = text.chars();
     while let Some(next) = chars.next() {
         match next {
             '/' => return Ok(Key::new(&aggregate_type, chars.as_str())),

@@ -15,7 +15,9 @@ use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route
 const START_RELAY: &str = "relay --to DESTINATION";
 
 pub(super) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
-    let (id, earlier, key) = (entry.info.id, blocker.info.id, format_aggregate(&entry.aggregate()));
+    let id = entry.info.id;
+    let earlier = blocker.info.id;
+    let key = format_aggregate(&entry.aggregate());
     let summary = format!("Message {id} is blocked by {earlier}, an earlier message of {key}.");
     Finding { cause: Cause::Blocked, summary, commands: Vec::new() }
 }

@@ -60,7 +60,8 @@ pub(super) async fn message(
     entry: Entry,
 ) -> Result<Explanation, Error> {
     context.load_headers(reader.admin, &entry).await?;
-    let (mut blocker, mut timed_out) = (reader.find(entry.blocked_by).await?, false);
+    let mut blocker = reader.find(entry.blocked_by).await?;
+    let mut timed_out = false;
     // The table does not show that an earlier message waits for another destination, or cannot be settled.
     if blocker.is_none()
         && entry.is_pending()

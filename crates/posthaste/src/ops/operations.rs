@@ -91,7 +91,8 @@ impl Operations {
     /// # Errors
     /// The store's error.
     pub async fn blocking_keys(&self, limit: usize) -> Result<Ranking<BlockingKey>, Error> {
-        let (context, mut rankings) = (self.context().await?, Vec::new());
+        let context = self.context().await?;
+        let mut rankings = Vec::new();
         for table in self.tables(&Filter::default()).await? {
             rankings.push(ranking::blocking_keys(Reader::of(&table, self.limits), &context, limit).await?);
         }
@@ -103,7 +104,8 @@ impl Operations {
     /// # Errors
     /// The store's error.
     pub async fn explain(&self, id: MessageId) -> Result<Option<Explanation>, Error> {
-        let (mut context, mut all) = (None, Vec::new());
+        let mut context = None;
+        let mut all = Vec::new();
         for table in self.explained_tables().await? {
             let reader = Reader::of(&table, self.limits);
             let Some(entry) = reader.find(Some(id)).await? else { continue };
@@ -121,7 +123,8 @@ impl Operations {
     /// # Errors
     /// As [`search`](Self::search).
     pub async fn explain_key(&self, key: &Key) -> Result<Explanation, Error> {
-        let (mut context, mut all) = (self.context().await?, Vec::new());
+        let mut context = self.context().await?;
+        let mut all = Vec::new();
         for table in self.explained_tables().await? {
             all.push(explain::key(Reader::of(&table, self.limits), &mut context, key).await?);
         }

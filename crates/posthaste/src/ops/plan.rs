@@ -296,7 +296,8 @@ impl Plan {
         let is_dead = self.done >= self.targets.len() - self.dead;
         let action = if self.action == Action::Purge && is_dead { Action::Discard } else { self.action };
         let end = segment.end.min(self.done + max_rows.clamp(1, MAX_BATCH));
-        let (table, targets) = (&self.tables[*index], &self.targets[self.done..end]);
+        let table = &self.tables[*index];
+        let targets = &self.targets[self.done..end];
         let mut changed = table.named(table.admin.repair_messages(action, targets).await)?;
         if action == Action::Cancel && table.destination().is_none() && changed < targets.len() as u64 {
             changed += self.cancel_moved(targets).await?;

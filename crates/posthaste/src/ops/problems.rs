@@ -74,15 +74,15 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
     for destination in &health.destinations {
         let name = &destination.name;
         if destination.state == DeliveryState::Paused {
-            let (message, fix) =
-                (format!("destination {name} is paused"), format!("run `posthaste {}`", resume(name)));
+            let message = format!("destination {name} is paused");
+            let fix = format!("run `posthaste {}`", resume(name));
             add(Kind::Paused, &format!("{name} paused"), Finding::warning("paused", message, fix));
         }
         // The outbox also remembers destinations that are no longer used.
         let may_be_needed = stats.ready.count > 0 && !health.unneeded.contains(name);
         if destination.state == DeliveryState::NoRelay && has_relay && may_be_needed {
-            let (message, fix) =
-                (format!("no relay serves destination {name}"), "start one if messages are routed to it");
+            let message = format!("no relay serves destination {name}");
+            let fix = "start one if messages are routed to it";
             add(Kind::Unserved, &format!("no relay for {name}"), Finding::warning("relays", message, fix));
         }
         for finding in destination.findings() {

@@ -58,8 +58,8 @@ pub struct BlockingKey {
 impl<T> Ranking<T> {
     /// Combines the rankings of an outbox and its branches.
     pub(super) fn merge(rankings: Vec<Self>, limit: usize, size: impl Fn(&T) -> u64) -> Self {
-        let (total, timed_out) =
-            (rankings.iter().map(|it| it.total).sum(), rankings.iter().any(|it| it.timed_out));
+        let total = rankings.iter().map(|it| it.total).sum();
+        let timed_out = rankings.iter().any(|it| it.timed_out);
         let mut items: Vec<_> = rankings.into_iter().flat_map(|it| it.items).collect();
         items.sort_by_key(|item| Reverse(size(item)));
         items.truncate(limit);
@@ -91,7 +91,8 @@ pub(super) async fn dead_letters(
         };
         let group = groups.entry(info.last_error.unwrap_or_default()).or_insert_with_key(new);
         group.count += 1;
-        (group.first_at, group.last_at) = (group.first_at.min(at), group.last_at.max(at));
+        group.first_at = group.first_at.min(at);
+        group.last_at = group.last_at.max(at);
     };
     let timed_out = reader.visit(&Filter { state: Some(state), ..filter.clone() }, add).await?;
     let total = groups.len();

@@ -48,7 +48,8 @@ impl Repair {
                 ))
             }
             Some(state) => {
-                let (action, eligible) = (self.action.as_str(), required_state(self.action));
+                let action = self.action.as_str();
+                let eligible = required_state(self.action);
                 Err(Error::invalid_input(format!(
                     "{action} applies to {eligible} messages, not to {state} ones"
                 )))

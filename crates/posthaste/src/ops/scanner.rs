@@ -252,7 +252,8 @@ impl Scanner<'_> {
 
     /// Moves the scan back to just after a row.
     pub(super) fn rewind(&mut self, after: Position) {
-        (self.request.after, self.is_finished) = (Some(after), false);
+        self.request.after = Some(after);
+        self.is_finished = false;
     }
 
     /// Returns up to `limit` of the next matches to which a repair applies, oldest first.

@@ -180,7 +180,8 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
         reader.scan_in(&search.filter, search.after.as_ref().map(|cursor| cursor.order)).await?;
     let (after, mut segment) =
         search.after.as_ref().map_or((None, None), |cursor| (cursor.after, cursor.segment));
-    (scanner.request.after, scanner.request.descending) = (after, search.newest_first);
+    scanner.request.after = after;
+    scanner.request.descending = search.newest_first;
     let is_timeline = search.filter.aggregate.is_some();
     if !is_timeline {
         scanner.request.rows = scanner.request.rows.min(FIRST_STEP_ROWS);

@@ -21,12 +21,14 @@ pub(super) struct ChunkLimits {
 /// Splits messages into chunks within the limits. A message that exceeds the byte limit gets its own chunk.
 pub(super) fn chunks(messages: &[Message], limits: ChunkLimits) -> Vec<&[Message]> {
     let mut chunks = Vec::new();
-    let (mut start, mut bytes) = (0, 0);
+    let mut start = 0;
+    let mut bytes = 0;
     for (n, message) in messages.iter().enumerate() {
         let size = size(message);
         if n > start && (bytes + size > limits.bytes || n - start == limits.messages) {
             chunks.push(&messages[start..n]);
-            (start, bytes) = (n, 0);
+            start = n;
+            bytes = 0;
         }
         bytes += size;
     }
@@ -42,7 +44,8 @@ pub(super) fn size(message: &Message) -> usize {
 
 /// Rejects a batch that contains an id or an idempotency key twice, as the table would.
 pub(super) fn check_duplicates(messages: &[Message]) -> Result<(), Error> {
-    let (mut keys, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut keys = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for (n, message) in messages.iter().enumerate() {
         if let Some(key) = message.idempotency_key_str().filter(|key| !keys.insert(*key)) {
             return Err(at(n, duplicate_key(Some(key))));

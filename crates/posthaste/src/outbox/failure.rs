@@ -70,7 +70,8 @@ impl DriverError {
 
     #[cfg(any(feature = "tokio-postgres-0_7", feature = "mysql_async-0_37"))]
     pub(crate) fn with_origin(mut self, origin: Origin, location: &str) -> Self {
-        (self.origin, self.location) = (origin, location.into());
+        self.origin = origin;
+        self.location = location.into();
         self
     }
 

@@ -82,7 +82,8 @@ impl Inbox {
         tx.perform(Work::new(move |dialect, io| {
             Box::pin(async move {
                 check(consumer, &id)?;
-                let (sql, trace) = (&self.statements, TraceContext::default());
+                let sql = &self.statements;
+                let trace = TraceContext::default();
                 match dialect {
                     Dialect::Postgres => {
                         Call { sql: sql.postgres()?, io, trace }.first_time(consumer, id).await

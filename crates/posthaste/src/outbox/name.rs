@@ -17,8 +17,10 @@ pub(super) struct NameRules {
 impl NameRules {
     /// Splits a name into its optional qualifier and its table. A dot within quotes is part of the identifier.
     pub(super) fn split(&self, name: &str) -> Result<(Option<String>, String), Error> {
-        let (mut qualifiers, mut part) = (Vec::new(), String::new());
-        let (mut is_quoted, mut chars) = (false, name.chars().peekable());
+        let mut qualifiers = Vec::new();
+        let mut part = String::new();
+        let mut is_quoted = false;
+        let mut chars = name.chars().peekable();
         while let Some(character) = chars.next() {
             let is_quote = character == self.quote;
             if is_quote && is_quoted {

@@ -60,7 +60,8 @@ impl<'a, R: Copy> Runs<'a, R> {
         } else {
             (selection.due_share(), 1)
         };
-        let (by_key, positions) = (HashMap::new(), HashSet::new());
+        let by_key = HashMap::new();
+        let positions = HashSet::new();
         Self { selection, by_key, chosen: Vec::new(), positions, max_rows, max_length }
     }
 
@@ -164,7 +165,8 @@ impl<'a, R: Copy> Runs<'a, R> {
         }
         let share = self.capacity().min(LOOKUP_ROWS).div_ceil(keys.len());
         let admitted_share = self.selection.admitted.len() / keys.len();
-        let (mut ranges, mut total) = (Vec::new(), 0);
+        let mut ranges = Vec::new();
+        let mut total = 0;
         for key in keys {
             let run = self.by_key.get(key);
             let wanted = if counts[key] == 0 { 0 } else { counts[key].max(share) };

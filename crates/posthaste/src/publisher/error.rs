@@ -260,7 +260,8 @@ impl PublishError {
     /// Applies the user's classification, which replaces the publisher's scope if it differs.
     pub(crate) fn set_class(&mut self, class: FailureClass) {
         if std::mem::replace(&mut self.class, class) != class {
-            (self.scope, self.details) = (None, None);
+            self.scope = None;
+            self.details = None;
         }
     }
 }

@@ -164,7 +164,8 @@ impl<'a> Call<'a, Sql> {
     }
 
     fn error(&self, error: DriverError) -> Error {
-        let (table, key) = (self.sql.table.qualified(""), self.sql.table.qualified("key"));
+        let table = self.sql.table.qualified("");
+        let key = self.sql.table.qualified("key");
         mysql_error("enqueueing", &format!("INSERT on {table} and {key}"), error)
     }
 
@@ -230,7 +231,8 @@ mod tests {
     #[test]
     fn a_row_has_as_many_values_as_placeholders() {
         let sql = Sql::new("outbox").unwrap();
-        let (message, mut values) = (Message::new("e"), Vec::new());
+        let message = Message::new("e");
+        let mut values = Vec::new();
         push(&mut values, &message, &TraceContext::default()).unwrap();
         assert_eq!(values.len(), VALUES);
         assert_eq!(sql.enqueue.matches('?').count(), VALUES);

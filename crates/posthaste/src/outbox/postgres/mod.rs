@@ -139,7 +139,8 @@ impl<'a> Call<'a, Sql> {
     }
 
     fn error(&self, error: DriverError) -> Error {
-        let (key, wake) = (self.sql.table.qualified("key"), self.sql.table.qualified("wake"));
+        let key = self.sql.table.qualified("key");
+        let wake = self.sql.table.qualified("wake");
         let grants = format!("INSERT on {} and {key} and SELECT on {wake}", self.sql.table);
         postgres_error("enqueueing", &grants, error)
     }

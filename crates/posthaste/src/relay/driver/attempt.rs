@@ -41,7 +41,8 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
     let restore = |it: &Attempt| outgoing(&shared, it);
-    let (record, followers) = (restore(&attempt), attempt.followers.iter().map(restore).collect::<Vec<_>>());
+    let record = restore(&attempt);
+    let followers = attempt.followers.iter().map(restore).collect::<Vec<_>>();
     let destination = &shared.config.destinations[attempt.dest];
     #[cfg(feature = "opentelemetry-0_33")]
     let span = crate::telemetry::publish_span(&record, followers.iter().map(|it| &**it));
@@ -68,7 +69,8 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     let result =
         result.unwrap_or_else(|_panic| AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)));
     failpoint::hit(failpoint::AFTER_PUBLISH);
-    let (took, mut has_able_peer) = (began.elapsed(), None);
+    let took = began.elapsed();
+    let mut has_able_peer = None;
     if may_count_in_outage(&result) {
         has_able_peer =
             Some(Box::pin(shared.peers.can_deliver(&shared.store, relay, &destination.name)).await);

@@ -57,7 +57,8 @@ pub(super) struct EventLoop {
 
 impl EventLoop {
     pub(super) fn new(shared: Arc<Shared>, relay: RelayId, heartbeat: Arc<Heartbeat>, goal: Goal) -> Self {
-        let (max_settles, now) = (shared.store.max_concurrent_settles(), Instant::now().into_std());
+        let max_settles = shared.store.max_concurrent_settles();
+        let now = Instant::now().into_std();
         Self {
             engine: Engine::new(shared.config.clone(), goal, max_settles, shared.random(), now),
             reporter: Reporter::default(),
@@ -75,8 +76,10 @@ impl EventLoop {
     }
 
     pub(super) async fn run(mut self) {
-        let (shared, mut actions) = (self.shared.clone(), Vec::new());
-        let (mut stop, mut grants) = (shared.stop_requests(), self.heartbeat.subscribe());
+        let shared = self.shared.clone();
+        let mut actions = Vec::new();
+        let mut stop = shared.stop_requests();
+        let mut grants = self.heartbeat.subscribe();
         // A settle that a panicked loop left running could reschedule records after this loop has read them.
         tokio::select! {
             biased;
@@ -134,7 +137,8 @@ impl EventLoop {
         actions.drain(..).for_each(|action| self.perform(action));
         self.publishing.flush(self.granted.unwrap_or(now));
         let mut health = self.shared.health();
-        (health.status, health.stepped_at) = (self.engine.status(), Some(now));
+        health.status = self.engine.status();
+        health.stepped_at = Some(now);
         now.into_std()
     }
 
@@ -155,7 +159,8 @@ impl EventLoop {
         };
         let mut health = self.shared.health();
         if health.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) || actions.iter().any(is_change) {
-            (health.report, health.reported_at) = (self.engine.health_report(now.into_std()), Some(now));
+            health.report = self.engine.health_report(now.into_std());
+            health.reported_at = Some(now);
         }
     }
 
@@ -173,7 +178,8 @@ impl EventLoop {
             Action::Release(holds) => self.heartbeat.release(&holds),
             Action::RenewLease => self.heartbeat.renew_soon(),
             Action::SetIdle(idle) => {
-                let (store, relay) = (self.shared.store.clone(), self.relay);
+                let store = self.shared.store.clone();
+                let relay = self.relay;
                 self.setting_idle = Some(tokio::spawn(async move { store.set_idle(relay, idle).await }));
             }
             Action::Probe(dest) => drop(self.probing.spawn(attempt::probe(self.shared.clone(), dest))),
@@ -205,9 +211,11 @@ impl EventLoop {
         let lane = settlements[0].record.lane;
         let delete_processed = self.shared.config.settings.retain == Retain::DeleteOnSettle;
         let request = SettleRequest { relay: self.relay, delete_processed, settlements };
-        let (shared, guard) = (self.shared.clone(), self.shared.settling.clone().try_read_owned());
+        let shared = self.shared.clone();
+        let guard = self.shared.settling.clone().try_read_owned();
         let settle = async move {
-            let (_guard, began) = (guard, Instant::now());
+            let _guard = guard;
+            let began = Instant::now();
             failpoint::hit(failpoint::BEFORE_SETTLE);
             let result = shared.settle(request).await;
             failpoint::hit(failpoint::AFTER_SETTLE);

@@ -73,7 +73,9 @@ impl Freshness {
             if let Some(is_current) = self.known(attempt, Instant::now()) {
                 return is_current;
             }
-            let (this, store, record) = (self.clone(), store.clone(), attempt.record_ref());
+            let this = self.clone();
+            let store = store.clone();
+            let record = attempt.record_ref();
             let call = async move {
                 let result = store.is_pending(&record).await;
                 if matches!(result, Ok(false)) {

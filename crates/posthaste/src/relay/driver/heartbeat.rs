@@ -86,7 +86,8 @@ impl Heartbeat {
     pub(super) async fn leave(&self, shared: &Shared) -> Result<(), Error> {
         failpoint::hit(failpoint::BEFORE_LEAVE);
         let call_lock = self.call_lock.clone().lock_owned().await;
-        let (store, relay) = (shared.store.clone(), self.relay);
+        let store = shared.store.clone();
+        let relay = self.relay;
         let left = store_call(async move {
             let _guard = call_lock;
             store.leave(relay).await
@@ -97,7 +98,8 @@ impl Heartbeat {
     }
 
     pub(super) async fn renew(&self, shared: &Shared) -> Result<Leases, Error> {
-        let (give_back, config) = (std::mem::take(&mut *self.pending_releases()), &shared.config);
+        let give_back = std::mem::take(&mut *self.pending_releases());
+        let config = &shared.config;
         let request = LeaseRequest {
             relay: self.relay,
             name: config.settings.name.clone(),
@@ -108,7 +110,9 @@ impl Heartbeat {
         };
         failpoint::hit(failpoint::BEFORE_LEASE);
         let mut failed = self.call_lock.clone().lock_owned().await;
-        let (store, report, sent) = (shared.store.clone(), shared.report(), Instant::now());
+        let store = shared.store.clone();
+        let report = shared.report();
+        let sent = Instant::now();
         let result = store_call(async move {
             let failed_before = std::mem::replace(&mut *failed, true);
             let leases = store.renew(&request, &report).await?;

@@ -57,7 +57,8 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
         return Ok(());
     }
     tracing::info!(%relay, name = shared.config.settings.name, "relay started");
-    let (mut background, lease) = (JoinSet::new(), heartbeat.clone());
+    let mut background = JoinSet::new();
+    let lease = heartbeat.clone();
     background
         .spawn(supervise("lease", shared.clone(), move |shared| lease.clone().renew_periodically(shared)));
     background.spawn(supervise("pauses", shared.clone(), pause_polling::run));

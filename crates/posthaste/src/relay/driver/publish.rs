@@ -96,7 +96,8 @@ impl Publishing {
         first: Result<Completed, JoinError>,
         is_wanted: impl Fn(Ticket) -> bool,
     ) -> Vec<Attempted> {
-        let (mut next, mut ended) = (Some(first), Vec::new());
+        let mut next = Some(first);
+        let mut ended = Vec::new();
         while let Some(result) = next {
             match result {
                 Ok(completed) => {
@@ -136,7 +137,8 @@ async fn run_alone(attempt: impl Future<Output = Attempted>, mut polls: u64) -> 
         attempt.as_mut().poll(context)
     })
     .await;
-    let (dest, immediate) = (attempted.attempt.dest, (polls == 1).then_some(attempted.took));
+    let dest = attempted.attempt.dest;
+    let immediate = (polls == 1).then_some(attempted.took);
     Completed { dest, ended: vec![attempted], pending: Vec::new(), immediate }
 }
 
@@ -149,7 +151,8 @@ async fn run_burst(
 ) -> Completed {
     let began = Instant::now();
     let deadline = deadline.min(began + MAX_BURST_DURATION);
-    let (mut ended, mut pending) = (Vec::with_capacity(attempts.len()), Vec::<(_, Pending)>::new());
+    let mut ended = Vec::with_capacity(attempts.len());
+    let mut pending = Vec::<(_, Pending)>::new();
     // The allocation of the last finished attempt is reused.
     let mut spare = None;
     for attempt in attempts {
@@ -162,7 +165,8 @@ async fn run_burst(
             });
             continue;
         }
-        let (ticket, future) = (attempt.ticket, attempt::run(shared.clone(), relay, attempt));
+        let ticket = attempt.ticket;
+        let future = attempt::run(shared.clone(), relay, attempt);
         let mut future = match spare.take() {
             Some(mut spare) => {
                 Pin::<Box<_>>::set(&mut spare, future);

@@ -31,8 +31,8 @@ enum Condition {
 /// Also applies the user's classifier. A batch that fails as a whole counts as one failure, of its first record.
 pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
     let Attempted { ref attempt, ref mut result, took, .. } = *attempted;
-    let (counters, destination) =
-        (&shared.counters.by_dest[attempt.dest], &shared.config.destinations[attempt.dest].name);
+    let counters = &shared.counters.by_dest[attempt.dest];
+    let destination = &shared.config.destinations[attempt.dest].name;
     // Moving a message into its branches is not a publish for the user's hooks.
     let is_publish = !shared.role.is_copier(attempt.dest);
     let published = |record: &Record| {
@@ -160,7 +160,8 @@ impl Reporter {
     }
 
     pub(super) fn report(&mut self, shared: &Shared, notice: &Notice) {
-        let (name, counters) = (|dest: usize| &*shared.config.destinations[dest].name, &shared.counters);
+        let name = |dest: usize| &*shared.config.destinations[dest].name;
+        let counters = &shared.counters;
         self.log_health(shared, notice);
         let event = match *notice {
             Notice::LanesAcquired { lanes, from_expired } => {
@@ -203,7 +204,9 @@ impl Reporter {
             }
             Notice::Retried { attempt: Attempt { dest, ref record, .. }, ref error, after, attempts } => {
                 counters.retried.add(1);
-                let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
+                let id = record.id;
+                let event_type = &record.event_type;
+                let reason = error.reason();
                 if attempts > record.attempts {
                     tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
                 } else if self.may_log(Condition::UncountedRetry(dest)) {
@@ -213,7 +216,9 @@ impl Reporter {
             }
             Notice::DeadLettered { attempt: Attempt { dest, ref record, .. }, ref error, attempts } => {
                 counters.by_dest[dest].dead.add(1);
-                let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
+                let id = record.id;
+                let event_type = &record.event_type;
+                let reason = error.reason();
                 tracing::error!(%id, event_type, attempts, reason, "message dead-lettered");
                 Event::Died { destination: name(dest), record, error }
             }

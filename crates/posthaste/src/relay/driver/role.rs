@@ -66,8 +66,8 @@ impl Role {
     /// Removes the outcomes of moved messages, which have no row left to settle. Returns their number.
     pub(super) fn take_moved(&self, settlements: &mut Vec<Settlement>) -> usize {
         let Table::Outbox { copier: Some(_), copied_lanes } = &self.table else { return 0 };
-        let (lanes, before) =
-            (copied_lanes.lock().unwrap_or_else(PoisonError::into_inner), settlements.len());
+        let lanes = copied_lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = settlements.len();
         settlements.retain(|it| {
             it.outcome != Outcome::Processed || !lanes.contains(&(it.record.lane, it.record.token))
         });

@@ -17,7 +17,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let admin = sampling.admin.clone();
         match store_call(async move { admin.stats(Some(MAX_COUNT)).await }).await {
             Ok(stats) => {
-                let (ready, waiting) = (stats.ready, stats.waiting);
+                let ready = stats.ready;
+                let waiting = stats.waiting;
                 let pending =
                     Count { count: ready.count + waiting.count, capped: ready.capped || waiting.capped };
                 shared.hooks.observe(|observer| observer.pending(pending, &stats));

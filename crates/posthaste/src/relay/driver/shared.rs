@@ -107,8 +107,12 @@ impl Shared {
     ) -> Self {
         let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
         let counters = Counters { by_dest, ..Counters::default() };
-        let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
-        let (config, pauses, freshness) = (Arc::new(config), Pauses::default(), Arc::default());
+        let settling = Arc::default();
+        let health = Mutex::default();
+        let stop = watch::Sender::new(Stop::No);
+        let config = Arc::new(config);
+        let pauses = Pauses::default();
+        let freshness = Arc::default();
         let peers = Peers::default();
         Self {
             config,
@@ -241,10 +245,11 @@ impl Shared {
     /// The engine's latest report, brought up to date.
     pub(super) fn report(&self) -> RelayReport {
         let health = self.health();
-        let (mut report, age) =
-            (health.report.clone(), health.reported_at.map_or(Duration::ZERO, |at| at.elapsed()));
+        let mut report = health.report.clone();
+        let age = health.reported_at.map_or(Duration::ZERO, |at| at.elapsed());
         let advance = |outage: &mut Outage| {
-            (outage.duration, outage.retry_in) = (outage.duration + age, outage.retry_in.saturating_sub(age));
+            outage.duration = outage.duration + age;
+            outage.retry_in = outage.retry_in.saturating_sub(age);
         };
         report.retention = Some(self.config.settings.retain.posthaste_period());
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
@@ -255,7 +260,8 @@ impl Shared {
             destination.in_flight = health.status.destinations.get(dest).map_or(0, |status| status.in_flight);
             let counters = &self.counters.by_dest[dest];
             destination.published = counters.published.get();
-            (destination.failed, destination.dead) = (counters.failed.get(), counters.dead.get());
+            destination.failed = counters.failed.get();
+            destination.dead = counters.dead.get();
             let of_targets = destination.targets.iter_mut().map(|target| &mut target.outage);
             of_targets.chain(&mut destination.outage).for_each(advance);
         }
@@ -264,8 +270,10 @@ impl Shared {
 
     pub(crate) fn snapshot(&self) -> Snapshot {
         let report = self.report();
-        let (health, now) = (self.health(), Instant::now().into_std());
-        let (status, ago) = (&health.status, |at: Instant| now - at.into_std());
+        let health = self.health();
+        let now = Instant::now().into_std();
+        let status = &health.status;
+        let ago = |at: Instant| now - at.into_std();
         let destinations =
             status.destinations.iter().enumerate().map(|(dest, destination)| DestinationSnapshot {
                 name: self.config.destinations[dest].name.clone(),

@@ -35,7 +35,8 @@ impl Drain {
 
     /// Postpones the next probe, because a retry that the drain must wait for is due then.
     pub(super) fn await_retry(&mut self, at: Instant) {
-        (self.probe, self.not_before) = (None, self.not_before.max(Some(at)));
+        self.probe = None;
+        self.not_before = self.not_before.max(Some(at));
     }
 
     pub(super) fn begin(&mut self, probe: Probe) {

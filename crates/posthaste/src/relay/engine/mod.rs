@@ -603,7 +603,9 @@ impl Engine {
         if results.iter().any(Result::is_ok) {
             self.on_accepted(&batch, now);
         }
-        let (mut results, mut stopped, mut failures) = (results.into_iter(), HashSet::new(), Vec::new());
+        let mut results = results.into_iter();
+        let mut stopped = HashSet::new();
+        let mut failures = Vec::new();
         for attempt in batch.into_members() {
             let key = attempt.record.key();
             match results.next().filter(|_| !key.is_some_and(|key| stopped.contains(key))) {
@@ -643,15 +645,18 @@ impl Engine {
 
     /// Returns the records of a batch to their queues. If they are to wait, the first of each key is rescheduled.
     fn on_batch_failure(&mut self, batch: Attempt, error: &PublishError, verdict: Failure, now: Instant) {
-        let (class, reason, mut keys) = (error.class(), error.reason(), HashSet::new());
-        let (dest, records) = (batch.dest, batch.members().count());
+        let class = error.class();
+        let reason = error.reason();
+        let mut keys = HashSet::new();
+        let dest = batch.dest;
+        let records = batch.members().count();
         self.report(Notice::BatchFailed { dest, records, reason: reason.to_owned() });
         for attempt in batch.into_members() {
             let is_first = attempt.record.key().is_none_or(|key| keys.insert(key.clone()));
             match verdict {
                 Failure::Reschedule { after, is_awaited } if is_first => {
-                    let (error, attempts) =
-                        (PublishError::new(class, reason.to_owned()), attempt.record.attempts);
+                    let error = PublishError::new(class, reason.to_owned());
+                    let attempts = attempt.record.attempts;
                     self.retry(attempt, error, attempts, (after, is_awaited), now);
                 }
                 _ => self.release(&attempt, class, now),
@@ -753,7 +758,8 @@ impl Engine {
             }
         }
         for settled in self.settler.succeeded(first_lane) {
-            let (ticket, record) = (settled.ticket, settled.settlement.record);
+            let ticket = settled.ticket;
+            let record = settled.settlement.record;
             self.dispatcher.recovery().resolved(ticket, now);
             if report.stale_tokens.contains(&(record.lane, record.token)) {
                 self.report_stale(&settled);

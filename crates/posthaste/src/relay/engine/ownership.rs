@@ -73,7 +73,8 @@ impl Ownership {
 
     /// Applies a renewal. Returns the lanes that were lost and the assignments that are new.
     pub(super) fn renew(&mut self, leases: &Leases, deadline: Instant) -> (Vec<Lane>, Vec<LaneLease>) {
-        (self.deadline, self.total_lanes) = (Some(deadline), leases.total);
+        self.deadline = Some(deadline);
+        self.total_lanes = leases.total;
         let mut previous = std::mem::take(&mut self.assignments);
         let mut acquired = Vec::new();
         for lease in &leases.lanes {
@@ -105,7 +106,8 @@ impl Ownership {
             .filter(|(_, assignment)| assignment.phase != Phase::Released)
             .collect();
         candidates.sort_by_key(|(hold, it)| (it.phase != Phase::Active, Reverse(served[&hold.lane])));
-        let (mut remaining, mut changed) = (shares.to_vec(), Vec::new());
+        let mut remaining = shares.to_vec();
+        let mut changed = Vec::new();
         for (hold, assignment) in candidates {
             let Some(share) = remaining.get_mut(hold.destination) else { continue };
             let phase = if *share > 0 { Phase::Active } else { Phase::Leaving };
@@ -165,7 +167,8 @@ mod tests {
     /// After each step, compares the lanes that it reported and the lanes that are active.
     #[track_caller]
     fn run(table: &[(Step, &[u16], &[u16])]) {
-        let (mut ownership, start) = (Ownership::default(), crate::clock::test_instant());
+        let mut ownership = Ownership::default();
+        let start = crate::clock::test_instant();
         let after = |seconds| start + std::time::Duration::from_secs(seconds);
         for &(step, reported, active) in table {
             let lanes: Vec<_> = match step {

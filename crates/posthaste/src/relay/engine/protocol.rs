@@ -132,10 +132,12 @@ pub(crate) struct Attempt {
 impl Attempt {
     #[cfg(test)]
     pub(crate) fn numbered(number: u64) -> Self {
-        let (record, start) =
-            (crate::record::test_record(1), Start { number, at: crate::clock::test_instant() });
-        let (ticket, group) = (Ticket { id: record.id, serial: number }, Group::default());
-        let (record, followers) = (Arc::new(record), Vec::new());
+        let record = crate::record::test_record(1);
+        let start = Start { number, at: crate::clock::test_instant() };
+        let ticket = Ticket { id: record.id, serial: number };
+        let group = Group::default();
+        let record = Arc::new(record);
+        let followers = Vec::new();
         Self {
             ticket,
             record,

@@ -162,7 +162,8 @@ impl Settler {
 
     pub(super) fn push(&mut self, outcome: Unsettled, now: Instant) {
         if self.waiting.is_empty() {
-            (self.lingering_since, self.is_hurried) = (now, false);
+            self.lingering_since = now;
+            self.is_hurried = false;
         }
         if let Some(refused) = self.refused.iter_mut().find(|it| it.key.is_some() && it.key == outcome.key) {
             return refused.outcomes.push_back(outcome);
@@ -189,8 +190,8 @@ impl Settler {
 
     /// Like [`Self::discard`], but only for the outcomes that are set aside.
     pub(super) fn discard_refused(&mut self, matches: impl Fn(&RecordRef) -> bool) -> Vec<Unsettled> {
-        let (mut discarded, mut is_in_use) =
-            (Vec::new(), self.sent().any(|batch| batch.source == Source::Refused));
+        let mut discarded = Vec::new();
+        let mut is_in_use = self.sent().any(|batch| batch.source == Source::Refused);
         self.refused.retain_mut(|refused| {
             if std::mem::take(&mut is_in_use) {
                 return true;
@@ -285,7 +286,9 @@ impl Settler {
         let free = || self.waiting.iter().map(Unsettled::lane).filter(|lane| !self.busy.contains(lane));
         let mut counts = HashMap::<Lane, usize>::new();
         free().for_each(|lane| *counts.entry(lane).or_default() += 1);
-        let (all, mut lanes, mut taken) = (counts.values().sum::<usize>(), HashSet::new(), 0);
+        let all = counts.values().sum::<usize>();
+        let mut lanes = HashSet::new();
+        let mut taken = 0;
         if all < needed {
             self.unblocked = all;
             return None;
@@ -317,8 +320,10 @@ impl Settler {
 
     pub(super) fn succeeded(&mut self, lane: Lane) -> Vec<Unsettled> {
         let batch = self.finish(lane);
-        (self.backoff, self.search_at) = (Backoff::default(), None);
-        (self.rejected_since, self.is_all_refused) = (None, false);
+        self.backoff = Backoff::default();
+        self.search_at = None;
+        self.rejected_since = None;
+        self.is_all_refused = false;
         if batch.source == Source::Refused
             && let Some(Refused { mut outcomes, .. }) = self.refused.pop_front()
         {
@@ -381,10 +386,11 @@ mod tests {
     use crate::{MessageId, Outcome, Position};
 
     fn outcome(sequence: i64, key: &str) -> Unsettled {
-        let (id, position) = (MessageId::generate(), Position::from_sequence(sequence));
+        let id = MessageId::generate();
+        let position = Position::from_sequence(sequence);
         let record = RecordRef { id, position, lane: Lane(0), token: 1 };
-        let (settlement, key) =
-            (Settlement { record, outcome: Outcome::Processed }, Some(Key::new("key", key)));
+        let settlement = Settlement { record, outcome: Outcome::Processed };
+        let key = Some(Key::new("key", key));
         Unsettled { ticket: Ticket { id, serial: 0 }, dest: 0, key, settlement, is_awaited: false }
     }
 
@@ -411,7 +417,8 @@ mod tests {
 
     #[test]
     fn a_refused_row_delays_only_the_later_outcomes_of_its_key() {
-        let (mut now, random) = (crate::clock::test_instant(), &mut fastrand::Rng::with_seed(1));
+        let mut now = crate::clock::test_instant();
+        let random = &mut fastrand::Rng::with_seed(1);
         let mut settler = settler(now);
         (0..)
             .zip(["a", "b", "a", "b", "a", "c", "a"])

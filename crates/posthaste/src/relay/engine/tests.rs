@@ -141,7 +141,8 @@ fn run_batched(table: &[(Event, &str)]) {
 
 #[track_caller]
 fn run_with(batching: Option<Batching>, table: &[(Event, &str)]) {
-    let (mut config, now) = (Config::with_window(16), crate::clock::test_instant());
+    let mut config = Config::with_window(16);
+    let now = crate::clock::test_instant();
     config.destinations[0].batching = batching;
     config.settings.settle_linger = Some(Duration::ZERO);
     config.settings.limits.check_every_step = true;

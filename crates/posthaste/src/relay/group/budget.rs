@@ -61,7 +61,8 @@ impl Totals {
             if *need > rows / claims {
                 return (rows / claims, 0);
             }
-            (rows, claims) = (rows - need * count, claims - count);
+            rows = rows - need * count;
+            claims = claims - count;
         }
         (usize::MAX, rows / self.backlogs.max(1))
     }
@@ -137,7 +138,8 @@ impl Claim {
             let rows = used.rows.max(scale(used.bytes, window.rows, window.bytes));
             peak.observe(rows, is_new_period).saturating_mul(HEADROOM).min(window.rows)
         };
-        let (want, need) = (ask(&mut self.buffered, buffered), ask(&mut self.in_progress, in_progress));
+        let want = ask(&mut self.buffered, buffered);
+        let need = ask(&mut self.in_progress, in_progress);
         let need = if need == 0 { 0 } else { need.checked_next_power_of_two().unwrap_or(need) };
         let demand = Demand { need, has_backlog: want > need };
 
@@ -146,9 +148,10 @@ impl Claim {
         self.is_shared = totals.relays > 1;
         let fraction = if self.is_shared { 4 } else { 1 };
         let (level, spare) = totals.divide(window.rows - window.rows / fraction);
-        let (parts, more) =
-            (fraction * totals.claims, need.min(level) + want.saturating_sub(need).min(spare));
-        let (base, extra) = (window.bytes / parts, scale(more, window.bytes, window.rows));
+        let parts = fraction * totals.claims;
+        let more = need.min(level) + want.saturating_sub(need).min(spare);
+        let base = window.bytes / parts;
+        let extra = scale(more, window.bytes, window.rows);
         let pool = (window.bytes - window.bytes / fraction).max(1);
         let bytes = base.saturating_add(scale(extra, pool.saturating_sub(totals.overdrawn), pool)).max(1);
         let overdrawn = in_progress.bytes.saturating_sub(bytes);
@@ -183,7 +186,8 @@ mod tests {
 
     /// The shares of relays with one destination, given what each has buffered and has in progress.
     fn shares(uses: &[(usize, usize)]) -> Vec<usize> {
-        let (budget, now) = (Arc::new(Budget::default()), crate::clock::test_instant());
+        let budget = Arc::new(Budget::default());
+        let now = crate::clock::test_instant();
         let mut claims: Vec<_> = uses.iter().map(|_| Claim::new(budget.clone(), WINDOW, true)).collect();
         let mut renew = || -> Vec<_> {
             let each = claims.iter_mut().zip(uses);
@@ -210,7 +214,8 @@ mod tests {
 
     #[test]
     fn a_share_grows_with_its_bytes_and_shrinks_without_use() {
-        let (budget, now) = (Arc::new(Budget::default()), crate::clock::test_instant());
+        let budget = Arc::new(Budget::default());
+        let now = crate::clock::test_instant();
         let [mut claim, _other] = [(); 2].map(|()| Claim::new(budget.clone(), WINDOW, true));
         let large = Capacity { rows: 1, bytes: 64_000 };
         assert_eq!(claim.renew(large, large, now).bytes, 1_024_000);

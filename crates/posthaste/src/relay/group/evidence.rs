@@ -91,7 +91,9 @@ mod tests {
 
     /// Runs events such as `a(`, `a+` and `a-`: message `a` starts, is accepted or fails. Returns who was blamed.
     fn blamed(script: &str) -> String {
-        let (mut evidence, mut starts, mut failures) = (Evidence::default(), HashMap::new(), HashMap::new());
+        let mut evidence = Evidence::default();
+        let mut starts = HashMap::new();
+        let mut failures = HashMap::new();
         let mut blamed = String::new();
         for (number, event) in (1..).zip(script.split(' ')) {
             let (message, kind) = event.split_at(1);

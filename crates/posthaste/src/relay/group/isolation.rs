@@ -141,7 +141,8 @@ impl Participant {
     /// Takes part at least `until` then, and for as long as any other relay does.
     pub(crate) fn join(&mut self, random: u64, (now, until): (Instant, Instant)) {
         let mut state = self.isolation.lock();
-        (state.until, state.quiet_at) = (state.until.max(Some(until)), Some(now + PATIENCE));
+        state.until = state.until.max(Some(until));
+        state.quiet_at = Some(now + PATIENCE);
         if state.relays.is_empty() {
             state.order = Order(random);
         }
@@ -161,7 +162,8 @@ impl Participant {
 
     /// Begins the search for the next record to start.
     pub(crate) fn reset(&mut self) {
-        (self.want, self.starts_at) = (Want::Nothing, None);
+        self.want = Want::Nothing;
+        self.starts_at = None;
     }
 
     /// Whether a record may start now. The others then assume that it has, until the next [`update`](Self::update).
@@ -228,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_suspect_waits_for_quiet_and_then_runs_alone() {
-        let (isolation, now) = (Arc::new(Isolation::default()), crate::clock::test_instant());
+        let isolation = Arc::new(Isolation::default());
+        let now = crate::clock::test_instant();
         let [mut a, mut b, mut outsider] =
             [(); 3].map(|()| Participant::new(isolation.clone(), Arc::default()));
         [&mut a, &mut b].into_iter().for_each(|relay| relay.join(1, (now, now + PATIENCE * 10)));

@@ -62,7 +62,8 @@ impl Place {
     ) {
         let turns = self.turns.clone();
         let mut queue = turns.lock();
-        let (before, is_alone) = ((self.in_flight, self.rank), queue.places == 1);
+        let before = (self.in_flight, self.rank);
+        let is_alone = queue.places == 1;
         self.set(&mut queue, in_flight, !is_alone);
         let limiter = queue.limiter.unwrap_or(unused);
         let is_admitted = is_alone || self.admitted(&queue).any(|wake| Arc::ptr_eq(wake, &self.wake));
@@ -97,7 +98,8 @@ impl Place {
             rank.1
         });
         let rank = waits.then_some((if self.has_rate_limit { 0 } else { in_flight }, ticket));
-        (self.in_flight, self.rank) = (in_flight, rank);
+        self.in_flight = in_flight;
+        self.rank = rank;
         queue.waiting.extend(rank.map(|rank| (rank, (in_flight, self.wake.clone()))));
     }
 
@@ -106,7 +108,8 @@ impl Place {
     /// The last quarter of the slots is for relays that hold fewer than half as many as are free, so that publishes that
     /// hang cannot take them all.
     fn admitted<'a>(&self, queue: &'a Queue) -> impl Iterator<Item = &'a Arc<Notify>> + use<'a> {
-        let (max, mut waiting) = (self.max_in_flight, queue.waiting.values());
+        let max = self.max_in_flight;
+        let mut waiting = queue.waiting.values();
         let free_slots = (1..=max.saturating_sub(queue.in_flight)).rev();
         let admitted = free_slots.map_while(move |free| {
             waiting.find(|(own, _)| free > max / 4 || own * 2 < free).map(|(_, wake)| wake)

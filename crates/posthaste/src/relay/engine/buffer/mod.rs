@@ -91,7 +91,8 @@ struct Entry {
 
 impl Entry {
     fn waiting(&self) -> Option<Waiting<'_>> {
-        let (record, group) = (self.record.as_deref()?, self.metadata.group);
+        let record = self.record.as_deref()?;
+        let group = self.metadata.group;
         Some(Waiting { record, group, is_suspect: self.suspect, since: self.admitted_at })
     }
 }
@@ -322,7 +323,8 @@ impl Buffer {
 
     /// Whether a group may hold another record, if necessary in place of older ones.
     pub(super) fn may_hold(&self, dest: usize, group: Group, record: &Record, allowance: Allowance) -> bool {
-        let (held, bytes) = (self.held_size(dest, group), record.size());
+        let held = self.held_size(dest, group);
+        let bytes = record.size();
         let oldest = || self.shares[dest].held.get(&group)?.ids.front().map(|id| self.position(*id));
         allowance.covers(Capacity { rows: held.rows + 1, bytes: held.bytes + bytes })
             || allowance.keeps_newest
@@ -364,7 +366,8 @@ impl Buffer {
         let mut excess = Vec::new();
         for (dest, group, allowance) in groups.filter_map(exceeded).collect::<Vec<_>>() {
             let Some(held) = self.shares[dest].held.get_mut(&group) else { continue };
-            let (mut size, mut ids) = (held.size(), held.ids.make_contiguous());
+            let mut size = held.size();
+            let mut ids = held.ids.make_contiguous();
             if allowance.keeps_newest {
                 ids.sort_by_cached_key(|id| self.entries[id].metadata.position);
             }
@@ -459,8 +462,11 @@ impl Buffer {
         let bytes = record.size();
         self.shares[dest].quota.add(bytes);
         self.serial += 1;
-        let (record, serial) = (Some(Arc::new(record)), self.serial);
-        let (admitted_at, request, stage) = (now, 0, Stage::Queued);
+        let record = Some(Arc::new(record));
+        let serial = self.serial;
+        let admitted_at = now;
+        let request = 0;
+        let stage = Stage::Queued;
         self.entries.insert(
             id,
             Entry {
@@ -491,7 +497,8 @@ impl Buffer {
         let index = queue.waiting.partition_point(|(other, _)| *other <= position);
         queue.waiting.insert(index, (position, id));
         if queue.active.is_empty() {
-            let (first, second) = (queue.waiting[0].1, queue.waiting.get(1).copied());
+            let first = queue.waiting[0].1;
+            let second = queue.waiting.get(1).copied();
             if let Some((_, displaced)) = second.filter(|_| index == 0) {
                 self.set_stage(displaced, Stage::Queued);
             }
@@ -509,8 +516,9 @@ impl Buffer {
     /// Changes the stage together with the ready queues and the in-flight counts. Nothing else may change them.
     fn set_stage(&mut self, id: MessageId, stage: Stage) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.stage != stage) else { return };
-        let (share, suspect, group) =
-            (&mut self.shares[entry.metadata.dest], entry.suspect, entry.metadata.group);
+        let share = &mut self.shares[entry.metadata.dest];
+        let suspect = entry.suspect;
+        let group = entry.metadata.group;
         let bytes = entry.bytes;
         share.leave(std::mem::replace(&mut entry.stage, stage), id, group, bytes);
         match stage {
@@ -696,7 +704,8 @@ impl Buffer {
         let first_excess = |queue: &KeyQueue| {
             let mut records = queue.ids().map(|id| &self.entries[&id].metadata).enumerate();
             let is_held = self.entries[&queue.ids().next()?].stage == Stage::Held;
-            let (head, mut is_mixed) = (records.next()?.1.dest, false);
+            let head = records.next()?.1.dest;
+            let mut is_mixed = false;
             let (_, first) = records.find(|(index, record)| {
                 let quota = self.quota(record.dest);
                 is_mixed |= record.dest != head;
@@ -770,7 +779,8 @@ mod tests {
 
     #[test]
     fn only_the_earliest_record_of_an_idle_key_is_ready() {
-        let (mut buffer, start) = (Buffer::new(&Config::with_window(8)), Attempt::numbered(1).start);
+        let mut buffer = Buffer::new(&Config::with_window(8));
+        let start = Attempt::numbered(1).start;
         for (operation, row, expected) in [
             ("insert", "a3", "a3"),
             ("insert", "b4", "a3 b4"),
@@ -803,7 +813,8 @@ mod tests {
 
     #[test]
     fn losing_a_lane_removes_its_records_and_invalidates_their_tickets() {
-        let (mut buffer, record) = (Buffer::new(&Config::with_window(8)), test_record(1));
+        let mut buffer = Buffer::new(&Config::with_window(8));
+        let record = test_record(1);
         let start = Attempt::numbered(1).start;
         buffer.insert(record.clone(), 0, Group::default(), 7, start.at);
         let ticket = buffer.start(record.id, &[], start).unwrap().ticket;
@@ -818,8 +829,8 @@ mod tests {
 
     #[test]
     fn a_batch_is_found_from_any_of_its_lanes_and_a_renewed_ticket_ignores_its_result() {
-        let (mut buffer, start) =
-            (Buffer::new(&Config::with_window(8)), |number| Attempt::numbered(number).start);
+        let mut buffer = Buffer::new(&Config::with_window(8));
+        let start = |number| Attempt::numbered(number).start;
         let [a, b, c] = [("a1", 0), ("b2", 1), ("c3", 0)].map(|(row, lane)| {
             buffer.insert(Record { lane: Lane(lane), ..record(row) }, 0, Group::default(), 1, start(0).at);
             record(row).id

@@ -71,7 +71,8 @@ impl Quota {
 
     /// Adapts the share to the last renewal.
     pub(crate) fn resize(&mut self) {
-        let (rows, bytes) = (self.rows, self.bytes.saturating_sub(self.largest) + 1);
+        let rows = self.rows;
+        let bytes = self.bytes.saturating_sub(self.largest) + 1;
         self.share = Capacity { rows: self.entitled.rows.max(rows), bytes: self.entitled.bytes.max(bytes) };
     }
 
@@ -174,7 +175,8 @@ impl Quota {
     /// Updates the congestion state. Returns whether long queues should be trimmed now.
     pub(super) fn tick(&mut self, now: Instant) -> bool {
         if self.forgets_at.is_none_or(|at| now >= at) {
-            (self.largest, self.forgets_at) = (self.largest.min(self.bytes), Some(now + SIZE_MEMORY));
+            self.largest = self.largest.min(self.bytes);
+            self.forgets_at = Some(now + SIZE_MEMORY);
         }
         self.full_since = self.is_full().then(|| self.full_since.unwrap_or(now));
         if self.timeout().is_some_and(|at| now >= at) {
@@ -198,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_share_that_stays_full_is_congested_for_a_period() {
-        let (mut quota, start) = (Quota::new(&Config::with_window(40), 0), crate::clock::test_instant());
+        let mut quota = Quota::new(&Config::with_window(40), 0);
+        let start = crate::clock::test_instant();
         // The time and the buffered rows; then the rows to fetch, whether to trim, and whether it is congested.
         for (millis, rows, expected) in [
             (0, 30, (Some(10), false, false)),

@@ -57,13 +57,15 @@ impl Batch {
         let others = others.filter(|other| !is_one_run || other.record.key().is_none());
         let run_length = if keys == BatchKeys::OnePerKey { 1 } else { usize::MAX };
 
-        let (mut followers, mut bytes) = (Vec::new(), first.record.size());
+        let mut followers = Vec::new();
+        let mut bytes = first.record.size();
         let mut limit = max_records.min(limit_of(first));
         let mut fills_until = (!buffer.quota(dest).is_crowded()).then(|| first.since + linger);
         let mut is_rate_limited = false;
         'runs: for (index, head) in std::iter::once(first).chain(others).enumerate() {
             for next in buffer.run(head.record.id).take(run_length).skip(usize::from(index == 0)) {
-                let (size, own_limit) = (followers.len() + 2, limit_of(next));
+                let size = followers.len() + 2;
+                let own_limit = limit_of(next);
                 if size > limit {
                     break 'runs;
                 }
@@ -76,7 +78,8 @@ impl Batch {
                     break 'runs;
                 }
                 if limiter.not_before(now).is_some() {
-                    (fills_until, is_rate_limited) = (Some(first_turn + credit.min(linger)), true);
+                    fills_until = Some(first_turn + credit.min(linger));
+                    is_rate_limited = true;
                     break 'runs;
                 }
                 limiter.started(turn(next));

@@ -46,7 +46,8 @@ pub(super) struct Dispatcher {
 
 impl Dispatcher {
     pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
-        let (member, destinations) = (&config.member, config.destinations.iter());
+        let member = &config.member;
+        let destinations = config.destinations.iter();
         let gates = destinations.clone().enumerate().map(|(dest, destination)| Gate {
             paused: None,
             health: Health::new(dest, &config, now),
@@ -123,7 +124,9 @@ impl Dispatcher {
         now: Instant,
     ) -> Option<Batch> {
         let mut places = std::mem::take(&mut self.places);
-        let (mut due, mut lingers_until, mut awaits_turn) = (None, None, true);
+        let mut due = None;
+        let mut lingers_until = None;
+        let mut awaits_turn = true;
         places[dest].take_turn(buffer.in_flight_to(dest), self.gates[dest].limiter, now, |limiter| {
             let batch = self.batch(dest, first, limiter, buffer, now);
             lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
@@ -133,7 +136,9 @@ impl Dispatcher {
             due.as_ref().map(|batch| batch.limiter)
         });
         let gate = &mut self.gates[dest];
-        (self.places, gate.lingers_until, gate.awaits_turn) = (places, lingers_until, awaits_turn);
+        self.places = places;
+        gate.lingers_until = lingers_until;
+        gate.awaits_turn = awaits_turn;
         due
     }
 

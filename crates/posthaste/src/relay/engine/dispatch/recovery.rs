@@ -35,7 +35,9 @@ impl Recovery {
     }
 
     pub(crate) fn begin(&mut self, lane: Lane, suspects: usize, random: &mut fastrand::Rng, now: Instant) {
-        (self.deadline, self.wanted, self.unbatched) = (Some(now + MAX_DURATION), suspects, suspects);
+        self.deadline = Some(now + MAX_DURATION);
+        self.wanted = suspects;
+        self.unbatched = suspects;
         self.lanes.insert(lane);
         self.participant.join(random.u64(..), (now, now + MAX_DURATION));
     }

@@ -99,7 +99,8 @@ impl Deferred {
     }
 
     fn assign(&mut self, key: &Key, cursor: Cursor, span: Span) {
-        let (member, own) = (fingerprint(key), self.keys.remove(key));
+        let member = fingerprint(key);
+        let own = self.keys.remove(key);
         for shared in self.shared.values_mut() {
             shared.members.remove(member);
         }
@@ -149,7 +150,8 @@ impl Deferred {
             self.shared.remove(&cursor);
             return;
         };
-        (shared.span, shared.is_moving) = (rest, true);
+        shared.span = rest;
+        shared.is_moving = true;
         shared.advances += 1;
         // Amortized, so that an advance costs the same however many members there are.
         if shared.advances > shared.members.len() / 4_096 {
@@ -257,7 +259,8 @@ mod tests {
 
     #[track_caller]
     fn run(table: &[(Step, Entry)]) -> Deferred {
-        let (mut deferred, at) = (Deferred::default(), Position::from_sequence);
+        let mut deferred = Deferred::default();
+        let at = Position::from_sequence;
         for &(step, expected) in table {
             match step {
                 Defer(name, cursor, first, last) => {

@@ -132,7 +132,8 @@ impl Schedule {
     /// Scans more after a sparse page that ran out of budget, and less after a dense or a slow one: every other lane waits
     /// for the fetch.
     pub(super) fn finish(&mut self, page: PageShape, max_rows: usize, is_slow: bool, not_before: Instant) {
-        (self.not_before, self.skips_due) = (Some(not_before), page.is_crowded);
+        self.not_before = Some(not_before);
+        self.skips_due = page.is_crowded;
         self.first_lane = page.unscanned.unwrap_or(self.first_lane);
         if page.rows * 2 >= max_rows || is_slow {
             self.scan_factor = self.scan_factor.div_ceil(2);
@@ -214,7 +215,8 @@ mod tests {
 
     #[test]
     fn scans_of_undeliverable_rows_grow_until_they_are_slow() {
-        let (mut schedule, now) = (Schedule::new(Job::Tail), crate::clock::test_instant());
+        let mut schedule = Schedule::new(Job::Tail);
+        let now = crate::clock::test_instant();
         let sparse = PageShape { rows: 0, is_complete: false, is_crowded: false, unscanned: None };
         let budgets = [false, false, true, true, true, false, false].map(|is_slow| {
             let budget = schedule.start(Lane(0), 100, 10_000);

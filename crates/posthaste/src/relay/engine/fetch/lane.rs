@@ -272,8 +272,10 @@ impl LaneReader {
 
     /// Advances the cursor that read a page, and defers the rows that the store left out of it.
     fn cover(&mut self, plan: &LanePlan, page: &LanePage, context: &PageContext<'_>) -> Coverage {
-        let (Scan { after, until, .. }, reached) = (plan.scan, page.reached);
-        let (is_first, known) = (after <= self.tail.finalized(), self.tail.covered());
+        let Scan { after, until, .. } = plan.scan;
+        let reached = page.reached;
+        let is_first = after <= self.tail.finalized();
+        let known = self.tail.covered();
         let is_contiguous = after <= self.tail.stable();
         self.revision = Some(reached.revision);
         let start = after.unwrap_or(Position::START);
@@ -305,7 +307,8 @@ impl LaneReader {
 
     /// Takes the records out of a page, and admits or defers each.
     fn admit(&mut self, page: &mut LanePage, coverage: &Coverage, context: &mut PageContext<'_>) -> Admitted {
-        let (scanned, buffered) = (coverage.scanned, context.buffer.len());
+        let scanned = coverage.scanned;
+        let buffered = context.buffer.len();
         let truncated = page.truncated_keys(context.max_per_key);
         let mut records = std::mem::take(&mut page.records);
         let found_ready = records.iter().any(|record| !record.held_back);
@@ -385,7 +388,8 @@ impl LaneReader {
     /// Drops the keyed records whose predecessors may not have been seen; the tail finds them again. Returns whether any of
     /// them was a due record.
     fn drop_uncovered(&mut self, records: &mut Vec<Record>, safe: Option<Position>) -> bool {
-        let (mut dropped, mut any_due) = (HashSet::new(), false);
+        let mut dropped = HashSet::new();
+        let mut any_due = false;
         records.retain(|record| {
             let Some(key) = record.key().filter(|_| Some(record.position) > safe) else { return true };
             if self.unscanned_due.is_confirmed(record.position) {
@@ -428,7 +432,8 @@ impl LaneReader {
         known: Option<Position>,
         context: &mut PageContext<'_>,
     ) -> HashMap<Key, Cursor> {
-        let (mut refused, mut to_check) = (HashMap::new(), Vec::new());
+        let mut refused = HashMap::new();
+        let mut to_check = Vec::new();
         for record in records {
             if context.buffer.contains(record.id) && !context.buffer.suspend_key(record.id) {
                 continue;
@@ -555,7 +560,8 @@ impl LaneReader {
     }
 
     fn exclude(&mut self, record: &Record, cursor: Cursor, context: &PageContext<'_>) {
-        let ((ready, due), position) = (context.excluded, Some(record.position));
+        let (ready, due) = context.excluded;
+        let position = Some(record.position);
         let max_ready = context.max_excluded * if position > self.tail.stable() { PINNED_FACTOR } else { 1 };
         let is_cached = if record.held_back {
             due < context.max_excluded

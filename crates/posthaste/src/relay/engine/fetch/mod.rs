@@ -349,7 +349,8 @@ impl Fetcher {
                 .min(self.config.settings.limits.page_rows),
             bytes: free.iter().flatten().map(|free| free.bytes).sum::<usize>().min(self.page_bytes),
         };
-        let (max_per_key, is_poll) = (demand.max().unwrap_or(key_limit), is_poll && job == Job::Tail);
+        let max_per_key = demand.max().unwrap_or(key_limit);
+        let is_poll = is_poll && job == Job::Tail;
         let (excluding, reset) = Default::default();
         let mut plan = Plan {
             job,
@@ -388,7 +389,8 @@ impl Fetcher {
             let lagging = self.schedules[index].lagging().iter().copied().filter(has_rows).collect();
             self.schedules[index].set_lagging(lagging);
         }
-        let (schedule, is_round) = (&self.schedules[index], scope.round_rows.is_some());
+        let schedule = &self.schedules[index];
+        let is_round = scope.round_rows.is_some();
         let job = schedule.job();
         if schedule.not_before() > Some(now) || is_round && job != Job::Tail {
             return Vec::new();
@@ -431,7 +433,8 @@ impl Fetcher {
     ) -> Option<FetchRequest> {
         let scans: Vec<_> = plan.lanes.iter().map(|lane| lane.scan).collect();
         let starts: HashMap<_, _> = scans.iter().map(|scan| (scan.lane, scan.after)).collect();
-        let (mut excluded, mut admitted) = (Vec::<Position>::new(), Vec::new());
+        let mut excluded = Vec::<Position>::new();
+        let mut admitted = Vec::new();
         for record in buffer.iter().filter(|record| !record.outdated) {
             if starts
                 .get(&record.lane)
@@ -513,8 +516,8 @@ impl Fetcher {
             self.revision_check = RevisionCheck::Unneeded;
             return None;
         }
-        let (horizon, shape) =
-            (fetched.horizon, PageShape::of(&self.in_flight.as_ref()?.lanes, &fetched.page));
+        let horizon = fetched.horizon;
+        let shape = PageShape::of(&self.in_flight.as_ref()?.lanes, &fetched.page);
         let mut pages =
             LanePage::split(self.in_flight.as_ref()?.lanes.iter().map(|lane| lane.scan.lane), fetched);
         for (id, page) in &pages {
@@ -536,7 +539,8 @@ impl Fetcher {
             self.schedules.last_mut()?.set_lagging(lagging);
         }
 
-        let (limits, took) = (self.config.settings.limits, now - plan.began);
+        let limits = self.config.settings.limits;
+        let took = now - plan.began;
         let total = |count: fn(&LaneReader) -> usize| self.lanes.values().map(count).sum::<usize>();
         let is_saturated = total(|lane| lane.deferred().weight()) >= limits.deferred_keys;
         let mut context = PageContext {

@@ -67,18 +67,21 @@ impl Poll {
     pub(super) fn is_due(&mut self, now: Instant) -> bool {
         while self.retries.first().is_some_and(|retry| *retry <= now) {
             self.retries.pop_first();
-            (self.at, self.active_at) = (now, now);
+            self.at = now;
+            self.active_at = now;
         }
         self.at <= now
     }
 
     pub(super) fn notified(&mut self, now: Instant) {
-        (self.at, self.is_notified) = (now, true);
+        self.at = now;
+        self.is_notified = true;
     }
 
     /// Polls immediately, because rows may have become deliverable without a notification.
     pub(super) fn soon(&mut self, now: Instant) {
-        (self.at, self.active_at) = (self.at.min(now + IMMEDIATE), now);
+        self.at = self.at.min(now + IMMEDIATE);
+        self.active_at = now;
     }
 
     pub(super) fn not_after(&mut self, at: Instant) {
@@ -87,7 +90,8 @@ impl Poll {
 
     /// Records that another kind of fetch found work, which indicates a backlog.
     pub(super) fn found_backlog(&mut self, now: Instant) {
-        (self.at, self.active_at) = (self.at.min(now + self.interval), now);
+        self.at = self.at.min(now + self.interval);
+        self.active_at = now;
         self.busy_until = self.busy_until.max(now + self.interval * BUSY_INTERVALS);
     }
 

@@ -92,7 +92,8 @@ impl Probe {
         let may_hide_due = fetched.page.records.iter().any(|record| record.held_back)
             && self.undeliverable_due.len() < self.limits.exclusions;
         for (lane, page) in LanePage::split(self.lanes.keys().copied(), fetched) {
-            let (mut progress, reached) = (self.lanes.remove(&lane)?, page.reached);
+            let mut progress = self.lanes.remove(&lane)?;
+            let reached = page.reached;
             progress.after = progress.after.max(reached.position);
             let is_covered = |record: &&Record| {
                 reached.end || record.key().is_none() || Some(record.position) <= progress.after
@@ -120,8 +121,8 @@ impl Probe {
     }
 
     fn is_deliverable(&mut self, record: &Record, is_served: impl Fn(&Record) -> bool) -> bool {
-        let (key, is_saturated) =
-            (record.key().map(fingerprint), self.waiting.len() * WAITING_WEIGHT >= self.limits.deferred_keys);
+        let key = record.key().map(fingerprint);
+        let is_saturated = self.waiting.len() * WAITING_WEIGHT >= self.limits.deferred_keys;
         let waits = key.is_some_and(|key| {
             self.waiting.get(&key).map_or(is_saturated, |first| *first <= record.position)
         });

@@ -70,7 +70,9 @@ impl SweepPacer {
     }
 
     pub(super) fn began(&mut self, due_rows: usize, now: Instant) {
-        (self.last_active, self.cost, self.is_hurried) = (Some(now), cost_of(due_rows), false);
+        self.last_active = Some(now);
+        self.cost = cost_of(due_rows);
+        self.is_hurried = false;
     }
 
     /// Accounts for a fetch. `usual` is the duration of the last other fetch.
@@ -98,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_slow_sweep_reads_fewer_lanes_at_a_time() {
-        let (now, millis) = (crate::clock::test_instant(), Duration::from_millis);
+        let now = crate::clock::test_instant();
+        let millis = Duration::from_millis;
         let mut pacer = SweepPacer::new(now);
         let mut swept = |took, usual| {
             let lanes = pacer.max_lanes().min(64);

@@ -194,7 +194,8 @@ impl DueSearch {
     pub(super) fn advance(&mut self, is_first: bool, progress: DueProgress, wasted: Duration, now: Instant) {
         self.is_woken &= !is_first;
         self.cooldown.record(is_first, progress.end, wasted, now);
-        (self.cursor, self.is_scanning) = (progress.cursor, !progress.end);
+        self.cursor = progress.cursor;
+        self.is_scanning = !progress.end;
     }
 }
 
@@ -232,14 +233,16 @@ mod tests {
     /// A scan that returned a record at the position that it reached.
     fn scan(position: i64, end: bool, watermark: i64, horizon: i64) -> Observation {
         let reached = Reached { position: at(position), end, revision: 0, firm: at(watermark) };
-        let (last_record, horizon) = (at(position), at(horizon));
+        let last_record = at(position);
+        let horizon = at(horizon);
         Observation { after: None, reached, last_record, horizon, before_uncommitted: None, saturated: false }
     }
 
     /// After each scan, compares the finalized, stable and covered positions, the next start, and the state.
     #[track_caller]
     fn run(table: &[(Observation, [i64; 4], State)]) {
-        let (mut tail, now) = (Tail::default(), crate::clock::test_instant());
+        let mut tail = Tail::default();
+        let now = crate::clock::test_instant();
         for &(seen, positions, state) in table {
             tail.advance(&Observation { after: tail.start(now), ..seen });
             let actual = [tail.finalized, tail.stable, tail.covered, tail.start(now)].map(number);
@@ -293,7 +296,9 @@ mod tests {
 
     #[test]
     fn a_wasteful_pass_delays_the_next_one() {
-        let (mut tail, now, millis) = (Tail::default(), crate::clock::test_instant(), Duration::from_millis);
+        let mut tail = Tail::default();
+        let now = crate::clock::test_instant();
+        let millis = Duration::from_millis;
         tail.advance(&scan(9, true, 0, 9));
         tail.pace(false, millis(100), now);
         assert_eq!([999, 1_000].map(|after| number(tail.start(now + millis(after)))), [9, 0]);

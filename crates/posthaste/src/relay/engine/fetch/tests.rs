@@ -23,9 +23,10 @@ impl Harness {
         let destination =
             Destination::new("tested", crate::publish_fn(async |_| Ok::<_, crate::BoxError>(())));
         let routing = Routing::new(&[Route::to("tested").event_type("tested")], &[destination], |_| "tested");
-        let (config, now) =
-            (Arc::new(Config { routing, ..Config::with_window(8) }), crate::clock::test_instant());
-        let (buffer, dispatcher) = (Buffer::new(&config), Dispatcher::new(config.clone(), now));
+        let config = Arc::new(Config { routing, ..Config::with_window(8) });
+        let now = crate::clock::test_instant();
+        let buffer = Buffer::new(&config);
+        let dispatcher = Dispatcher::new(config.clone(), now);
         Self { config, lane: LaneReader::new(Lane(0), vec![Some(1)]), buffer, dispatcher, now }
     }
 

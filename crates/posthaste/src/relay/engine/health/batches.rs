@@ -131,15 +131,18 @@ impl Ceiling {
         if size >= self.refused {
             *self = Self { largest: self.largest, ..Self::default() };
         } else if self.accepts >= self.needed {
-            (self.limit, self.accepts) = (self.limit.saturating_mul(2), 0);
+            self.limit = self.limit.saturating_mul(2);
+            self.accepts = 0;
         }
     }
 
     /// The size is not the cause if as much was just accepted.
     fn failed(&mut self, size: usize) {
         if std::mem::take(&mut self.largest) < size && size.div_ceil(2) < self.limit {
-            (self.limit, self.refused) = (size.div_ceil(2), size);
-            (self.accepts, self.needed) = (0, (self.needed * 2).min(MAX_ACCEPTS_TO_GROW));
+            self.limit = size.div_ceil(2);
+            self.refused = size;
+            self.accepts = 0;
+            self.needed = (self.needed * 2).min(MAX_ACCEPTS_TO_GROW);
         }
     }
 }
@@ -157,9 +160,11 @@ mod tests {
 
     #[test]
     fn the_first_failure_of_a_batch_is_explained_once_for_each_key() {
-        let (mut batches, target, rows) = (Batches::new(16), TargetId::of("a"), ["a1", "a2", "b3", "b4"]);
-        let (records, error) =
-            (rows.map(record), PublishError::failed("500").with_scope(FailureScope::Unknown));
+        let mut batches = Batches::new(16);
+        let target = TargetId::of("a");
+        let rows = ["a1", "a2", "b3", "b4"];
+        let records = rows.map(record);
+        let error = PublishError::failed("500").with_scope(FailureScope::Unknown);
         batches.split(target, &batch(7, &rows), &error, false);
         batches.split(target, &batch(9, &rows[..2]), &error, false);
         assert_eq!(records.each_ref().map(|record| batches.message_limit(record.id)), [1, 1, 2, 2]);

@@ -198,7 +198,8 @@ impl Breaker {
         now: Instant,
         random: &mut fastrand::Rng,
     ) -> Option<Duration> {
-        let (attempt, requested) = (trip.attempt, requested_delay(trip.error));
+        let attempt = trip.attempt;
+        let requested = requested_delay(trip.error);
         let was_probe = (self.probes.iter_mut())
             .any(|(_, probe)| probe.take_if(|probe| *probe == attempt.ticket).is_some());
         let is_running = self.is_requested && now < self.probe_at(true);
@@ -211,7 +212,8 @@ impl Breaker {
             && (trip.basis == self.basis || trip.class == FailureClass::Failed);
         if is_new_evidence || trip.basis >= self.basis && !is_outranked {
             trip.error.reason().clone_into(&mut self.reason);
-            (self.class, self.basis) = (trip.class, trip.basis);
+            self.class = trip.class;
+            self.basis = trip.basis;
         }
         self.blocks = if is_new_evidence { trip.blocks } else { self.blocks.max(trip.blocks) };
         // An attempt that was accepted just before the destination declared an outage does not end it.
@@ -236,7 +238,8 @@ impl Breaker {
         self.probes[0].0 =
             now + if is_fixed { pause } else { pause.min(first_try_pause).max(trip.min_pause) };
         self.probes[1].0 = now + pause;
-        (self.paused_at, self.is_requested) = (trip.number, requested.is_some());
+        self.paused_at = trip.number;
+        self.is_requested = requested.is_some();
         Some(pause)
     }
 
@@ -315,8 +318,8 @@ mod tests {
 
     #[test]
     fn late_failures_of_the_same_outage_do_not_prolong_it_but_a_longer_retry_after_does() {
-        let (now, throttled) =
-            (crate::clock::test_instant(), |ms| PublishError::throttled(Some(MS * ms), "busy"));
+        let now = crate::clock::test_instant();
+        let throttled = |ms| PublishError::throttled(Some(MS * ms), "busy");
         let mut breaker = Breaker::new(now);
         fail(&mut breaker, &throttled(100), (1, 6), now);
         assert_eq!(fail(&mut breaker, &PublishError::unavailable("down"), (2, 7), now), None);

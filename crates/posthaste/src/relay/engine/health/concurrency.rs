@@ -94,7 +94,9 @@ impl Concurrency {
     /// `in_flight` includes the new attempt.
     pub(super) fn started(&mut self, start: Start, in_flight: usize) {
         if in_flight == 1 {
-            (self.silent_since, self.extras, self.may_start_extra) = (start.at, 0, false);
+            self.silent_since = start.at;
+            self.extras = 0;
+            self.may_start_extra = false;
         }
         if in_flight > self.limit {
             self.extras += u32::from(!std::mem::take(&mut self.may_start_extra));
@@ -106,7 +108,8 @@ impl Concurrency {
     }
 
     pub(super) fn accepted(&mut self, start: Start, bounds: Bounds, now: Instant) {
-        let (latency, has_overtaken) = (now - start.at, start.at >= self.silent_since + self.silence());
+        let latency = now - start.at;
+        let has_overtaken = start.at >= self.silent_since + self.silence();
         let fastest = *self.fastest.insert(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
         self.end_silence(now);
         let is_within = |quarters: u32| {
@@ -140,12 +143,14 @@ impl Concurrency {
 
     fn grow(&mut self, slots: usize, bounds: Bounds, now: Instant) {
         let reserved = if self.reserved_until > Some(now) { bounds.max / 8 } else { 0 };
-        (self.limit, self.accepts) = ((self.limit + slots).min(bounds.max - reserved).max(self.limit), 0);
+        self.limit = (self.limit + slots).min(bounds.max - reserved).max(self.limit);
+        self.accepts = 0;
     }
 
     /// Records a result that is evidence of the load.
     pub(super) fn end_silence(&mut self, now: Instant) {
-        (self.silent_since, self.extras) = (now, 0);
+        self.silent_since = now;
+        self.extras = 0;
     }
 
     /// Whether the limit can be lower than when an attempt started.
@@ -157,8 +162,9 @@ impl Concurrency {
     pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) {
         if start.number > self.reduced_at {
             self.limit = (self.limit / divisor).max(1);
-            (self.slow_growth, self.accepts, self.reduced_at) =
-                (Some((self.limit, now + SLOW_GROWTH_PERIOD)), 0, latest);
+            self.slow_growth = Some((self.limit, now + SLOW_GROWTH_PERIOD));
+            self.accepts = 0;
+            self.reduced_at = latest;
         }
     }
 
@@ -178,7 +184,8 @@ mod tests {
     fn rounds(concurrency: &mut Concurrency, demand: usize, latencies: &[u64]) -> Vec<usize> {
         let mut number = concurrency.exhausted_by.max(concurrency.reduced_at);
         let round = |millis: &u64| {
-            let (at, count) = (concurrency.silent_since, concurrency.limit.min(demand));
+            let at = concurrency.silent_since;
+            let count = concurrency.limit.min(demand);
             let starts: Vec<_> = (1..=count as u64).map(|n| Start { number: number + n, at }).collect();
             number += count as u64;
             starts.iter().zip(1..).for_each(|(start, in_flight)| concurrency.started(*start, in_flight));
@@ -209,7 +216,8 @@ mod tests {
 
     #[test]
     fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
-        let (at, seconds) = (crate::clock::test_instant(), Duration::from_secs);
+        let at = crate::clock::test_instant();
+        let seconds = Duration::from_secs;
         let mut concurrency = Concurrency::new(BOUNDS, at);
         let permits = |concurrency: &Concurrency, cases: [(usize, u64); 2]| {
             cases.map(|(in_flight, after)| concurrency.permit(in_flight, at + seconds(after)))

@@ -181,7 +181,9 @@ pub(super) fn decide(
     policy: Policy<'_>,
 ) -> Decision {
     let symptom = Symptom::of(error, message, target, policy.retry);
-    let (class, is_outage, is_first) = (symptom.class, symptom.is_outage(), message.failures == 0);
+    let class = symptom.class;
+    let is_outage = symptom.is_outage();
+    let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
     let pause = symptom.exempt.map_or(Pause::Policy, Pause::Fixed);
     let free = Decision { scope: Scope::Key, cost: 0, pause, charge: Charge::Message, class, divisor: 1 };

@@ -121,7 +121,8 @@ impl Health {
         let Incident { attempt, target, error, now } = incident;
         // A denial is also overtaken by the rest of its own request.
         let began = attempt.start.number - u64::from(error.hint() == Some(FailureHint::Denied));
-        let (part, earlier) = (attempt.group.target, self.messages.get(attempt.record.id));
+        let part = attempt.group.target;
+        let earlier = self.messages.get(attempt.record.id);
         let previous = |index: usize| {
             let own = earlier.map(|history| history.latest[index]);
             in_batch.map(|began| Failure { began, ..own.unwrap_or_default() }).or(own)
@@ -137,7 +138,8 @@ impl Health {
             attempts: attempt.record.attempts,
             previous: earlier.map_or(Charge::Target, |history| history.charge),
         };
-        let (can_shed, is_unreachable) = (self.blocker(attempt.group).is_none(), self.is_unreachable());
+        let can_shed = self.blocker(attempt.group).is_none();
+        let is_unreachable = self.is_unreachable();
         let circuit = self.circuit_mut(part, now);
         let can_shed = can_shed && circuit.concurrency.can_reduce(attempt.start);
         let opened = circuit.breaker.as_ref().map_or(now, Breaker::since);
@@ -169,7 +171,9 @@ impl Health {
         random: &mut fastrand::Rng,
     ) {
         let Incident { attempt, target, error, now } = incident;
-        let (part, number, Decision { class, divisor, .. }) = (attempt.group.target, self.events, decision);
+        let part = attempt.group.target;
+        let number = self.events;
+        let Decision { class, divisor, .. } = decision;
         self.whole.concurrency.end_silence(now);
         let circuit = self.circuit_mut(part, now);
         circuit.concurrency.end_silence(now);
@@ -238,7 +242,8 @@ impl Health {
     fn trip(&mut self, target: TargetId, trip: &Trip<'_>, now: Instant, random: &mut fastrand::Rng) {
         self.is_asked_to_wait = trip.error.retry_after().is_some()
             || trip.basis == Basis::Target && trip.class != FailureClass::Unavailable;
-        let (relay, ledger) = (self.relay, self.ledger.clone());
+        let relay = self.relay;
+        let ledger = self.ledger.clone();
         let breaker = self.circuit_mut(target, now).breaker.get_or_insert_with(|| Breaker::new(now));
         let was_confirmed = breaker.is_confirmed();
         let pause = breaker.trip(trip, now, random);

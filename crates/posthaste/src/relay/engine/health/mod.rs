@@ -181,7 +181,8 @@ impl Health {
 
     /// Whether, and which, record of a group may start now.
     pub(super) fn permit(&self, group: Group, buffer: &Buffer, now: Instant) -> Option<Pick> {
-        let (dest, is_in_flight) = (self.dest, |ticket| buffer.is_in_flight(ticket));
+        let dest = self.dest;
+        let is_in_flight = |ticket| buffer.is_in_flight(ticket);
         let has_target = group.target != TargetId::NONE;
         if group.is_repeat && self.is_blocking_all(group.target) {
             // A record that has not failed yet is a better probe.
@@ -190,7 +191,8 @@ impl Health {
                 return None;
             }
         }
-        let (in_flight, is_repeat) = (buffer.in_flight_to(dest), group.is_repeat);
+        let in_flight = buffer.in_flight_to(dest);
+        let is_repeat = group.is_repeat;
         let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
         let mut own = Pick::Oldest;
         if let Some(target) = self.targets.get(group.target).filter(|_| has_target) {
@@ -249,7 +251,8 @@ impl Health {
     }
 
     pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer) {
-        let (Group { target, is_repeat }, dest) = (attempt.group, self.dest);
+        let Group { target, is_repeat } = attempt.group;
+        let dest = self.dest;
         let has_target = target != TargetId::NONE;
         if has_target
             && self.bounds.initial == self.targets.bounds().initial
@@ -295,7 +298,8 @@ impl Health {
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         self.events = self.ledger.next_event();
         let target = attempt.group.target;
-        let (began, ended) = (attempt.start.number, self.events);
+        let began = attempt.start.number;
+        let ended = self.events;
         let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
         self.ledger.add_acceptance(parent.get(), (began, ended), now);
         self.ledger.lift(target.get(), began, now);
@@ -306,7 +310,8 @@ impl Health {
         self.batches.accepted(parent, attempt);
         self.shedding.accepted(attempt);
         self.standby.accepted();
-        (self.last_accepted, self.newly_failing) = (Some((target, now)), 0);
+        self.last_accepted = Some((target, now));
+        self.newly_failing = 0;
         let accept = |circuit: &mut Circuit, bounds| {
             let closed = circuit.accepted(attempt, bounds, now);
             (circuit.breaker.is_none() && std::mem::take(&mut circuit.has_swept_rows), closed)
@@ -378,7 +383,8 @@ impl Health {
     pub(super) fn tick(&mut self, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
         let lifted = self.ledger.lifted();
         if std::mem::replace(&mut self.lifted, lifted) != lifted {
-            let (relay, ledger) = (self.relay, self.ledger.clone());
+            let relay = self.relay;
+            let ledger = self.ledger.clone();
             let is_lifted = |target: TargetId, breaker: &Breaker| {
                 breaker.requested_pause(relay).is_some() && ledger.pause(target.get(), now).is_none()
             };

@@ -52,8 +52,10 @@ mod tests {
             group: Group { target: TargetId::of(target), is_repeat },
             ..Attempt::numbered(number)
         };
-        let (first, retry) = (attempt(1, "a", false), attempt(2, "b", true));
-        let (second, other) = (attempt(3, "a", false), attempt(4, "b", false));
+        let first = attempt(1, "a", false);
+        let retry = attempt(2, "b", true);
+        let second = attempt(3, "a", false);
+        let other = attempt(4, "b", false);
         let hints =
             [&first, &second, &other, &retry, &retry, &retry, &first].map(|it| shedding.throttled(it));
         let none = Hint::None;

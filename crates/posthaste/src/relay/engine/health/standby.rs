@@ -85,7 +85,8 @@ impl Standby {
     pub(super) fn probed(&mut self, succeeded: bool, now: Instant) -> bool {
         let State::Standby { probe_at, trial_at, has_probe_failed } = &mut self.state else { return false };
         let rejoins = succeeded && (*has_probe_failed || now >= *trial_at);
-        (*probe_at, *has_probe_failed) = (Some(now + PROBE_INTERVAL), !succeeded);
+        *probe_at = Some(now + PROBE_INTERVAL);
+        *has_probe_failed = !succeeded;
         self.trials += u32::from(rejoins);
         rejoins
     }
@@ -97,7 +98,8 @@ mod tests {
 
     #[test]
     fn a_lasting_outage_leads_to_standby_and_a_probe_that_recovers_ends_it() {
-        let (mut standby, start) = (Standby::default(), crate::clock::test_instant());
+        let mut standby = Standby::default();
+        let start = crate::clock::test_instant();
         // The time, whether it is down and has lanes, the reach, and a probe's result with whether it rejoins.
         for (seconds, is_down, has_lanes, reach, probe) in [
             (0, true, true, Reach::Reachable, None),

@@ -99,7 +99,8 @@ impl Targets {
 
     /// Ends the pauses of the next `count` failing targets, unless they asked for them. Returns whether any ended.
     pub(super) fn end_pauses(&mut self, count: usize, now: Instant) -> bool {
-        let (last, mut has_ended) = (self.last_hurried, false);
+        let last = self.last_hurried;
+        let mut has_ended = false;
         let later = self.failing.range((Bound::Excluded(last), Bound::Unbounded));
         for (target, _) in later.chain(self.failing.range(..=last)).take(count) {
             self.last_hurried = *target;

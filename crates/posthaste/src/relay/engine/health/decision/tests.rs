@@ -80,8 +80,10 @@ fn check<const N: usize>(rows: [(PublishError, Case, (Scope, u32, Pause)); N]) {
 
 #[test]
 fn the_documented_table_holds() {
-    let (none, new) = (Case::default(), Case::outage(Duration::ZERO));
-    let (full, missing) = (PublishError::backpressure(MINUTES, "full"), || PublishError::failed("missing"));
+    let none = Case::default();
+    let new = Case::outage(Duration::ZERO);
+    let full = PublishError::backpressure(MINUTES, "full");
+    let missing = || PublishError::failed("missing");
     check([
         (PublishError::failed("400"), new, (Key, 1, Pause::Policy)),
         (unclear(), Case::overtaken(), (Key, 1, Pause::Policy)),
