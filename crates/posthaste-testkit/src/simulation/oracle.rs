@@ -19,7 +19,7 @@ pub(super) const CANCEL_LATENCY: Duration = Duration::from_millis(1_500);
 
 /// The condition of a destination. Progress is required only of those that are up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Health {
+pub(super) enum DestinationCondition {
     Up,
     Paused,
     Down,
@@ -104,7 +104,7 @@ pub(super) struct Oracle {
     /// The pending and parked messages.
     queues: BTreeMap<Stream, BTreeSet<usize>>,
     in_flight: Vec<Publish>,
-    pub(super) health: Vec<Health>,
+    pub(super) health: Vec<DestinationCondition>,
     /// The destinations that acknowledged a message since the last progress check.
     active: BTreeSet<usize>,
     pub(super) delivered: usize,
@@ -120,7 +120,7 @@ pub(super) struct Oracle {
 impl Oracle {
     pub(super) fn new(config: Arc<Config>) -> Self {
         Self {
-            health: vec![Health::Up; config.destinations],
+            health: vec![DestinationCondition::Up; config.destinations],
             config,
             entries: Vec::new(),
             numbers: HashMap::new(),
@@ -238,7 +238,7 @@ impl Oracle {
         self.log(text);
     }
 
-    pub(super) fn set_health(&mut self, destination: usize, health: Health) {
+    pub(super) fn set_health(&mut self, destination: usize, health: DestinationCondition) {
         self.health[destination] = health;
         self.log(format!("destination {} is {health:?}", DESTINATIONS[destination]));
     }
@@ -250,8 +250,8 @@ impl Oracle {
 
     fn is_impaired(&self, entry: &Entry) -> bool {
         match self.health[entry.spec.destination] {
-            Health::Up => false,
-            Health::PartlyDown => self.target(entry.id) == Some(0),
+            DestinationCondition::Up => false,
+            DestinationCondition::PartlyDown => self.target(entry.id) == Some(0),
             _ => true,
         }
     }
@@ -447,7 +447,7 @@ impl Oracle {
             _ => false,
         };
         let mut overlapping = self.entries.iter().take(entry.overlaps_until);
-        self.health.iter().any(|health| *health != Health::Up)
+        self.health.iter().any(|health| *health != DestinationCondition::Up)
             && overlapping.any(|it| it.stream == entry.stream && self.is_impaired(it) && may_precede(it))
     }
 

@@ -9,7 +9,7 @@ use posthaste::{BatchKeys, BatchOutcome, Batching, FailureScope, PublishError, P
 use tokio::time::sleep;
 
 use super::config::{Config, Weather, pick};
-use super::oracle::{Health, Oracle, Publish, Response};
+use super::oracle::{DestinationCondition, Oracle, Publish, Response};
 use crate::shared::Shared;
 
 pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_millis(600);
@@ -47,7 +47,7 @@ impl Drop for Guard<'_> {
 }
 
 impl FaultyPublisher {
-    fn health(&self) -> Health {
+    fn health(&self) -> DestinationCondition {
         self.oracle.lock().health[self.destination]
     }
 
@@ -68,12 +68,14 @@ impl FaultyPublisher {
         let target = self.oracle.lock().target(record.id);
         let scope = pick(rng, &[FailureScope::Target, FailureScope::Unknown]);
         let (response, error) = match (self.health(), if fails_again { Some(10) } else { roll }) {
-            (Health::PartlyDown, _) if target == Some(0) => {
+            (DestinationCondition::PartlyDown, _) if target == Some(0) => {
                 (Response::Refused, PublishError::throttled(None, "target down"))
             }
-            (Health::Full, _) => (Response::Refused, PublishError::backpressure(SLOW + delay, "full")),
+            (DestinationCondition::Full, _) => {
+                (Response::Refused, PublishError::backpressure(SLOW + delay, "full"))
+            }
             // Without a scope, this concerns the whole destination.
-            (Health::Down, _) | (_, Some(0..3)) => {
+            (DestinationCondition::Down, _) | (_, Some(0..3)) => {
                 return (Response::Refused, Err(PublishError::unavailable("down")));
             }
             (_, Some(3..5)) => (Response::Refused, PublishError::throttled(Some(delay), "throttled")),
@@ -115,7 +117,7 @@ impl Publisher for FaultyPublisher {
         let publishes = self.oracle.lock().publishing(self.relay, self.destination, records);
         let publishes = publishes.into_iter().map(|publish| (publish, Response::Cancelled)).collect();
         let (mut guard, mut rng) = (Guard { oracle: &self.oracle, publishes }, self.rng.lock().fork());
-        if self.health() == Health::Slow {
+        if self.health() == DestinationCondition::Slow {
             sleep(SLOW).await;
         } else if self.config.publish_ms > 0 {
             sleep(Duration::from_millis(rng.u64(1..=self.config.publish_ms))).await;
@@ -147,6 +149,10 @@ impl Publisher for FaultyPublisher {
     }
 
     async fn probe(&self) -> Result<(), PublishError> {
-        if self.health() == Health::Down { Err(PublishError::unavailable("down")) } else { Ok(()) }
+        if self.health() == DestinationCondition::Down {
+            Err(PublishError::unavailable("down"))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 use super::config::{Weather, pick};
-use super::oracle::Health;
+use super::oracle::DestinationCondition;
 use super::repairs;
 use super::workload::{batch, pause};
 use super::world::{Role, RunningRelay, World};
@@ -22,12 +22,13 @@ pub(super) async fn run(world: &World) -> Result<(), String> {
     // The surviving relays must deliver all they can while one destination stays impaired.
     let impaired = rng.usize(..destinations);
     for destination in 0..destinations {
-        let health = if destination == impaired { random_health(world, rng) } else { Health::Up };
+        let health =
+            if destination == impaired { random_health(world, rng) } else { DestinationCondition::Up };
         world.set_health(destination, health).await;
     }
     produce(world).await;
     world.quiesce().await;
-    world.set_health(impaired, Health::Up).await;
+    world.set_health(impaired, DestinationCondition::Up).await;
     world.quiesce().await;
 
     // This comes last because a redrive makes relays rescan the lane, which would hide a stall.
@@ -94,7 +95,7 @@ async fn churn(world: &World) -> Result<Vec<RunningRelay>, String> {
             (6, _) if config.profile.vanish_percent > 0 => world.database().delete_blocker(rng).await,
             (7 | 8, _) => resolve_dead(world, rng).await,
             (9, _) => world.set_health(destination, random_health(world, rng)).await,
-            (10 | 11, _) => world.set_health(destination, Health::Up).await,
+            (10 | 11, _) => world.set_health(destination, DestinationCondition::Up).await,
             _ => {}
         }
         serve_all_destinations(world, &mut relays, rng);
@@ -122,8 +123,8 @@ fn join(world: &World, destination: usize, rng: &mut Rng) -> RunningRelay {
     world.start_with((0..world.config.destinations).map(role).collect())
 }
 
-fn random_health(world: &World, rng: &mut Rng) -> Health {
-    use Health::{Down, Full, PartlyDown, Paused, Slow, Up};
+fn random_health(world: &World, rng: &mut Rng) -> DestinationCondition {
+    use DestinationCondition::{Down, Full, PartlyDown, Paused, Slow, Up};
     let all = [Up, Paused, Slow, Down, Full, PartlyDown, PartlyDown];
     pick(rng, if world.config.weather == Weather::Calm { &all[..3] } else { &all })
 }

@@ -7,7 +7,7 @@ use posthaste::ops::{Action, Filter, Operations, Repair};
 use tokio::time::sleep;
 
 use super::config::pick;
-use super::oracle::{CANCEL_LATENCY, Health};
+use super::oracle::{CANCEL_LATENCY, DestinationCondition};
 use super::workload::{NEVER, Spec, pause};
 use super::world::World;
 
@@ -80,14 +80,17 @@ pub(super) async fn blocked_keys(world: &World) -> Result<(), String> {
 
 pub(super) async fn cancel_buffered(world: &World) -> Result<(), String> {
     let (relay, rng) = (world.start(), &mut world.rng());
-    for (health, wait) in [(Health::Paused, Duration::ZERO), (Health::Down, CANCEL_LATENCY)].repeat(3) {
+    for (health, wait) in
+        [(DestinationCondition::Paused, Duration::ZERO), (DestinationCondition::Down, CANCEL_LATENCY)]
+            .repeat(3)
+    {
         world.set_health(0, health).await;
         sleep(Duration::from_secs(1)).await;
         world.enqueue((0..world.config.window_rows + 9).map(Spec::keyed)).await;
         pause(rng, 2_000).await;
         repair(world, Action::Cancel, ONE_BATCH, |_| true).await;
         sleep(wait).await;
-        world.set_health(0, Health::Up).await;
+        world.set_health(0, DestinationCondition::Up).await;
         let before = world.oracle().delivered;
         world.enqueue([Spec::keyed(0)]).await;
         world.quiesce().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::config::{Config, Fetch, Profile, Watermark};
-use super::oracle::{Health, Oracle};
+use super::oracle::{DestinationCondition, Oracle};
 use super::repairs;
 use super::workload::{NEVER, Spec};
 use super::world::World;
@@ -80,9 +80,9 @@ impl Scenario {
     pub(super) async fn run(self, world: &World) -> Result<(), String> {
         match self {
             Self::DelayedBacklog => delayed_backlog(world).await,
-            Self::PausedDestination => impaired_destination(world, Health::Paused).await,
-            Self::DownDestination => impaired_destination(world, Health::Down).await,
-            Self::SlowDestination => impaired_destination(world, Health::Slow).await,
+            Self::PausedDestination => impaired_destination(world, DestinationCondition::Paused).await,
+            Self::DownDestination => impaired_destination(world, DestinationCondition::Down).await,
+            Self::SlowDestination => impaired_destination(world, DestinationCondition::Slow).await,
             Self::RetryBeforeBacklog => retry_before_backlog(world).await,
             Self::BlockedDueBacklog => blocked_backlog(world, DELAY / 2).await,
             Self::BlockedReadyBacklog => blocked_backlog(world, Duration::ZERO).await,
@@ -121,7 +121,7 @@ async fn delayed_backlog(world: &World) -> Result<(), String> {
     check_scan_cost(world, 10)
 }
 
-async fn impaired_destination(world: &World, health: Health) -> Result<(), String> {
+async fn impaired_destination(world: &World, health: DestinationCondition) -> Result<(), String> {
     let keys = world.config.window_rows * 3;
     let relay = world.start();
     for order in [[0, 1], [1, 0]] {
@@ -135,7 +135,7 @@ async fn impaired_destination(world: &World, health: Health) -> Result<(), Strin
         let unblocked = || pairs.iter().step_by(2).filter(|_| order[0] == 0).chain(singles);
         world.until(|oracle| unblocked().all(|number| oracle.rank(*number).is_some())).await;
         check_time(world, "time to serve the healthy destination", start.elapsed(), Duration::from_secs(6))?;
-        world.set_health(1, Health::Up).await;
+        world.set_health(1, DestinationCondition::Up).await;
         world.quiesce().await;
     }
     world.stop(relay).await?;
@@ -144,7 +144,7 @@ async fn impaired_destination(world: &World, health: Health) -> Result<(), Strin
 
 async fn mixed_backlog(world: &World) -> Result<(), String> {
     let (window, rng) = (world.config.window_rows, &mut world.rng());
-    world.set_health(1, Health::Paused).await;
+    world.set_health(1, DestinationCondition::Paused).await;
     let spec = |_| {
         let spec = Spec::keyed(rng.usize(..window / 2)).to(usize::from(rng.u8(..5) == 0));
         if rng.bool() { spec.delayed(DELAY) } else { spec }
@@ -156,12 +156,12 @@ async fn mixed_backlog(world: &World) -> Result<(), String> {
 
 async fn retry_before_backlog(world: &World) -> Result<(), String> {
     let window = world.config.window_rows;
-    world.set_health(0, Health::Full).await;
+    world.set_health(0, DestinationCondition::Full).await;
     let retry = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
     let relay = world.start();
     world.until(|oracle| oracle.refusals > 0).await;
     world.stop(relay).await?;
-    world.set_health(0, Health::Up).await;
+    world.set_health(0, DestinationCondition::Up).await;
     world.enqueue((0..window * 10).map(Spec::keyed)).await;
     sleep(Duration::from_secs(1)).await;
     world.drain().await?;
@@ -192,18 +192,18 @@ async fn blocked_backlog(world: &World, delay: Duration) -> Result<(), String> {
 async fn late_commit(world: &World) -> Result<(), String> {
     let (relay, rng, spec) = (world.start(), &mut world.rng(), Spec::keyed(0));
     for _ in 0..12 {
-        world.set_health(0, Health::Slow).await;
+        world.set_health(0, DestinationCondition::Slow).await;
         let mut late = world.begin().await;
         late.enqueue(vec![spec; rng.usize(1..7)]).await;
         world.enqueue(vec![spec; rng.usize(1..3)]).await;
         world.until(Oracle::is_publishing).await;
         late.commit().await;
-        world.set_health(0, Health::Down).await;
+        world.set_health(0, DestinationCondition::Down).await;
         sleep(Duration::from_millis(rng.u64(400..600))).await;
         // Other keys compete for the window, so that part of the key's queue is evicted.
         world.enqueue((1..rng.usize(8..40)).map(Spec::keyed)).await;
         sleep(DELAY * 2).await;
-        world.set_health(0, Health::Up).await;
+        world.set_health(0, DestinationCondition::Up).await;
         world.enqueue([spec]).await;
         world.quiesce().await;
     }
@@ -241,7 +241,7 @@ async fn new_key(world: &World) -> Result<(), String> {
 async fn most_destinations_down(world: &World) -> Result<(), String> {
     let window = world.config.window_rows;
     for destination in 1..world.config.destinations {
-        world.set_health(destination, Health::Down).await;
+        world.set_health(destination, DestinationCondition::Down).await;
         world.enqueue((0..window / 2).map(|n| Spec::keyed(destination * window + n).to(destination))).await;
     }
     let relay = world.start();

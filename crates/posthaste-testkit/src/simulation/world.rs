@@ -17,7 +17,7 @@ use super::database::Database;
 use super::faulty_store::FaultyStore;
 use super::memory_meter::MemoryMeter;
 use super::neighbour;
-use super::oracle::{Health, Oracle};
+use super::oracle::{DestinationCondition, Oracle};
 use super::publisher::{FaultyPublisher, PUBLISH_TIMEOUT};
 use super::workload::Spec;
 use crate::shared::Shared;
@@ -190,9 +190,10 @@ impl World {
         transaction.commit().await
     }
 
-    pub(super) async fn set_health(&self, destination: usize, health: Health) {
+    pub(super) async fn set_health(&self, destination: usize, health: DestinationCondition) {
         self.oracle().set_health(destination, health);
-        let paused = self.admin.set_paused(self.name(destination), health == Health::Paused).await;
+        let paused =
+            self.admin.set_paused(self.name(destination), health == DestinationCondition::Paused).await;
         paused.expect("the destination is known");
     }
 

@@ -67,7 +67,7 @@ pub(super) struct DestinationCounters {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Health {
+pub(super) struct Observations {
     pub(super) status: Status,
     pub(super) report: RelayReport,
     pub(super) reported_at: Option<Instant>,
@@ -93,7 +93,7 @@ pub(crate) struct Shared {
     pub(super) peers: Peers,
     /// Locked for reading during each settle, even if the loop that started it has panicked.
     pub(super) settling: Arc<tokio::sync::RwLock<()>>,
-    health: Mutex<Health>,
+    health: Mutex<Observations>,
     stop: watch::Sender<Stop>,
 }
 
@@ -148,7 +148,7 @@ impl Shared {
         fastrand::Rng::with_seed(seed)
     }
 
-    pub(super) fn health(&self) -> MutexGuard<'_, Health> {
+    pub(super) fn health(&self) -> MutexGuard<'_, Observations> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

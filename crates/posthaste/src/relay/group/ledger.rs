@@ -26,7 +26,7 @@ pub(crate) struct Ledger {
 #[derive(Debug, Default)]
 struct Targets {
     evidence: HashMap<u64, Evidence>,
-    pauses: HashMap<u64, Pause>,
+    pauses: HashMap<u64, RequestedPause>,
     /// The latest acceptance of any target.
     accepted_at: Option<Instant>,
 }
@@ -43,7 +43,7 @@ impl Targets {
 
 /// A target's request to send it nothing for a while.
 #[derive(Debug, Clone)]
-pub(crate) struct Pause {
+pub(crate) struct RequestedPause {
     /// The relay that received it, and the number of that event.
     pub(crate) relay: u64,
     pub(crate) number: u64,
@@ -96,14 +96,14 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn add_pause(&self, target: u64, pause: Pause) {
+    pub(crate) fn add_pause(&self, target: u64, pause: RequestedPause) {
         let pauses = &mut self.targets().pauses;
         if pauses.get(&target).map_or(pauses.len() < MAX_TARGETS, |known| known.until < pause.until) {
             pauses.insert(target, pause);
         }
     }
 
-    pub(crate) fn pause(&self, target: u64, now: Instant) -> Option<Pause> {
+    pub(crate) fn pause(&self, target: u64, now: Instant) -> Option<RequestedPause> {
         self.targets().pauses.get(&target).filter(|pause| now < pause.until).cloned()
     }
 

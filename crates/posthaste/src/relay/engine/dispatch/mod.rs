@@ -12,7 +12,7 @@ use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
 use self::recovery::Recovery;
 use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
-use super::health::Health;
+use super::health::DestinationHealth;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
 use crate::id::MessageId;
 use crate::publisher::Batching;
@@ -26,7 +26,7 @@ use crate::relay::rate_limit::RateLimiter;
 struct Gate {
     /// Whether an operator paused it. `None` until the store has reported that.
     paused: Option<bool>,
-    health: Health,
+    health: DestinationHealth,
     cursors: TargetCursors,
     limiter: RateLimiter,
     /// Until when the next batch waits to fill.
@@ -50,7 +50,7 @@ impl Dispatcher {
         let destinations = config.destinations.iter();
         let gates = destinations.clone().enumerate().map(|(dest, destination)| Gate {
             paused: None,
-            health: Health::new(dest, &config, now),
+            health: DestinationHealth::new(dest, &config, now),
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
             lingers_until: None,
@@ -66,11 +66,11 @@ impl Dispatcher {
         &mut self.recovery
     }
 
-    pub(super) fn health(&self, dest: usize) -> &Health {
+    pub(super) fn health(&self, dest: usize) -> &DestinationHealth {
         &self.gates[dest].health
     }
 
-    pub(super) fn health_mut(&mut self, dest: usize) -> &mut Health {
+    pub(super) fn health_mut(&mut self, dest: usize) -> &mut DestinationHealth {
         &mut self.gates[dest].health
     }
 

@@ -6,7 +6,7 @@ use crate::health::Outage;
 use crate::internal::backoff::exponential;
 use crate::publisher::{FailureClass, PublishError};
 use crate::relay::engine::protocol::{Attempt, Ticket};
-use crate::relay::group::Pause;
+use crate::relay::group::RequestedPause;
 use crate::retry::full_jitter;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
@@ -104,7 +104,7 @@ impl Breaker {
     }
 
     /// The breaker for a pause that the target has asked another relay for.
-    pub(super) fn adopt(pause: &Pause) -> Self {
+    pub(super) fn adopt(pause: &RequestedPause) -> Self {
         Self {
             reason: pause.reason.clone(),
             class: pause.class,
@@ -120,8 +120,8 @@ impl Breaker {
     }
 
     /// The current pause, if the target asked for it and it applies to all records.
-    pub(super) fn requested_pause(&self, relay: u64) -> Option<Pause> {
-        (self.is_requested && self.blocks == Blocks::All).then(|| Pause {
+    pub(super) fn requested_pause(&self, relay: u64) -> Option<RequestedPause> {
+        (self.is_requested && self.blocks == Blocks::All).then(|| RequestedPause {
             relay,
             number: self.paused_at,
             since: self.since,
@@ -132,7 +132,7 @@ impl Breaker {
     }
 
     /// Whether it has been tripped since a pause was requested.
-    pub(super) fn knows(&self, pause: &Pause) -> bool {
+    pub(super) fn knows(&self, pause: &RequestedPause) -> bool {
         self.paused_at >= pause.number
     }
 

@@ -80,7 +80,7 @@ pub(super) enum Scope {
 
 /// When the message is tried again. A longer delay that the destination asked for always applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pause {
+pub(super) enum RetryDelay {
     /// It waits in memory, for a probe to succeed.
     Outage,
     /// The others wait in the table.
@@ -97,7 +97,7 @@ pub(super) struct Decision {
     pub(super) scope: Scope,
     /// The attempts to count.
     pub(super) cost: u32,
-    pub(super) pause: Pause,
+    pub(super) pause: RetryDelay,
     pub(super) charge: Charge,
     /// The class that the error is treated as.
     pub(super) class: FailureClass,
@@ -185,7 +185,7 @@ pub(super) fn decide(
     let is_outage = symptom.is_outage();
     let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
-    let pause = symptom.exempt.map_or(Pause::Policy, Pause::Fixed);
+    let pause = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
     let free = Decision { scope: Scope::Key, cost: 0, pause, charge: Charge::Message, class, divisor: 1 };
 
     if symptom.is_blamed(message, target) {
@@ -202,15 +202,20 @@ pub(super) fn decide(
         let is_new = is_first || message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
         return match (could_count, is_outage) {
             (true, true) if is_new || is_shared => {
-                Decision { pause: Pause::Backoff { is_awaited }, charge: Charge::Deferred, ..free }
+                Decision { pause: RetryDelay::Backoff { is_awaited }, charge: Charge::Deferred, ..free }
             }
             (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
-            (false, true) => Decision { pause: Pause::Backoff { is_awaited }, ..free },
+            (false, true) => Decision { pause: RetryDelay::Backoff { is_awaited }, ..free },
             (false, false) => free,
         };
     }
     let Some(scope) = symptom.scope else {
-        return Decision { scope: Scope::Destination, pause: Pause::Outage, charge: Charge::Target, ..free };
+        return Decision {
+            scope: Scope::Destination,
+            pause: RetryDelay::Outage,
+            charge: Charge::Target,
+            ..free
+        };
     };
 
     let is_overdue = policy.retry.has_explicit_limit() || target.outage >= policy.grace_period;
@@ -233,7 +238,7 @@ pub(super) fn decide(
     Decision {
         scope: Scope::Target(basis, blocks),
         cost: counts.into(),
-        pause: if is_outage { Pause::Outage } else { pause },
+        pause: if is_outage { RetryDelay::Outage } else { pause },
         charge: if is_deferred { Charge::Deferred } else { Charge::Target },
         class,
         divisor: match scope {

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::Health;
+use super::DestinationHealth;
 use super::breaker::{Basis, Blocks, Breaker, Trip, backoff, requested_delay};
 use super::decision::{
-    Charge, Decision, FAILURES_FOR_OUTAGE, MessageFacts, Pause, Policy, Scope, TargetFacts, decide,
+    Charge, Decision, FAILURES_FOR_OUTAGE, MessageFacts, Policy, RetryDelay, Scope, TargetFacts, decide,
     may_be_busy,
 };
 use super::history::History;
@@ -42,7 +42,7 @@ struct Incident<'a> {
     now: Instant,
 }
 
-impl Health {
+impl DestinationHealth {
     /// Records a failure and returns what it means for the record. `name` is that of the record's target.
     ///
     /// A batch is judged like its first record, but that costs no attempt. It is split, to find out whether one of its
@@ -99,15 +99,17 @@ impl Health {
 
         let requested = requested_delay(error);
         let (after, is_awaited) = match decision.pause {
-            Pause::Outage => return Verdict::Requeue,
-            Pause::Fixed(after) => (after, false),
+            RetryDelay::Outage => return Verdict::Requeue,
+            RetryDelay::Fixed(after) => (after, false),
             // Only a delay that the destination asked for is worth a write for each key of a batch.
             _ if is_batch && requested.is_none() => return Verdict::Requeue,
-            Pause::Backoff { is_awaited } => (backoff(failures, MAX_MESSAGE_BACKOFF, random), is_awaited),
-            Pause::Policy if is_batch => (Duration::ZERO, false),
-            Pause::Policy if decision.cost > 0 => return Verdict::Count(decision.cost),
+            RetryDelay::Backoff { is_awaited } => {
+                (backoff(failures, MAX_MESSAGE_BACKOFF, random), is_awaited)
+            }
+            RetryDelay::Policy if is_batch => (Duration::ZERO, false),
+            RetryDelay::Policy if decision.cost > 0 => return Verdict::Count(decision.cost),
             // The breaker paces the repeats, so this delay need not grow.
-            Pause::Policy => (retry.delay(attempt.record.attempt(), random), false),
+            RetryDelay::Policy => (retry.delay(attempt.record.attempt(), random), false),
         };
         Verdict::Reschedule { after: after.max(requested.unwrap_or_default()), is_awaited }
     }

@@ -50,7 +50,7 @@ const OUTAGE_EXPIRY: Duration = Duration::from_mins(2);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Health {
+pub(super) struct DestinationHealth {
     dest: usize,
     bounds: Bounds,
     grace_period: Duration,
@@ -81,7 +81,7 @@ pub(super) struct Health {
     notices: Vec<Notice>,
 }
 
-impl Health {
+impl DestinationHealth {
     pub(super) fn new(dest: usize, relay: &Config, now: Instant) -> Self {
         let config = &relay.destinations[dest];
         let ledger = relay.member.ledger(&config.name, config.instance);

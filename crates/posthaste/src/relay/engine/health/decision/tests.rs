@@ -7,7 +7,7 @@ use crate::publisher::FailureScope::{Target, Unknown};
 
 const DAY: Duration = Duration::from_hours(24);
 const MINUTES: Duration = Duration::from_mins(5);
-const BACKOFF: Pause = Pause::Backoff { is_awaited: true };
+const BACKOFF: RetryDelay = RetryDelay::Backoff { is_awaited: true };
 const REFUSED: Scope = Scope::Target(Basis::Target, All);
 
 fn inferred(blocks: Blocks) -> Scope {
@@ -71,7 +71,7 @@ impl Case {
 }
 
 #[track_caller]
-fn check<const N: usize>(rows: [(PublishError, Case, (Scope, u32, Pause)); N]) {
+fn check<const N: usize>(rows: [(PublishError, Case, (Scope, u32, RetryDelay)); N]) {
     for (row, (error, case, expected)) in rows.into_iter().enumerate() {
         let Decision { scope, cost, pause, .. } = case.decide(&error);
         assert_eq!((scope, cost, pause), expected, "row {row}: {error}");
@@ -85,22 +85,30 @@ fn the_documented_table_holds() {
     let full = PublishError::backpressure(MINUTES, "full");
     let missing = || PublishError::failed("missing");
     check([
-        (PublishError::failed("400"), new, (Key, 1, Pause::Policy)),
-        (unclear(), Case::overtaken(), (Key, 1, Pause::Policy)),
+        (PublishError::failed("400"), new, (Key, 1, RetryDelay::Policy)),
+        (unclear(), Case::overtaken(), (Key, 1, RetryDelay::Policy)),
         (timeout(), Case::overtaken().after(Charge::Message), (Key, 0, BACKOFF)),
         (timeout(), Case::overtaken().limited(), (Key, 0, BACKOFF)),
-        (timeout(), Case::overtaken().limited().after(Charge::Deferred), (Key, 2, Pause::Policy)),
+        (timeout(), Case::overtaken().limited().after(Charge::Deferred), (Key, 2, RetryDelay::Policy)),
         (throttled(Unknown), Case::overtaken().limited(), (Key, 0, BACKOFF)),
-        (unclear(), new, (inferred(Repeats), 0, Pause::Policy)),
-        (unclear(), Case::outage(DAY), (inferred(Nothing), 1, Pause::Policy)),
-        (timeout(), Case::outage(DAY).limited(), (inferred(All), 0, Pause::Outage)),
-        (throttled(Unknown), Case::outage(DAY).limited(), (inferred(All), 0, Pause::Outage)),
-        (throttled(Target), none.with(|_, it| it.can_shed = true), (inferred(Repeats), 0, Pause::Outage)),
-        (throttled(Target), none, (REFUSED, 0, Pause::Outage)),
-        (full.with_scope(Target), Case::outage(DAY).limited(), (REFUSED, 0, Pause::Fixed(MINUTES))),
-        (missing().with_scope(Target), Case::overtaken(), (REFUSED, 0, Pause::Policy)),
-        (missing().with_scope(Target), Case::outage(DAY), (inferred(Nothing), 1, Pause::Policy)),
-        (PublishError::unavailable("refused"), Case::overtaken().limited(), (Destination, 0, Pause::Outage)),
+        (unclear(), new, (inferred(Repeats), 0, RetryDelay::Policy)),
+        (unclear(), Case::outage(DAY), (inferred(Nothing), 1, RetryDelay::Policy)),
+        (timeout(), Case::outage(DAY).limited(), (inferred(All), 0, RetryDelay::Outage)),
+        (throttled(Unknown), Case::outage(DAY).limited(), (inferred(All), 0, RetryDelay::Outage)),
+        (
+            throttled(Target),
+            none.with(|_, it| it.can_shed = true),
+            (inferred(Repeats), 0, RetryDelay::Outage),
+        ),
+        (throttled(Target), none, (REFUSED, 0, RetryDelay::Outage)),
+        (full.with_scope(Target), Case::outage(DAY).limited(), (REFUSED, 0, RetryDelay::Fixed(MINUTES))),
+        (missing().with_scope(Target), Case::overtaken(), (REFUSED, 0, RetryDelay::Policy)),
+        (missing().with_scope(Target), Case::outage(DAY), (inferred(Nothing), 1, RetryDelay::Policy)),
+        (
+            PublishError::unavailable("refused"),
+            Case::overtaken().limited(),
+            (Destination, 0, RetryDelay::Outage),
+        ),
     ]);
 }
 
@@ -110,9 +118,13 @@ fn a_request_that_was_overtaken_before_an_outage_is_not_charged_for_that_outage(
     check([
         (timeout(), again, (Key, 0, BACKOFF)),
         (timeout(), again.with(|it, _| it.blame = Blame::Sole), (Key, 0, BACKOFF)),
-        (timeout(), again.with(|it, _| (it.blame, it.failures) = (Blame::Sole, 2)), (Key, 2, Pause::Policy)),
+        (
+            timeout(),
+            again.with(|it, _| (it.blame, it.failures) = (Blame::Sole, 2)),
+            (Key, 2, RetryDelay::Policy),
+        ),
         (timeout(), again.with(|_, it| (it.unexplained, it.is_unreachable) = (0, true)), (Key, 0, BACKOFF)),
-        (timeout(), again.with(|it, _| it.blame = Blame::Proven), (Key, 2, Pause::Policy)),
+        (timeout(), again.with(|it, _| it.blame = Blame::Proven), (Key, 2, RetryDelay::Policy)),
     ]);
 }
 
@@ -126,8 +138,8 @@ fn overload_divides_the_concurrency() {
 fn an_explicit_limit_counts_at_once_unless_another_relay_may_succeed() {
     let limited = Case::outage(Duration::ZERO).limited();
     check([
-        (unclear(), limited, (inferred(Nothing), 1, Pause::Policy)),
-        (unclear(), limited.with(|_, it| it.awaits_peer = true), (inferred(Repeats), 0, Pause::Policy)),
+        (unclear(), limited, (inferred(Nothing), 1, RetryDelay::Policy)),
+        (unclear(), limited.with(|_, it| it.awaits_peer = true), (inferred(Repeats), 0, RetryDelay::Policy)),
     ]);
 }
 
@@ -136,10 +148,10 @@ fn a_denial_is_charged_only_if_its_own_target_accepts_others() {
     let lone = Case::default().with(|it, _| it.is_lone = true);
     let denied = |error: PublishError| error.with_hint(FailureHint::Denied);
     check([
-        (unclear(), lone, (Key, 1, Pause::Policy)),
-        (denied(unclear()), lone, (inferred(Repeats), 0, Pause::Policy)),
-        (denied(timeout()), Case::overtaken().after(Charge::Message), (Key, 1, Pause::Policy)),
-        (denied(timeout()), Case::outage(DAY).limited(), (inferred(All), 0, Pause::Outage)),
+        (unclear(), lone, (Key, 1, RetryDelay::Policy)),
+        (denied(unclear()), lone, (inferred(Repeats), 0, RetryDelay::Policy)),
+        (denied(timeout()), Case::overtaken().after(Charge::Message), (Key, 1, RetryDelay::Policy)),
+        (denied(timeout()), Case::outage(DAY).limited(), (inferred(All), 0, RetryDelay::Outage)),
     ]);
 }
 
@@ -149,10 +161,10 @@ fn refused_credentials_are_an_outage_until_the_rotation_is_overdue_or_disproved(
         || PublishError::unavailable("401").with_scope(Target).with_hint(FailureHint::Rotating(MINUTES));
     let again = Case::overtaken().limited().after(Charge::Target);
     check([
-        (error(), again, (REFUSED, 0, Pause::Outage)),
-        (error(), again.with(|it, _| it.blame = Blame::Proven), (Key, 1, Pause::Policy)),
-        (error(), Case::outage(MINUTES).limited(), (inferred(Nothing), 1, Pause::Policy)),
-        (error(), Case::outage(MINUTES), (inferred(Repeats), 0, Pause::Policy)),
+        (error(), again, (REFUSED, 0, RetryDelay::Outage)),
+        (error(), again.with(|it, _| it.blame = Blame::Proven), (Key, 1, RetryDelay::Policy)),
+        (error(), Case::outage(MINUTES).limited(), (inferred(Nothing), 1, RetryDelay::Policy)),
+        (error(), Case::outage(MINUTES), (inferred(Repeats), 0, RetryDelay::Policy)),
     ]);
 }
 
@@ -162,9 +174,9 @@ fn a_grace_period_of_the_publisher_replaces_that_of_the_relay() {
     let over = Case::outage(MINUTES).with(|_, it| it.refused = MINUTES);
     let young = PublishError::within_grace_period(Duration::ZERO, "unroutable");
     check([
-        (hint(unclear()), Case::overtaken(), (Key, 0, Pause::Fixed(GRACE_DELAYS.0))),
-        (hint(unclear()), Case::overtaken().limited(), (Key, 1, Pause::Policy)),
-        (hint(unclear()), over, (Key, 1, Pause::Policy)),
-        (hint(young), over, (inferred(Repeats), 0, Pause::Fixed(GRACE_DELAYS.1))),
+        (hint(unclear()), Case::overtaken(), (Key, 0, RetryDelay::Fixed(GRACE_DELAYS.0))),
+        (hint(unclear()), Case::overtaken().limited(), (Key, 1, RetryDelay::Policy)),
+        (hint(unclear()), over, (Key, 1, RetryDelay::Policy)),
+        (hint(young), over, (inferred(Repeats), 0, RetryDelay::Fixed(GRACE_DELAYS.1))),
     ]);
 }
