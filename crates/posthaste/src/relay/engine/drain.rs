@@ -55,6 +55,7 @@ impl Drain {
         now: Instant,
     ) -> Option<Verdict> {
         let verdict = self.probe.as_mut()?.receive(fetched, is_served)?;
+
         let interval = exponential(MIN_INTERVAL, self.completed, MAX_INTERVAL);
         let completed = self.completed.saturating_add(1);
         *self = Self { probe: None, completed, not_before: Some(now + interval), awaits_fetch: true };

@@ -24,6 +24,7 @@ impl IdleFlag {
         if is_idle {
             self.last_idle = now;
         }
+
         let has_changed = is_idle != self.stored && (is_idle || now - self.last_idle > MIN_BUSY);
         let starts = has_changed && !self.in_flight && now >= self.not_before;
         self.in_flight |= starts;

@@ -22,8 +22,9 @@ impl Linger {
     pub(super) fn new(config: &Config) -> Self {
         let settings = &config.settings;
         // Outcomes must be persisted well before the lease can expire.
-        let relaxed =
-            (settings.poll_interval.min(settings.idle_poll) * POLLS_PER_BATCH).min(settings.lease / 10);
+        let poll_interval = settings.poll_interval.min(settings.idle_poll);
+        let relaxed = (poll_interval * POLLS_PER_BATCH).min(settings.lease / 10);
+
         Self {
             urgent: settings.settle_linger.unwrap_or(DEFAULT_URGENT.min(relaxed)),
             relaxed: settings.settle_linger.is_none().then_some(relaxed),
@@ -41,6 +42,6 @@ impl Linger {
     }
 
     pub(super) fn duration(&self, is_urgent: bool) -> Duration {
-        self.relaxed.filter(|_| !is_urgent).unwrap_or(self.urgent)
+        if is_urgent { self.urgent } else { self.relaxed.unwrap_or(self.urgent) }
     }
 }

@@ -150,10 +150,12 @@ impl Engine {
     pub(super) fn step(&mut self, now: Instant, actions: &mut Vec<Action>) {
         self.expire_lease(now);
         self.update_health(now);
+
         // A share grows before it can count as congested, and shrinks before the next fetch can fill it.
         self.resize_shares(now);
         self.fetcher.reclaim(&mut self.buffer, &mut self.dispatcher, now);
         self.resize_shares(now);
+
         self.release_lanes();
         self.start_fetch(now);
         self.advance_lifecycle(now);
@@ -161,10 +163,13 @@ impl Engine {
             self.start_attempts(now);
             self.resize_shares(now);
             self.start_settle(now);
-            if self.ownership.deadline().is_some() {
-                self.actions.extend(self.idle.update(self.fetcher.is_idle(), now).map(Action::SetIdle));
+            if self.ownership.deadline().is_some()
+                && let Some(is_idle) = self.idle.update(self.fetcher.is_idle(), now)
+            {
+                self.actions.push(Action::SetIdle(is_idle));
             }
         }
+
         if self.config.settings.limits.checks_invariants() {
             self.check();
         }
@@ -247,6 +252,7 @@ impl Engine {
             self.steps_until_check -= 1;
             return;
         }
+
         self.buffer.check();
         self.fetcher.check();
         self.steps_until_check = (self.buffer.len() + self.fetcher.deferred_keys()) / CHECKED_PER_STEP;
@@ -275,14 +281,15 @@ impl Engine {
             }
             _ => {}
         }
-        if matches!(self.lifecycle, Lifecycle::Stopping(deadline) if now >= deadline || self.buffer.in_flight() == 0 && self.settler.is_done())
-        {
+
+        let Lifecycle::Stopping(deadline) = self.lifecycle else { return };
+        let is_finished = self.buffer.in_flight() == 0 && self.settler.is_done();
+        if is_finished || now >= deadline {
             self.lifecycle = Lifecycle::Stopped;
-            self.ownership
-                .lanes()
-                .collect::<Vec<_>>()
-                .into_iter()
-                .for_each(|lane| self.cancel_attempts(lane));
+            let lanes: Vec<_> = self.ownership.lanes().collect();
+            for lane in lanes {
+                self.cancel_attempts(lane);
+            }
         }
     }
 
@@ -302,13 +309,19 @@ impl Engine {
             if is_revised {
                 health.end_pauses(now);
             }
+
             let reach = health.reach();
-            // Without a lease, it has not left its lanes to anyone.
+            // A relay without a lease has not left its lanes to others, so it does not go on standby.
             let has_lanes = || self.ownership.serves(dest) || self.ownership.deadline().is_none();
-            self.actions.extend(health.tick(has_lanes, now).then_some(Action::Probe(dest)));
+            if health.tick(has_lanes, now) {
+                self.actions.push(Action::Probe(dest));
+            }
             self.actions.extend(health.take_notices().map(Action::Report));
+
             // The renewal reports the change to the other relays.
-            self.actions.extend((health.reach() != reach).then_some(Action::RenewLease));
+            if health.reach() != reach {
+                self.actions.push(Action::RenewLease);
+            }
         }
     }
 
@@ -334,29 +347,41 @@ impl Engine {
     fn on_lease(&mut self, leases: &Leases, deadline: Instant, now: Instant) {
         let (lost, acquired) = self.ownership.renew(leases, deadline);
         self.lose_lanes(&lost);
+
         for lease in &acquired {
             self.reset_lane(lease.lane);
             self.forget_old_tokens(lease.lane);
+
             // The store would refuse these outcomes, and a batch must not name a record twice.
             let fenced = self.settler.discard(|record| {
                 record.lane == lease.lane && !self.ownership.holds(record.lane, record.token)
             });
-            fenced.iter().for_each(|outcome| self.report_stale(outcome));
+            for outcome in &fenced {
+                self.report_stale(outcome);
+            }
+
             if lease.from_expired {
                 let suspects = self.config.settings.max_in_flight.saturating_mul(4);
                 self.dispatcher.recovery().begin(lease.lane, suspects, &mut self.random, now);
             }
         }
+
         if !acquired.is_empty() {
             let from_expired = acquired.iter().filter(|lease| lease.from_expired).count();
             self.report(Notice::LanesAcquired { lanes: acquired.len(), from_expired });
             self.fetcher.poll_soon(now);
         }
-        self.ownership.rebalance(&leases.shares).into_iter().for_each(|lane| self.reset_lane(lane));
+
+        for lane in self.ownership.rebalance(&leases.shares) {
+            self.reset_lane(lane);
+        }
     }
 
     fn reset_all_lanes(&mut self) {
-        self.ownership.lanes().collect::<Vec<_>>().into_iter().for_each(|lane| self.reset_lane(lane));
+        let lanes: Vec<_> = self.ownership.lanes().collect();
+        for lane in lanes {
+            self.reset_lane(lane);
+        }
     }
 
     fn reset_lane(&mut self, lane: Lane) {
@@ -372,8 +397,10 @@ impl Engine {
     fn cancel_attempts(&mut self, lane: Lane) {
         let others = self.buffer.batched_with(lane);
         let cancelled = self.buffer.abandon(lane, |_, is_in_flight| is_in_flight);
-        self.actions
-            .extend(cancelled.iter().chain(&others).map(|&(ticket, dest)| Action::Cancel(ticket, dest)));
+        for &(ticket, dest) in cancelled.iter().chain(&others) {
+            self.actions.push(Action::Cancel(ticket, dest));
+        }
+
         for (ticket, _) in others {
             let ticket = self.buffer.renew_ticket(ticket.id);
             self.requeue(ticket);
@@ -407,13 +434,14 @@ impl Engine {
     }
 
     fn release_lanes(&mut self) {
-        // The next owner publishes these again. Waiting for them would stop the whole lane.
-        for outcome in
-            self.settler.discard_refused(|record| self.ownership.is_leaving(record.lane, record.token))
-        {
+        // Waiting for outcomes that the database refuses would stop the whole lane. Its next owner publishes them again.
+        let discarded =
+            self.settler.discard_refused(|record| self.ownership.is_leaving(record.lane, record.token));
+        for outcome in discarded {
             self.report_stale(&outcome);
             self.fetcher.retire(outcome.ticket, RowState::Unknown);
         }
+
         let released = self.ownership.release(|lane, token| self.buffer.uses_token(lane, token));
         if !released.is_empty() {
             self.report(Notice::LanesReleased(released.len()));
@@ -437,11 +465,12 @@ impl Engine {
         if self.is_fetching || self.fetch_backoff.is_waiting(now) || self.ownership.deadline().is_none() {
             return;
         }
+
         let may_postpone = matches!(self.lifecycle, Lifecycle::Running);
-        let request = self.next_fetch(now).map(|request| FetchRequest { may_postpone, ..request });
-        self.is_fetching = request.is_some();
-        self.actions.extend(request.map(Action::Fetch));
-        if !self.is_fetching {
+        if let Some(request) = self.next_fetch(now) {
+            self.is_fetching = true;
+            self.actions.push(Action::Fetch(FetchRequest { may_postpone, ..request }));
+        } else {
             self.dispatcher.recovery().stop_collecting();
         }
     }
@@ -451,16 +480,13 @@ impl Engine {
             Scope { round_rows: None, may_poll: true, sample_rows: self.dispatcher.recovery().wanted() };
         let is_quiet = matches!(self.lifecycle, Lifecycle::Draining(_))
             && self.is_quiet(|dest, group| is_left_by_drain(&self.dispatcher, dest, group));
+
         match &mut self.lifecycle {
             Lifecycle::Running => self.fetcher.start(&self.buffer, &self.dispatcher, scope, now),
             Lifecycle::Round(0) | Lifecycle::Stopping(_) | Lifecycle::Stopped => None,
             Lifecycle::Round(rows) => {
-                let request = self.fetcher.start(
-                    &self.buffer,
-                    &self.dispatcher,
-                    Scope { round_rows: Some(*rows), may_poll: false, ..scope },
-                    now,
-                );
+                let scope = Scope { round_rows: Some(*rows), may_poll: false, ..scope };
+                let request = self.fetcher.start(&self.buffer, &self.dispatcher, scope, now);
                 if request.is_none() {
                     *rows = 0;
                 }
@@ -470,17 +496,14 @@ impl Engine {
                 let lanes = self.ownership.total_lanes();
                 if drain.probe().is_none() {
                     let may_probe = is_quiet && lanes > 0 && drain.is_due(self.fetcher.has_lanes(), now);
-                    let request = self.fetcher.start(
-                        &self.buffer,
-                        &self.dispatcher,
-                        Scope { may_poll: !may_probe, ..scope },
-                        now,
-                    );
+                    let scope = Scope { may_poll: !may_probe, ..scope };
+                    let request = self.fetcher.start(&self.buffer, &self.dispatcher, scope, now);
                     if request.is_some() || !may_probe {
                         return request;
                     }
                     drain.begin(self.fetcher.probe(lanes, &self.buffer));
                 }
+
                 let free = (0..self.config.destinations.len())
                     .find_map(|dest| self.buffer.quota(dest).capacity())?;
                 Some(drain.probe()?.request(free.rows, free.bytes))
@@ -494,20 +517,21 @@ impl Engine {
             self.fetcher.failed();
             return self.fetch_backoff.failed(now, &mut self.random);
         };
+
         self.fetch_backoff = Backoff::default();
         if !self.fetcher.is_fetching() {
             return self.on_probed(fetched, now);
         }
+
         let lanes = self.ownership.total_lanes();
-        let Some(received) =
-            self.fetcher.receive(fetched, lanes, &mut self.buffer, &mut self.dispatcher, now)
-        else {
-            return;
-        };
+        let received = self.fetcher.receive(fetched, lanes, &mut self.buffer, &mut self.dispatcher, now);
+        let Some(received) = received else { return };
+
         let recovery = self.dispatcher.recovery();
         if recovery.wanted().is_some() {
             self.buffer.mark_suspects(recovery.order(), |lane| recovery.collect(lane));
         }
+
         let running = self.destinations().filter(|dest| !self.dispatcher.is_paused(*dest));
         match &mut self.lifecycle {
             Lifecycle::Round(rows) => {
@@ -516,6 +540,7 @@ impl Engine {
             Lifecycle::Draining(drain) => drain.fetched(),
             _ => {}
         }
+
         let records = received.admitted.iter().sum();
         if records > 0 {
             self.report(Notice::Admitted { records, took: received.took });
@@ -527,7 +552,12 @@ impl Engine {
 
     fn on_probed(&mut self, fetched: Fetched, now: Instant) {
         let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
-        let is_served = |record: &Record| matches!(self.config.routing.of(record), Routed::To(dest) if !is_left_by_drain(&self.dispatcher, dest, self.dispatcher.group(dest, record)));
+        let is_served = |record: &Record| {
+            let Routed::To(dest) = self.config.routing.of(record) else { return false };
+            let group = self.dispatcher.group(dest, record);
+            !is_left_by_drain(&self.dispatcher, dest, group)
+        };
+
         match drain.receive(fetched, is_served, now) {
             Some(Verdict::Drained) => self.stop(now + self.config.settings.drain_timeout),
             Some(Verdict::Deliverable(lane)) => self.fetcher.expedite(lane, now),
@@ -541,11 +571,11 @@ impl Engine {
         self.dispatcher.tick(&mut self.buffer, now);
         let may_linger = matches!(self.lifecycle, Lifecycle::Running);
         while let Some(attempt) = self.dispatcher.start(&mut self.buffer, may_linger, now) {
-            debug_assert!(
-                attempt
-                    .members()
-                    .all(|it| self.ownership.active_token(it.record.lane, it.dest) == Some(it.token))
-            );
+            debug_assert!(attempt.members().all(|member| {
+                let token = self.ownership.active_token(member.record.lane, member.dest);
+                token == Some(member.token)
+            }));
+
             let attempts = attempt.record.attempts;
             if self.config.retry_policy(attempt.dest, &attempt.record).is_exhausted(attempts) {
                 self.dead_letter(attempt, PublishError::failed(OUT_OF_ATTEMPTS), attempts, now);
@@ -561,6 +591,7 @@ impl Engine {
         if !self.buffer.is_in_flight(ticket) {
             return;
         }
+
         match result {
             AttemptResult::Published => {
                 self.on_accepted(&attempt, now);
@@ -603,12 +634,14 @@ impl Engine {
         if results.iter().any(Result::is_ok) {
             self.on_accepted(&batch, now);
         }
+
         let mut results = results.into_iter();
         let mut stopped = HashSet::new();
         let mut failures = Vec::new();
         for attempt in batch.into_members() {
             let key = attempt.record.key();
-            match results.next().filter(|_| !key.is_some_and(|key| stopped.contains(key))) {
+            let is_stopped = key.is_some_and(|key| stopped.contains(key));
+            match results.next().filter(|_| !is_stopped) {
                 Some(Ok(())) => self.on_published(&attempt, now),
                 Some(Err(error)) => {
                     stopped.extend(key.cloned());
@@ -617,7 +650,10 @@ impl Engine {
                 None => self.requeue(attempt.ticket),
             }
         }
-        failures.into_iter().for_each(|(attempt, error)| self.on_failure(attempt, error, now));
+
+        for (attempt, error) in failures {
+            self.on_failure(attempt, error, now);
+        }
     }
 
     fn on_failure(&mut self, mut attempt: Attempt, error: PublishError, now: Instant) {
@@ -627,10 +663,11 @@ impl Engine {
         let policy = *self.config.retry_policy(dest, &attempt.record);
         let health = self.dispatcher.health_mut(dest);
         let verdict = health.failed(&mut attempt, &error, &policy, target, (now, &mut self.random));
-        let record = &attempt.record;
         if !attempt.followers.is_empty() {
             return self.on_batch_failure(attempt, &error, verdict, now);
         }
+
+        let record = &attempt.record;
         let (attempts, after, is_awaited) = match verdict {
             Failure::Requeue => return self.release(&attempt, error.class(), now),
             Failure::Count(more) => (record.attempts.saturating_add(more), None, false),
@@ -639,6 +676,7 @@ impl Engine {
         if error.class() == FailureClass::Rejected || policy.is_exhausted(attempts) {
             return self.dead_letter(attempt, error, attempts, now);
         }
+
         let after = after.unwrap_or_else(|| policy.delay(attempts, &mut self.random));
         self.retry(attempt, error, attempts, (after, is_awaited), now);
     }
@@ -647,10 +685,11 @@ impl Engine {
     fn on_batch_failure(&mut self, batch: Attempt, error: &PublishError, verdict: Failure, now: Instant) {
         let class = error.class();
         let reason = error.reason();
-        let mut keys = HashSet::new();
         let dest = batch.dest;
         let records = batch.members().count();
         self.report(Notice::BatchFailed { dest, records, reason: reason.to_owned() });
+
+        let mut keys = HashSet::new();
         for attempt in batch.into_members() {
             let is_first = attempt.record.key().is_none_or(|key| keys.insert(key.clone()));
             match verdict {
@@ -672,7 +711,8 @@ impl Engine {
         (after, is_awaited): (Duration, bool),
         now: Instant,
     ) {
-        let after = after.max(requested_delay(&error).unwrap_or_default()).min(MAX_DELAY);
+        let requested = requested_delay(&error).unwrap_or_default();
+        let after = after.max(requested).min(MAX_DELAY);
         let outcome = Outcome::Retry { after, attempts, error: error.reason().to_owned() };
         self.settle(&attempt, outcome, is_awaited, now);
         self.report(Notice::Retried { attempt, error, after, attempts });
@@ -690,9 +730,11 @@ impl Engine {
     }
 
     fn dead_letter(&mut self, attempt: Attempt, error: PublishError, attempts: u32, now: Instant) {
-        let park = self.config.settings.on_dead == DeadPolicy::Park;
         self.dispatcher.health_mut(attempt.dest).dead_lettered(&attempt, now);
-        self.settle(&attempt, Outcome::Dead { attempts, error: error.reason().to_owned(), park }, false, now);
+
+        let park = self.config.settings.on_dead == DeadPolicy::Park;
+        let outcome = Outcome::Dead { attempts, error: error.reason().to_owned(), park };
+        self.settle(&attempt, outcome, false, now);
         self.report(Notice::DeadLettered { attempt, error, attempts });
     }
 
@@ -715,21 +757,20 @@ impl Engine {
         if !matches!(outcome, Outcome::Released { .. }) {
             self.buffer.drop_payload(attempt.ticket.id);
         }
-        // Such a record blocks its key, or the release of its lane, until the outcome is persisted.
+
+        // An outcome is urgent if its key, or the release of its lane, must wait until it is persisted.
         let is_urgent = outcome != Outcome::Processed
             || self.fetcher.are_keys_hopping(now)
             || self.buffer.get(attempt.ticket).is_some_and(|record| record.scheduled || record.outdated);
-        let settlement = Settlement { record: attempt.record_ref(), outcome };
-        self.settler.push(
-            Unsettled {
-                ticket: attempt.ticket,
-                dest: attempt.dest,
-                key: attempt.record.key().cloned(),
-                settlement,
-                is_awaited,
-            },
-            now,
-        );
+
+        let unsettled = Unsettled {
+            ticket: attempt.ticket,
+            dest: attempt.dest,
+            key: attempt.record.key().cloned(),
+            settlement: Settlement { record: attempt.record_ref(), outcome },
+            is_awaited,
+        };
+        self.settler.push(unsettled, now);
         if is_urgent {
             self.settler.hurry();
         }
@@ -739,12 +780,14 @@ impl Engine {
         if self.destinations().any(|dest| self.buffer.quota(dest).awaits_settle()) {
             self.settler.hurry();
         }
+
         let is_quiet =
             self.buffer.in_flight() == 0 && self.destinations().all(|dest| !self.buffer.has_ready(dest));
         let is_running = matches!(self.lifecycle, Lifecycle::Running);
-        let flush = is_quiet && (!is_running || self.settler.is_urgent())
-            || matches!(self.lifecycle, Lifecycle::Stopping(_))
-            || self.dispatcher.recovery().is_isolating();
+        let is_stopping = matches!(self.lifecycle, Lifecycle::Stopping(_));
+        let is_urgent = !is_running || self.settler.is_urgent();
+        let flush = (is_quiet && is_urgent) || is_stopping || self.dispatcher.recovery().is_isolating();
+
         while let Some(batch) = self.settler.next_batch(flush, now) {
             self.actions.push(Action::Settle(batch));
         }
@@ -757,6 +800,7 @@ impl Engine {
                 self.actions.push(Action::RenewLease);
             }
         }
+
         for settled in self.settler.succeeded(first_lane) {
             let ticket = settled.ticket;
             let record = settled.settlement.record;
@@ -764,6 +808,7 @@ impl Engine {
             if report.stale_tokens.contains(&(record.lane, record.token)) {
                 self.report_stale(&settled);
             }
+
             match settled.settlement.outcome {
                 Outcome::Processed => self.fetcher.retire(ticket, RowState::Processed),
                 Outcome::Released { .. } => self.requeue(ticket),

@@ -75,6 +75,7 @@ impl Ownership {
     pub(super) fn renew(&mut self, leases: &Leases, deadline: Instant) -> (Vec<Lane>, Vec<LaneLease>) {
         self.deadline = Some(deadline);
         self.total_lanes = leases.total;
+
         let mut previous = std::mem::take(&mut self.assignments);
         let mut acquired = Vec::new();
         for lease in &leases.lanes {
@@ -85,11 +86,13 @@ impl Ownership {
             } else {
                 acquired.push(*lease);
             }
-            self.assignments
-                .insert(hold, kept.unwrap_or(Assignment { token: lease.token, phase: Phase::Active }));
+            let assignment = kept.unwrap_or(Assignment { token: lease.token, phase: Phase::Active });
+            self.assignments.insert(hold, assignment);
         }
+
         previous.retain(|_, assignment| assignment.phase != Phase::Released);
-        (previous.into_keys().map(|hold| hold.lane).collect(), acquired)
+        let lost = previous.into_keys().map(|hold| hold.lane).collect();
+        (lost, acquired)
     }
 
     /// Keeps as many lanes active as each destination's share allows. Returns the lanes that changed.
@@ -100,19 +103,24 @@ impl Ownership {
         for (hold, assignment) in &self.assignments {
             *served.entry(hold.lane).or_default() += usize::from(assignment.phase == Phase::Active);
         }
+
         let mut candidates: Vec<_> = self
             .assignments
             .iter_mut()
             .filter(|(_, assignment)| assignment.phase != Phase::Released)
             .collect();
-        candidates.sort_by_key(|(hold, it)| (it.phase != Phase::Active, Reverse(served[&hold.lane])));
+        candidates.sort_by_key(|(hold, assignment)| {
+            (assignment.phase != Phase::Active, Reverse(served[&hold.lane]))
+        });
+
         let mut remaining = shares.to_vec();
         let mut changed = Vec::new();
         for (hold, assignment) in candidates {
             let Some(share) = remaining.get_mut(hold.destination) else { continue };
             let phase = if *share > 0 { Phase::Active } else { Phase::Leaving };
             *share = share.saturating_sub(1);
-            if std::mem::replace(&mut assignment.phase, phase) != phase {
+            if assignment.phase != phase {
+                assignment.phase = phase;
                 changed.push(hold.lane);
             }
         }

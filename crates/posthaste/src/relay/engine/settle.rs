@@ -73,12 +73,12 @@ pub(super) struct Settler {
     max_in_flight: usize,
     /// The lanes of the batches in flight.
     busy: HashSet<Lane>,
-    /// At least as many as the outcomes in `waiting` that have another lane.
+    /// An upper bound on the number of outcomes in `waiting` whose lane is not busy.
     unblocked: usize,
     /// The batches to repeat unchanged, which precede the parts.
     failed: VecDeque<Batch>,
     backoff: Backoff,
-    /// The one to try next is first.
+    /// The keys that are set aside, in the order in which they are tried again.
     refused: VecDeque<Refused>,
     refused_backoff: Backoff,
     search_at: Option<Instant>,
@@ -135,7 +135,7 @@ impl Settler {
     }
 
     pub(super) fn is_failing(&self) -> bool {
-        self.backoff.retry_at().is_some() || self.is_all_refused && self.len() > 0
+        self.backoff.retry_at().is_some() || (self.is_all_refused && self.len() > 0)
     }
 
     /// Since when the database has written nothing, because of an error that waiting does not fix.
@@ -165,10 +165,16 @@ impl Settler {
             self.lingering_since = now;
             self.is_hurried = false;
         }
-        if let Some(refused) = self.refused.iter_mut().find(|it| it.key.is_some() && it.key == outcome.key) {
+
+        if outcome.key.is_some()
+            && let Some(refused) = self.refused.iter_mut().find(|refused| refused.key == outcome.key)
+        {
             return refused.outcomes.push_back(outcome);
         }
-        self.unblocked += usize::from(!self.busy.contains(&outcome.lane()));
+
+        if !self.busy.contains(&outcome.lane()) {
+            self.unblocked += 1;
+        }
         self.waiting.push_back(outcome);
     }
 
@@ -191,6 +197,7 @@ impl Settler {
     /// Like [`Self::discard`], but only for the outcomes that are set aside.
     pub(super) fn discard_refused(&mut self, matches: impl Fn(&RecordRef) -> bool) -> Vec<Unsettled> {
         let mut discarded = Vec::new();
+        // The first key stays while one of its outcomes is being tried again.
         let mut is_in_use = self.sent().any(|batch| batch.source == Source::Refused);
         self.refused.retain_mut(|refused| {
             if std::mem::take(&mut is_in_use) {
@@ -208,8 +215,11 @@ impl Settler {
     /// Removes the matching outcomes from the queues, in order.
     fn extract(&mut self, matches: impl Fn(&Unsettled) -> bool) -> Vec<Unsettled> {
         let mut found = Vec::new();
-        self.parts.iter_mut().for_each(|part| found.extend(part.extract_if(.., |outcome| matches(outcome))));
+        for part in &mut self.parts {
+            found.extend(part.extract_if(.., |outcome| matches(outcome)));
+        }
         self.parts.retain(|part| !part.is_empty());
+
         let (matching, kept): (VecDeque<_>, _) = self.waiting.drain(..).partition(matches);
         self.waiting = kept;
         found.extend(matching);
@@ -227,30 +237,41 @@ impl Settler {
         if !self.parts.is_empty() {
             return self.search_at.or(Some(self.lingering_since));
         }
+
         let linger = self.linger.duration(self.is_urgent());
         let lingering = (!self.waiting.is_empty()).then(|| self.lingering_since + linger);
         lingering.into_iter().chain(self.retry_at()).min()
     }
 
+    /// When to try the next refused outcome again, if there is one.
     fn retry_at(&self) -> Option<Instant> {
-        self.refused.front().map(|_| self.refused_backoff.retry_at().unwrap_or(self.lingering_since))
+        if self.refused.is_empty() {
+            return None;
+        }
+        Some(self.refused_backoff.retry_at().unwrap_or(self.lingering_since))
     }
 
     /// A batch to write now. `flush` skips the linger time.
     pub(super) fn next_batch(&mut self, flush: bool, now: Instant) -> Option<Vec<Settlement>> {
-        let is_next = self.failed.is_empty() && self.parts.is_empty() && !self.waiting.is_empty();
+        let is_waiting_next = self.failed.is_empty() && self.parts.is_empty() && !self.waiting.is_empty();
         let batch = if self.in_flight.is_empty() {
-            if now < self.timeout()? && !(is_next && (flush || self.waiting.len() >= self.max_batch)) {
+            let due_at = self.timeout()?;
+            let skips_linger = is_waiting_next && (flush || self.waiting.len() >= self.max_batch);
+            if now < due_at && !skips_linger {
                 return None;
             }
             self.take_batch(now)?
         } else {
-            let may_join = is_next
+            let may_join = is_waiting_next
                 && self.in_flight.len() < self.max_in_flight
                 && self.in_flight.iter().all(|batch| batch.source == Source::Waiting)
                 && self.retry_at().is_none_or(|at| now < at);
-            may_join.then(|| self.take_waiting())??
+            if !may_join {
+                return None;
+            }
+            self.take_waiting()?
         };
+
         let settlements = batch.outcomes.iter().map(|outcome| outcome.settlement.clone()).collect();
         self.in_flight.push(batch);
         self.count_lanes();
@@ -277,27 +298,34 @@ impl Settler {
 
     /// Takes the oldest outcomes of lanes that have none in flight. It leaves lanes for further batches if there are enough.
     fn take_waiting(&mut self) -> Option<Batch> {
-        let least = MIN_CONCURRENT_BATCH.min(self.max_batch).min(self.linger.crowded()).max(1);
-        let needed = if self.in_flight.is_empty() { 1 } else { least };
+        let min_batch = MIN_CONCURRENT_BATCH.min(self.max_batch).min(self.linger.crowded()).max(1);
+        let needed = if self.in_flight.is_empty() { 1 } else { min_batch };
         if self.unblocked < needed {
             return None;
         }
-        let share = (self.queued() / self.max_in_flight).max(least).min(self.max_batch);
+
         let free = || self.waiting.iter().map(Unsettled::lane).filter(|lane| !self.busy.contains(lane));
         let mut counts = HashMap::<Lane, usize>::new();
-        free().for_each(|lane| *counts.entry(lane).or_default() += 1);
-        let all = counts.values().sum::<usize>();
-        let mut lanes = HashSet::new();
-        let mut taken = 0;
-        if all < needed {
-            self.unblocked = all;
+        for lane in free() {
+            *counts.entry(lane).or_default() += 1;
+        }
+        let available = counts.values().sum::<usize>();
+        if available < needed {
+            self.unblocked = available;
             return None;
         }
+
+        // The batch takes whole lanes up to its share, and also a remainder that is too small for another batch.
+        let share = (self.queued() / self.max_in_flight).max(min_batch).min(self.max_batch);
+        let mut lanes = HashSet::new();
+        let mut taken = 0;
         for lane in free() {
-            if (self.max_in_flight == 1 || taken < share || all - taken < least) && lanes.insert(lane) {
+            let wants_more = self.max_in_flight == 1 || taken < share || available - taken < min_batch;
+            if wants_more && lanes.insert(lane) {
                 taken += counts[&lane];
             }
         }
+
         let mut outcomes = Vec::with_capacity(taken.min(self.max_batch));
         for outcome in std::mem::take(&mut self.waiting) {
             if outcomes.len() < self.max_batch && lanes.contains(&outcome.lane()) {
@@ -312,8 +340,8 @@ impl Settler {
     /// Removes the batch in flight that begins with this lane.
     fn finish(&mut self, lane: Lane) -> Batch {
         let index = self.in_flight.iter().position(|batch| batch.outcomes[0].lane() == lane);
-        let batch =
-            self.in_flight.swap_remove(index.unwrap_or_else(|| unreachable!("a settle has one result")));
+        let Some(index) = index else { unreachable!("a settle has one result") };
+        let batch = self.in_flight.swap_remove(index);
         self.count_lanes();
         batch
     }
@@ -324,12 +352,14 @@ impl Settler {
         self.search_at = None;
         self.rejected_since = None;
         self.is_all_refused = false;
+
         if batch.source == Source::Refused
             && let Some(Refused { mut outcomes, .. }) = self.refused.pop_front()
         {
             self.refused_backoff = Backoff::default();
             while !outcomes.is_empty() {
-                self.parts.push_back(outcomes.drain(..outcomes.len().min(self.max_batch)).collect());
+                let size = outcomes.len().min(self.max_batch);
+                self.parts.push_back(outcomes.drain(..size).collect());
             }
         }
         batch.outcomes
@@ -346,12 +376,14 @@ impl Settler {
         let kind = error.kind();
         let is_transient = matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::ReadOnly);
         self.rejected_since = (!is_transient).then(|| self.rejected_since.unwrap_or(now));
+
         let batch = self.finish(lane);
         if kind != ErrorKind::Database {
             self.failed.push_front(batch);
             self.backoff.failed(now, random);
             return None;
         }
+
         let Batch { outcomes: mut batch, source } = batch;
         self.backoff = Backoff::default();
         self.is_all_refused |= source == Source::Waiting;
@@ -361,13 +393,18 @@ impl Settler {
             self.refused_backoff.failed(now, random);
             return None;
         }
+
         self.search_at = Some(now + SEARCH_PAUSE);
         if batch.len() > 1 {
             self.parts.push_front(batch.split_off(batch.len() / 2));
             self.parts.push_front(batch);
             return None;
         }
-        let (ticket, key) = batch.first().map(|outcome| (outcome.ticket, outcome.key.clone()))?;
+
+        // The search has found the refused row. It is set aside with the rest of its key.
+        let refused = batch.first()?;
+        let ticket = refused.ticket;
+        let key = refused.key.clone();
         batch.extend(self.extract(|outcome| key.is_some() && outcome.key == key));
         if self.refused.is_empty() {
             self.refused_backoff = Backoff::default();

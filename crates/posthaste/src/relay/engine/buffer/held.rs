@@ -29,13 +29,15 @@ pub(crate) struct Allowance {
 
 impl Allowance {
     pub(crate) fn covers(&self, held: Capacity) -> bool {
-        held.rows <= usize::from(self.takes_one)
-            || held.rows <= self.size.rows && held.bytes <= self.size.bytes
+        let is_minimum = held.rows <= usize::from(self.takes_one);
+        let fits = held.rows <= self.size.rows && held.bytes <= self.size.bytes;
+        is_minimum || fits
     }
 
     /// How many more records are worth reading: none unless half of the allowance is free.
     pub(crate) fn demand(&self, held: Capacity) -> usize {
         let rows = self.size.rows.max(self.takes_one.into());
-        if held.rows * 2 <= rows && held.bytes * 2 <= self.size.bytes { rows - held.rows } else { 0 }
+        let is_half_free = held.rows * 2 <= rows && held.bytes * 2 <= self.size.bytes;
+        if is_half_free { rows - held.rows } else { 0 }
     }
 }

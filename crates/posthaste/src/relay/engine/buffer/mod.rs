@@ -1,5 +1,5 @@
 //! The records in memory, in one sorted queue per key. Only the first record of a key can be dispatched, and
-//! those behind it can join its batch.
+//! the records after it can join its batch.
 
 mod held;
 mod quota;
@@ -118,8 +118,10 @@ impl KeyQueue {
 
 /// Removes an id, which is usually at one end.
 fn remove_id(queue: &mut VecDeque<MessageId>, id: MessageId) {
-    if queue.pop_back_if(|last| *last == id).is_none() {
-        queue.iter().position(|other| *other == id).and_then(|index| queue.remove(index));
+    if queue.back() == Some(&id) {
+        queue.pop_back();
+    } else if let Some(index) = queue.iter().position(|other| *other == id) {
+        queue.remove(index);
     }
 }
 
@@ -130,29 +132,33 @@ struct Share {
     ready: VecDeque<MessageId>,
     /// No queue is empty.
     held: BTreeMap<Group, Held>,
-    /// The requests in flight, and the records in them besides the first.
+    /// The number of requests in flight.
     in_flight: usize,
+    /// The number of records in those requests, without the first of each.
     batched: usize,
     in_flight_by_target: HashMap<TargetId, usize>,
 }
 
 impl Share {
+    /// Removes a record from the queue or the count of its stage.
     fn leave(&mut self, stage: Stage, id: MessageId, group: Group, bytes: usize) {
-        let remove = |held: &mut Held| {
-            remove_id(&mut held.ids, id);
-            held.bytes -= bytes;
-            held.ids.is_empty()
-        };
         match stage {
             Stage::Ready => remove_id(&mut self.ready, id),
-            Stage::Held if self.held.get_mut(&group).is_some_and(remove) => drop(self.held.remove(&group)),
+            Stage::Held => {
+                let Some(held) = self.held.get_mut(&group) else { return };
+                remove_id(&mut held.ids, id);
+                held.bytes -= bytes;
+                if held.ids.is_empty() {
+                    self.held.remove(&group);
+                }
+            }
             Stage::InFlight => {
                 self.in_flight -= 1;
                 let count = self.in_flight_by_target.entry(group.target);
                 count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
             }
             Stage::Batched => self.batched -= 1,
-            Stage::Queued | Stage::Held | Stage::Finished => {}
+            Stage::Queued | Stage::Finished => {}
         }
     }
 }
@@ -171,21 +177,23 @@ pub(super) struct Buffer {
 
 impl Buffer {
     pub(super) fn new(config: &Config) -> Self {
-        let share = |dest| {
-            let (ready, held, in_flight_by_target) = Default::default();
-            Share {
-                quota: Quota::new(config, dest),
-                ready,
-                held,
-                in_flight: 0,
-                batched: 0,
-                in_flight_by_target,
-            }
+        let share = |dest| Share {
+            quota: Quota::new(config, dest),
+            ready: VecDeque::new(),
+            held: BTreeMap::new(),
+            in_flight: 0,
+            batched: 0,
+            in_flight_by_target: HashMap::new(),
         };
-        let shares = (0..config.destinations.len()).map(share).collect();
-        let (entries, keys, suspended) = Default::default();
-        let spare_rows = config.settings.window_rows.saturating_mul(4);
-        Self { entries, keys, suspended, shares, spare_rows, serial: 0 }
+
+        Self {
+            entries: HashMap::new(),
+            keys: HashMap::new(),
+            suspended: HashMap::new(),
+            shares: (0..config.destinations.len()).map(share).collect(),
+            spare_rows: config.settings.window_rows.saturating_mul(4),
+            serial: 0,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -229,6 +237,7 @@ impl Buffer {
     /// The records that a destination must return to the table, because the group has reduced its share. The newest go first.
     pub(super) fn surplus(&self, dest: usize) -> Vec<(MessageId, Metadata)> {
         let Some(mut surplus) = self.quota(dest).surplus() else { return Vec::new() };
+
         let is_waiting = |entry: &Entry| matches!(entry.stage, Stage::Queued | Stage::Ready | Stage::Held);
         let mut waiting: Vec<_> = self
             .entries
@@ -236,13 +245,18 @@ impl Buffer {
             .filter(|(_, entry)| entry.metadata.dest == dest && is_waiting(entry))
             .collect();
         waiting.sort_unstable_by_key(|(_, entry)| (entry.suspect, std::cmp::Reverse(entry.serial)));
-        let needed = waiting.into_iter().take_while(|(_, entry)| {
-            let is_needed = surplus.rows + surplus.bytes > 0;
+
+        let mut to_evict = Vec::new();
+        for (id, entry) in waiting {
+            if surplus.rows + surplus.bytes == 0 {
+                break;
+            }
+            let bytes = entry.record.as_deref().map_or(0, Record::size);
             surplus.rows = surplus.rows.saturating_sub(1);
-            surplus.bytes = surplus.bytes.saturating_sub(entry.record.as_deref().map_or(0, Record::size));
-            is_needed
-        });
-        needed.map(|(id, entry)| (*id, entry.metadata.clone())).collect()
+            surplus.bytes = surplus.bytes.saturating_sub(bytes);
+            to_evict.push((*id, entry.metadata.clone()));
+        }
+        to_evict
     }
 
     /// The number of records in flight.
@@ -294,19 +308,17 @@ impl Buffer {
         let rest = key.iter().flat_map(|key| self.keys[key].ids().skip(1));
         let entries = std::iter::once(id).chain(rest).map(|id| &self.entries[&id]);
         entries
-            .take_while(move |it| (it.metadata.dest, it.metadata.group) == (dest, group))
+            .take_while(move |entry| entry.metadata.dest == dest && entry.metadata.group == group)
             .map_while(Entry::waiting)
     }
 
     /// The other held and ready records of a record's group, among the oldest `limit` of each queue.
     pub(super) fn peers(&self, id: MessageId, limit: usize) -> impl Iterator<Item = Waiting<'_>> {
         let Metadata { dest, group, .. } = self.entries[&id].metadata;
-        let queues = self.shares[dest]
-            .held
-            .get(&group)
-            .map(|held| &held.ids)
-            .into_iter()
-            .chain([&self.shares[dest].ready]);
+        let share = &self.shares[dest];
+        let held = share.held.get(&group).map(|held| &held.ids);
+        let queues = held.into_iter().chain([&share.ready]);
+
         let others =
             queues.flat_map(move |queue| queue.iter().take(limit)).filter(move |other| **other != id);
         others.filter_map(|other| self.waiting(*other)).filter(move |other| other.group == group)
@@ -325,11 +337,13 @@ impl Buffer {
     pub(super) fn may_hold(&self, dest: usize, group: Group, record: &Record, allowance: Allowance) -> bool {
         let held = self.held_size(dest, group);
         let bytes = record.size();
+        if allowance.covers(Capacity { rows: held.rows + 1, bytes: held.bytes + bytes }) {
+            return true;
+        }
+
+        let may_replace = allowance.keeps_newest && allowance.covers(Capacity { rows: 1, bytes });
         let oldest = || self.shares[dest].held.get(&group)?.ids.front().map(|id| self.position(*id));
-        allowance.covers(Capacity { rows: held.rows + 1, bytes: held.bytes + bytes })
-            || allowance.keeps_newest
-                && allowance.covers(Capacity { rows: 1, bytes })
-                && oldest() < Some(record.position)
+        may_replace && oldest() < Some(record.position)
     }
 
     pub(super) fn position(&self, id: MessageId) -> Position {
@@ -354,27 +368,30 @@ impl Buffer {
         &mut self,
         allowance: impl Fn(&Self, usize, Group) -> Option<Allowance>,
     ) -> Vec<(MessageId, Metadata)> {
-        let groups =
-            (0..self.shares.len()).flat_map(|dest| self.held(dest).map(move |(group, _)| (dest, group)));
-        let exceeded = |(dest, group)| {
-            Some((
-                dest,
-                group,
-                allowance(self, dest, group).filter(|it| !it.covers(self.held_size(dest, group)))?,
-            ))
-        };
+        let mut over_limit = Vec::new();
+        for dest in 0..self.shares.len() {
+            for (group, _) in self.held(dest) {
+                if let Some(allowance) = allowance(self, dest, group)
+                    && !allowance.covers(self.held_size(dest, group))
+                {
+                    over_limit.push((dest, group, allowance));
+                }
+            }
+        }
+
         let mut excess = Vec::new();
-        for (dest, group, allowance) in groups.filter_map(exceeded).collect::<Vec<_>>() {
+        for (dest, group, allowance) in over_limit {
             let Some(held) = self.shares[dest].held.get_mut(&group) else { continue };
             let mut size = held.size();
             let mut ids = held.ids.make_contiguous();
             if allowance.keeps_newest {
                 ids.sort_by_cached_key(|id| self.entries[id].metadata.position);
             }
-            while !allowance.covers(size)
-                && let Some(id) =
-                    if allowance.keeps_newest { ids.split_off_first_mut() } else { ids.split_off_last_mut() }
-            {
+
+            while !allowance.covers(size) {
+                let next =
+                    if allowance.keeps_newest { ids.split_off_first_mut() } else { ids.split_off_last_mut() };
+                let Some(id) = next else { break };
                 let entry = &self.entries[&*id];
                 size = Capacity { rows: size.rows - 1, bytes: size.bytes - entry.bytes };
                 excess.push((*id, entry.metadata.clone()));
@@ -398,8 +415,10 @@ impl Buffer {
         if self.suspended.contains_key(key) {
             return 0;
         }
+
         let quota = self.quota(dest);
         let Some(queue) = self.keys.get(key) else { return quota.key_limit() };
+
         let waits_elsewhere =
             || queue.ids().next_back().is_some_and(|id| self.entries[&id].metadata.dest != dest);
         let is_held = || queue.ids().next().is_some_and(|id| self.entries[&id].stage == Stage::Held);
@@ -427,7 +446,7 @@ impl Buffer {
         }
     }
 
-    /// Stops counting a finished record against the quota, because it may stay for long. That has its own limit.
+    /// Stops counting a finished record against the quota, because it may stay for long. `spare_rows` limits their number.
     pub(super) fn set_aside(&mut self, ticket: Ticket) {
         if let Some(entry) = self.entries.get_mut(&ticket.id).filter(|entry| entry.serial == ticket.serial)
             && entry.is_counted
@@ -447,12 +466,14 @@ impl Buffer {
 
     /// The position of the last record of a key that has not started.
     pub(super) fn last_waiting(&self, key: &Key) -> Option<Position> {
-        Some(self.keys.get(key)?.waiting.back()?.0)
+        let (position, _) = self.keys.get(key)?.waiting.back()?;
+        Some(*position)
     }
 
     /// The destination of the last buffered record of a key.
     pub(super) fn last_destination(&self, key: &Key) -> Option<usize> {
-        Some(self.entries[&self.keys.get(key)?.ids().next_back()?].metadata.dest)
+        let last = self.keys.get(key)?.ids().next_back()?;
+        Some(self.entries[&last].metadata.dest)
     }
 
     pub(super) fn insert(&mut self, record: Record, dest: usize, group: Group, token: i64, now: Instant) {
@@ -461,27 +482,21 @@ impl Buffer {
             Metadata { lane, position, key: record.key().cloned(), dest, group, scheduled, outdated: false };
         let bytes = record.size();
         self.shares[dest].quota.add(bytes);
+
         self.serial += 1;
-        let record = Some(Arc::new(record));
-        let serial = self.serial;
-        let admitted_at = now;
-        let request = 0;
-        let stage = Stage::Queued;
-        self.entries.insert(
-            id,
-            Entry {
-                metadata,
-                record,
-                bytes,
-                serial,
-                token,
-                admitted_at,
-                request,
-                stage,
-                suspect: false,
-                is_counted: true,
-            },
-        );
+        let entry = Entry {
+            metadata,
+            record: Some(Arc::new(record)),
+            bytes,
+            serial: self.serial,
+            token,
+            admitted_at: now,
+            request: 0,
+            stage: Stage::Queued,
+            suspect: false,
+            is_counted: true,
+        };
+        self.entries.insert(id, entry);
         self.enqueue(id);
     }
 
@@ -493,13 +508,17 @@ impl Buffer {
             KeyQueue { active: VecDeque::new(), waiting: VecDeque::new(), counted_by: dest }
         });
         remove_id(&mut queue.active, id);
-        // Not always the end: a transaction can commit after a later one.
+
+        // The record may belong before others, because a transaction can commit after a later one.
         let index = queue.waiting.partition_point(|(other, _)| *other <= position);
         queue.waiting.insert(index, (position, id));
+
         if queue.active.is_empty() {
-            let first = queue.waiting[0].1;
+            let (_, first) = queue.waiting[0];
             let second = queue.waiting.get(1).copied();
-            if let Some((_, displaced)) = second.filter(|_| index == 0) {
+            if index == 0
+                && let Some((_, displaced)) = second
+            {
                 self.set_stage(displaced, Stage::Queued);
             }
             self.promote(first);
@@ -520,10 +539,14 @@ impl Buffer {
         let suspect = entry.suspect;
         let group = entry.metadata.group;
         let bytes = entry.bytes;
-        share.leave(std::mem::replace(&mut entry.stage, stage), id, group, bytes);
+
+        let previous = std::mem::replace(&mut entry.stage, stage);
+        share.leave(previous, id, group, bytes);
+
         match stage {
             Stage::Ready if suspect => {
-                share.ready.insert(share.ready.partition_point(|other| self.entries[other].suspect), id);
+                let after_suspects = share.ready.partition_point(|other| self.entries[other].suspect);
+                share.ready.insert(after_suspects, id);
             }
             Stage::Ready => share.ready.push_back(id),
             Stage::Held => {
@@ -555,9 +578,12 @@ impl Buffer {
         let entry = self.entries.get_mut(&id)?;
         entry.request = start.number;
         if let Some(queue) = entry.metadata.key.as_ref().and_then(|key| self.keys.get_mut(key)) {
-            queue.active.extend(queue.waiting.pop_front().map(|(_, first)| first));
+            if let Some((_, first)) = queue.waiting.pop_front() {
+                queue.active.push_back(first);
+            }
             debug_assert_eq!(queue.active.back(), Some(&id), "the records of a key start in order");
         }
+
         let ticket = Ticket { id, serial: entry.serial };
         Some(Attempt {
             ticket,
@@ -583,6 +609,7 @@ impl Buffer {
         if let Some(Entry { metadata, record: Some(record), .. }) = self.entries.get_mut(&id) {
             metadata.group = group(metadata.dest, record);
         }
+
         self.enqueue(id);
         if self.entries[&id].metadata.group.is_repeat {
             self.hold(id);
@@ -605,6 +632,7 @@ impl Buffer {
         if !queue.active.is_empty() {
             return;
         }
+
         if let Some(&(_, next)) = queue.waiting.front() {
             self.promote(next);
         } else {
@@ -618,6 +646,7 @@ impl Buffer {
         self.finish(id);
         self.drop_payload(id);
         self.resume_key(id);
+
         if let Some(entry) = self.entries.remove(&id) {
             if entry.is_counted {
                 self.shares[entry.metadata.dest].quota.remove_row();
@@ -633,9 +662,15 @@ impl Buffer {
     /// Removes the waiting records of a key from a position on. Returns the first and last position removed.
     pub(super) fn truncate(&mut self, key: &Key, from: Position) -> Option<(Position, Position)> {
         let waiting = &mut self.keys.get_mut(key)?.waiting;
-        let removed = waiting.split_off(waiting.partition_point(|(position, _)| *position < from));
-        removed.iter().for_each(|(_, id)| self.remove(*id));
-        Some((removed.front()?.0, removed.back()?.0))
+        let index = waiting.partition_point(|(position, _)| *position < from);
+        let removed = waiting.split_off(index);
+        for (_, id) in &removed {
+            self.remove(*id);
+        }
+
+        let (first, _) = removed.front()?;
+        let (last, _) = removed.back()?;
+        Some((*first, *last))
     }
 
     /// Removes the records of a lane that have not started, and marks the others as outdated.
@@ -647,8 +682,11 @@ impl Buffer {
                 unstarted.push((*id, entry.metadata.key.clone()));
             }
         }
+
         for (id, key) in unstarted {
-            key.and_then(|key| self.truncate(&key, Position::START));
+            if let Some(key) = key {
+                self.truncate(&key, Position::START);
+            }
             self.remove(id);
         }
     }
@@ -667,6 +705,7 @@ impl Buffer {
             .map(|(id, entry)| (Ticket { id: *id, serial: entry.serial }, entry.metadata.dest))
             .collect();
         found.sort_unstable_by_key(|(ticket, _)| ticket.serial);
+
         let cancelled = found.iter().copied().filter(|(ticket, _)| self.is_in_flight(*ticket)).collect();
         found.iter().for_each(|(ticket, _)| self.remove(ticket.id));
         cancelled
@@ -680,6 +719,7 @@ impl Buffer {
             .filter(|(_, entry)| entry.metadata.lane == lane)
             .map(|(_, entry)| request(entry))
             .collect();
+
         let mut found: Vec<_> = in_flight()
             .filter(|(_, entry)| entry.metadata.lane != lane && requests.contains(&request(entry)))
             .map(|(id, entry)| (Ticket { id: *id, serial: entry.serial }, entry.metadata.dest))
@@ -698,21 +738,27 @@ impl Buffer {
     /// Updates the congestion states. Returns, for each key that takes too much of a congested share, the first record
     /// to evict.
     pub(super) fn excess(&mut self, now: Instant) -> Vec<Metadata> {
-        if !self.shares.iter_mut().fold(false, |any, share| share.quota.tick(now) | any) {
+        let mut needs_trim = false;
+        for share in &mut self.shares {
+            needs_trim |= share.quota.tick(now);
+        }
+        if !needs_trim {
             return Vec::new();
         }
+
         let first_excess = |queue: &KeyQueue| {
             let mut records = queue.ids().map(|id| &self.entries[&id].metadata).enumerate();
             let is_held = self.entries[&queue.ids().next()?].stage == Stage::Held;
-            let head = records.next()?.1.dest;
+            let (_, head) = records.next()?;
             let mut is_mixed = false;
             let (_, first) = records.find(|(index, record)| {
                 let quota = self.quota(record.dest);
-                is_mixed |= record.dest != head;
+                is_mixed |= record.dest != head.dest;
                 quota.is_congested() && (is_mixed || is_held || *index >= quota.key_limit())
             })?;
             Some(first.clone())
         };
+
         let mut excess: Vec<_> = self.keys.values().filter_map(first_excess).collect();
         excess.sort_unstable_by_key(|record| record.position);
         excess
@@ -730,9 +776,11 @@ impl Buffer {
                     entry.suspect = entry.suspect || choose(entry.metadata.lane);
                 }
             }
+
             share.ready.make_contiguous().sort_by_cached_key(|id| {
                 let Entry { suspect, record, .. } = &self.entries[id];
-                (!suspect, record.as_deref().filter(|_| *suspect).map(|record| order.rank(record)))
+                let rank = record.as_deref().filter(|_| *suspect).map(|record| order.rank(record));
+                (!suspect, rank)
             });
         }
     }
@@ -746,10 +794,10 @@ impl Buffer {
         for (dest, share) in self.shares.iter().enumerate() {
             let entries = || self.entries.values().filter(|entry| entry.metadata.dest == dest);
             let count = |stage| entries().filter(|entry| entry.stage == stage).count();
-            share.quota.check(
-                entries().filter(|entry| entry.is_counted).count(),
-                entries().filter_map(|entry| entry.record.as_deref()).map(Record::size).sum(),
-            );
+            let rows = entries().filter(|entry| entry.is_counted).count();
+            let bytes = entries().filter_map(|entry| entry.record.as_deref()).map(Record::size).sum();
+            share.quota.check(rows, bytes);
+
             let held = share.held.values().map(|held| held.ids.len()).sum();
             let lengths = [share.ready.len(), held, share.in_flight, share.batched];
             ensure(
@@ -757,6 +805,7 @@ impl Buffer {
                 "the queues match the stages",
             );
         }
+
         for queue in self.keys.values() {
             let is_sorted = queue.waiting.iter().is_sorted_by_key(|(position, _)| position);
             ensure(queue.len() > 0 && is_sorted, "a key's queue is sorted and not empty");

@@ -16,7 +16,7 @@ const SIZE_MEMORY: Duration = Duration::from_millis(500);
 /// A record counts against its own destination: its row until it is settled, its bytes until it is published.
 #[derive(Debug)]
 pub(crate) struct Quota {
-    /// What it is entitled to, or what it holds if that is more.
+    /// The larger of `entitled` and what the destination has buffered.
     share: Capacity,
     entitled: Capacity,
     claim: Claim,
@@ -61,12 +61,16 @@ impl Quota {
 
     /// Reports its use to the group. A paused destination needs no buffer.
     pub(super) fn renew(&mut self, in_flight: usize, is_paused: bool, now: Instant) {
-        let buffered = if is_paused { (0, 0) } else { (self.rows, self.bytes) };
+        let buffered = if is_paused {
+            Capacity { rows: 0, bytes: 0 }
+        } else {
+            Capacity { rows: self.rows, bytes: self.bytes }
+        };
         let in_progress = Capacity {
             rows: in_flight + self.rows - self.loaded,
             bytes: self.bytes / self.loaded.max(1) * in_flight,
         };
-        self.entitled = self.claim.renew(Capacity { rows: buffered.0, bytes: buffered.1 }, in_progress, now);
+        self.entitled = self.claim.renew(buffered, in_progress, now);
     }
 
     /// Adapts the share to the last renewal.
@@ -82,14 +86,20 @@ impl Quota {
         let held = Capacity { rows: self.loaded, bytes: self.bytes.saturating_sub(self.largest) };
         let factor = if self.is_congested() { 1 } else { 2 };
         let is_due = held.rows > rows.saturating_mul(factor) || held.bytes > bytes.saturating_mul(factor);
+
         let surplus =
             Capacity { rows: held.rows.saturating_sub(rows), bytes: held.bytes.saturating_sub(bytes) };
         (is_due && self.claim.is_shared()).then_some(surplus)
     }
 
-    /// Whether outcomes occupy much of a share that its group keeps small.
+    /// Whether unsettled outcomes occupy more than a quarter of a share that competes with others in the group.
     pub(crate) fn awaits_settle(&self) -> bool {
-        self.claim.is_shared() && (self.rows - self.loaded) * 4 > self.share.rows
+        self.claim.is_shared() && self.unsettled() * 4 > self.share.rows
+    }
+
+    /// The rows whose payload was dropped, and that only wait for their outcome to be persisted.
+    fn unsettled(&self) -> usize {
+        self.rows - self.loaded
     }
 
     /// Fewer free rows than this are not worth a fetch.
@@ -134,10 +144,10 @@ impl Quota {
         self.rows < self.share.rows && self.bytes < self.share.bytes
     }
 
-    /// The free space, if it is worth a fetch. It is not while pending settles are about to free more than that.
+    /// The free space, if it is worth a fetch. A fetch waits if pending settles are about to free even more rows.
     pub(crate) fn capacity(&self) -> Option<Capacity> {
         let rows = self.share.rows - self.rows;
-        let is_worthwhile = !self.is_full() && rows >= self.min_fetch().max(self.rows - self.loaded);
+        let is_worthwhile = !self.is_full() && rows >= self.min_fetch().max(self.unsettled());
         is_worthwhile.then(|| Capacity { rows, bytes: self.share.bytes - self.bytes })
     }
 
@@ -163,13 +173,18 @@ impl Quota {
         if !self.is_congested() {
             return (self.share.rows.saturating_mul(16) / keys).min(self.share.rows / 2).max(1);
         }
-        let average = (self.bytes / self.loaded.max(1)).max(1);
-        (self.share.rows.min(self.share.bytes / average) / (2 * keys.min(self.max_in_flight))).max(1)
+
+        let average_bytes = (self.bytes / self.loaded.max(1)).max(1);
+        let rows_that_fit = self.share.rows.min(self.share.bytes / average_bytes);
+        let active_keys = keys.min(self.max_in_flight);
+        (rows_that_fit / (2 * active_keys)).max(1)
     }
 
     /// When the share counts as congested if it stays full.
     pub(super) fn timeout(&self) -> Option<Instant> {
-        Some(self.full_since? + SLOW_RECORD * u32::try_from(self.min_fetch()).ok()?)
+        let full_since = self.full_since?;
+        let rows = u32::try_from(self.min_fetch()).ok()?;
+        Some(full_since + SLOW_RECORD * rows)
     }
 
     /// Updates the congestion state. Returns whether long queues should be trimmed now.
@@ -178,11 +193,13 @@ impl Quota {
             self.largest = self.largest.min(self.bytes);
             self.forgets_at = Some(now + SIZE_MEMORY);
         }
+
         self.full_since = self.is_full().then(|| self.full_since.unwrap_or(now));
         if self.timeout().is_some_and(|at| now >= at) {
             self.congested_until = Some(now + CONGESTION_PERIOD);
             return std::mem::take(&mut self.has_grown);
         }
+
         self.congested_until.take_if(|until| now >= *until);
         false
     }

@@ -22,11 +22,12 @@ pub(super) fn allowance(
     group: Group,
     now: Instant,
 ) -> Option<Allowance> {
-    // The oldest records say nothing about the rest, so they must not keep the newest from being read.
+    // If only the newest records may succeed, the oldest must not keep them from being read.
     let keeps_newest = health.needs_newest(group);
     if group == Group::default() && !keeps_newest {
         return None;
     }
+
     let groups = buffer.held(dest).len().max(health.failing_targets()).max(2);
     let may_delay_others = || buffer.quota(dest).is_congested() || health.is_failing(group.target);
     let takes_one = match health.probe_at(group) {
@@ -34,8 +35,10 @@ pub(super) fn allowance(
         None if keeps_newest || may_delay_others() && buffer.held_size(dest, group).rows > 0 => true,
         None => return None,
     };
+
     let share = buffer.quota(dest).share();
-    let rows = (share.rows / (4 * groups)).max(usize::from(keeps_newest && groups == 2));
+    let min_rows = usize::from(keeps_newest && groups == 2);
+    let rows = (share.rows / (4 * groups)).max(min_rows);
     let size = Capacity { rows, bytes: share.bytes / (4 * groups) };
     Some(Allowance { size, takes_one, keeps_newest })
 }
@@ -46,7 +49,7 @@ pub(super) struct TargetCursors([Option<(TargetId, Instant)>; TARGET_CURSORS]);
 
 impl TargetCursors {
     pub(super) fn owner(&self, index: usize) -> Option<TargetId> {
-        Some(self.0[index]?.0)
+        self.0[index].map(|(target, _)| target)
     }
 
     pub(super) fn of(&self, target: TargetId) -> Option<usize> {
@@ -56,8 +59,13 @@ impl TargetCursors {
     /// Renews the cursor of a target that accepted a record, or gives it one if it `has_backlog`.
     pub(super) fn accepted(&mut self, target: TargetId, has_backlog: bool, now: Instant) {
         let is_free = |cursor: &Option<(_, Instant)>| cursor.is_none_or(|(_, at)| now >= at + CURSOR_IDLE);
-        let free = || self.0.iter().position(is_free).filter(|_| has_backlog && target != TargetId::NONE);
-        if let Some(index) = self.of(target).or_else(free) {
+        let needs_cursor = has_backlog && target != TargetId::NONE;
+
+        let mut index = self.of(target);
+        if index.is_none() && needs_cursor {
+            index = self.0.iter().position(is_free);
+        }
+        if let Some(index) = index {
             self.0[index] = Some((target, now));
         }
     }

@@ -42,8 +42,9 @@ impl Batch {
         now: Instant,
     ) -> Self {
         let Batching { max_records, keys, max_bytes, linger } = *batching;
-        // A record takes the first turn of the rate limit since it was read, which may have passed while its key was in
-        // flight. Otherwise a key would get the limiter's slack per round trip, whatever the limit.
+
+        // A record takes the rate limit's first free slot since it was read, which may have passed while its key was in
+        // flight. Otherwise a key could send only the limiter's slack in each round trip, however high the limit.
         let credit = limiter.duration_of(max_records - 1).min(MAX_CREDIT.max(linger));
         let turn = |record: Waiting<'_>| now.checked_sub(credit).unwrap_or(now).max(record.since);
         let first_turn = limiter.started(turn(first));
@@ -63,7 +64,8 @@ impl Batch {
         let mut fills_until = (!buffer.quota(dest).is_crowded()).then(|| first.since + linger);
         let mut is_rate_limited = false;
         'runs: for (index, head) in std::iter::once(first).chain(others).enumerate() {
-            for next in buffer.run(head.record.id).take(run_length).skip(usize::from(index == 0)) {
+            let already_added = usize::from(index == 0);
+            for next in buffer.run(head.record.id).take(run_length).skip(already_added) {
                 let size = followers.len() + 2;
                 let own_limit = limit_of(next);
                 if size > limit {
@@ -72,21 +74,25 @@ impl Batch {
                 if size > own_limit {
                     break;
                 }
+
                 bytes += next.record.size();
                 if bytes > max_bytes {
                     fills_until = None;
                     break 'runs;
                 }
+
                 if limiter.not_before(now).is_some() {
                     fills_until = Some(first_turn + credit.min(linger));
                     is_rate_limited = true;
                     break 'runs;
                 }
+
                 limiter.started(turn(next));
                 limit = limit.min(own_limit);
                 followers.push(next.record.id);
             }
         }
+
         let may_grow = !linger.is_zero() && limit == max_records && followers.len() + 1 < limit;
         let fills_until = fills_until.filter(|_| may_grow);
         Self { first: first.record.id, followers, limiter, fills_until, is_rate_limited }

@@ -15,7 +15,6 @@ use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
 use super::health::DestinationHealth;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
 use crate::id::MessageId;
-use crate::publisher::Batching;
 use crate::record::Record;
 use crate::relay::config::Config;
 use crate::relay::group::Place;
@@ -33,6 +32,14 @@ struct Gate {
     lingers_until: Option<Instant>,
     /// Whether a record is waiting for this relay's turn.
     awaits_turn: bool,
+}
+
+/// The destinations that a search for the next batch considers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Candidates {
+    /// Those whose next record is suspected of having crashed a relay.
+    Suspects,
+    All,
 }
 
 #[derive(Debug)]
@@ -56,9 +63,12 @@ impl Dispatcher {
             lingers_until: None,
             awaits_turn: false,
         });
-        let places = destinations.map(|it| {
-            Place::new(member.turns(&it.name), member.wake.clone(), it.max_in_flight, it.rate_limit.is_some())
+        let places = destinations.map(|destination| {
+            let turns = member.turns(&destination.name);
+            let has_rate_limit = destination.rate_limit.is_some();
+            Place::new(turns, member.wake.clone(), destination.max_in_flight, has_rate_limit)
         });
+
         Self { gates: gates.collect(), places: places.collect(), recovery: Recovery::new(member), config }
     }
 
@@ -82,17 +92,15 @@ impl Dispatcher {
     pub(super) fn start(&mut self, buffer: &mut Buffer, may_linger: bool, now: Instant) -> Option<Attempt> {
         self.gates.iter_mut().for_each(|gate| gate.awaits_turn = false);
         self.recovery.reset();
+
+        // Suspects go first. Nothing else starts while more of them are being collected.
         let is_collecting = self.recovery.wanted().is_some();
-        let mut choose = |suspects_only: bool| {
-            (0..self.gates.len()).find_map(|dest| {
-                let is_eligible =
-                    self.is_open(dest, buffer, now) && (!suspects_only || buffer.has_suspect(dest));
-                let first = is_eligible.then(|| self.choose_unpaused(dest, buffer, now))??;
-                let is_admitted = self.recovery.admits(buffer.waiting(first)?, buffer, now);
-                Some((dest, is_admitted.then(|| self.due_batch(dest, first, buffer, may_linger, now))??))
-            })
-        };
-        let (dest, batch) = choose(true).or_else(|| (!is_collecting).then(|| choose(false))?)?;
+        let mut next = self.next_batch(buffer, Candidates::Suspects, may_linger, now);
+        if next.is_none() && !is_collecting {
+            next = self.next_batch(buffer, Candidates::All, may_linger, now);
+        }
+        let (dest, batch) = next?;
+
         let gate = &mut self.gates[dest];
         let attempt = buffer.start(batch.first, &batch.followers, gate.health.next_start(now))?;
         gate.health.started(&attempt, buffer);
@@ -101,7 +109,33 @@ impl Dispatcher {
         Some(attempt)
     }
 
-    /// As [`choose`](Self::choose), with what the targets have told the other relays of the group.
+    /// The first destination that can start a batch now, and that batch.
+    fn next_batch(
+        &mut self,
+        buffer: &mut Buffer,
+        candidates: Candidates,
+        may_linger: bool,
+        now: Instant,
+    ) -> Option<(usize, Batch)> {
+        for dest in 0..self.gates.len() {
+            let is_eligible = self.is_open(dest, buffer, now)
+                && (candidates == Candidates::All || buffer.has_suspect(dest));
+            if !is_eligible {
+                continue;
+            }
+
+            let Some(first) = self.choose_unpaused(dest, buffer, now) else { continue };
+            let Some(record) = buffer.waiting(first) else { continue };
+            if self.recovery.admits(record, buffer, now)
+                && let Some(batch) = self.due_batch(dest, first, buffer, may_linger, now)
+            {
+                return Some((dest, batch));
+            }
+        }
+        None
+    }
+
+    /// Like [`choose`](Self::choose), but also applies the pauses and recoveries that other relays of the group have seen.
     fn choose_unpaused(&mut self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         loop {
             let id = self.choose(dest, buffer, now)?;
@@ -127,16 +161,18 @@ impl Dispatcher {
         let mut due = None;
         let mut lingers_until = None;
         let mut awaits_turn = true;
+
         places[dest].take_turn(buffer.in_flight_to(dest), self.gates[dest].limiter, now, |limiter| {
             let batch = self.batch(dest, first, limiter, buffer, now);
             lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
-            // Without its place, other relays would use up the rate that the batch is waiting for.
+            // The relay keeps its place in the queue, or others would use up the rate that the batch is waiting for.
             awaits_turn = lingers_until.is_some() && batch.is_rate_limited;
             due = lingers_until.is_none().then_some(batch);
             due.as_ref().map(|batch| batch.limiter)
         });
-        let gate = &mut self.gates[dest];
         self.places = places;
+
+        let gate = &mut self.gates[dest];
         gate.lingers_until = lingers_until;
         gate.awaits_turn = awaits_turn;
         due
@@ -160,26 +196,22 @@ impl Dispatcher {
         now: Instant,
     ) -> Batch {
         let health = &self.gates[dest].health;
-        let limit_of = |it: Waiting<'_>| {
-            let is_alone = it.record.attempts > 0 || it.group.is_repeat || it.is_suspect;
-            if is_alone { 1 } else { health.message_limit(it.record.id) }
+        let limit_of = |waiting: Waiting<'_>| {
+            let is_alone = waiting.record.attempts > 0 || waiting.group.is_repeat || waiting.is_suspect;
+            if is_alone { 1 } else { health.message_limit(waiting.record.id) }
         };
-        let batching = self.config.destinations[dest].batching.as_ref();
-        let fill = |batching: &Batching| {
-            let first = buffer.waiting(first).filter(|it| !health.is_blocked(it.group))?;
+
+        if let Some(batching) = &self.config.destinations[dest].batching
+            && self.recovery.allows_batches()
+            && let Some(first) = buffer.waiting(first)
+            && !health.is_blocked(first.group)
+        {
             let limit = health.batch_limit(first.group.target);
             let batching = batching.max_bytes(batching.max_bytes.min(limit.bytes));
-            Some(Batch::fill(
-                first,
-                &batching,
-                (buffer, dest),
-                |it| limit_of(it).min(limit.rows),
-                limiter,
-                now,
-            ))
-        };
-        let batch = batching.filter(|_| self.recovery.allows_batches()).and_then(fill);
-        batch.unwrap_or_else(|| Batch::single(first, limiter, now))
+            let max_rows = |waiting: Waiting<'_>| limit_of(waiting).min(limit.rows);
+            return Batch::fill(first, &batching, (buffer, dest), max_rows, limiter, now);
+        }
+        Batch::single(first, limiter, now)
     }
 
     fn is_open(&self, dest: usize, buffer: &Buffer, now: Instant) -> bool {
@@ -193,19 +225,21 @@ impl Dispatcher {
     fn choose(&self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         let health = &self.gates[dest].health;
         let mut ready = None;
-        if let Some(pick) =
-            buffer.has_ready(dest).then(|| health.permit(Group::default(), buffer, now)).flatten()
+        if buffer.has_ready(dest)
+            && let Some(pick) = health.permit(Group::default(), buffer, now)
         {
-            while let Some((id, group)) = buffer.next_ready(dest, pick).filter(|_| ready.is_none()) {
-                match health.permit(group, buffer, now) {
-                    Some(own) if own == pick => ready = Some(id),
-                    _ => buffer.hold(id),
+            while let Some((id, group)) = buffer.next_ready(dest, pick) {
+                if health.permit(group, buffer, now) == Some(pick) {
+                    ready = Some(id);
+                    break;
                 }
+                buffer.hold(id);
             }
             if pick == Pick::Newest && ready.is_some() {
                 return ready;
             }
         }
+
         let held =
             buffer.held(dest).filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
                 Pick::Oldest => queue.front().copied(),
@@ -223,10 +257,8 @@ impl Dispatcher {
     }
 
     pub(super) fn group(&self, dest: usize, record: &Record) -> Group {
-        let target = self.config.destinations[dest]
-            .targets
-            .of(record)
-            .map_or(TargetId::NONE, |name| TargetId::of(&name));
+        let name = self.config.destinations[dest].targets.of(record);
+        let target = name.as_deref().map_or(TargetId::NONE, TargetId::of);
         self.gates[dest].health.group(target, record)
     }
 
@@ -260,11 +292,15 @@ impl Dispatcher {
         now: Instant,
     ) -> Option<usize> {
         let gate = &mut self.gates[dest];
-        let cursor = gate.cursors.of(group.target).filter(|_| !group.is_repeat && !is_scheduled);
-        if cursor.is_none() {
-            gate.health.swept(group.target, now);
+        if !group.is_repeat
+            && !is_scheduled
+            && let Some(cursor) = gate.cursors.of(group.target)
+        {
+            return Some(dest * TARGET_CURSORS + cursor);
         }
-        Some(dest * TARGET_CURSORS + cursor?)
+
+        gate.health.swept(group.target, now);
+        None
     }
 
     /// How many rows a target cursor should read now.
@@ -272,13 +308,16 @@ impl Dispatcher {
         let dest = cursor / TARGET_CURSORS;
         let Some(target) = self.gates[dest].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
         let group = Group { target, is_repeat: false };
-        self.allowance(dest, group, buffer, now)
-            .map_or(usize::MAX, |it| it.demand(buffer.held_size(dest, group)))
+        match self.allowance(dest, group, buffer, now) {
+            Some(allowance) => allowance.demand(buffer.held_size(dest, group)),
+            None => usize::MAX,
+        }
     }
 
     /// Returns whether the destination was paused or resumed by this call.
     pub(super) fn set_paused(&mut self, dest: usize, paused: bool) -> bool {
-        self.gates[dest].paused.replace(paused).unwrap_or(false) != paused
+        let was_paused = self.gates[dest].paused.replace(paused).unwrap_or(false);
+        was_paused != paused
     }
 
     pub(super) fn is_paused(&self, dest: usize) -> bool {
@@ -292,9 +331,9 @@ impl Dispatcher {
 
     pub(super) fn timeouts(&self, buffer: &Buffer, now: Instant) -> impl Iterator<Item = Instant> {
         let own = move |gate: &Gate| [gate.limiter.not_before(now), gate.lingers_until].into_iter().flatten();
-        (self.gates.iter().flat_map(move |gate| gate.health.timeouts(buffer).chain(own(gate))))
-            .chain(self.places.iter().filter_map(|place| place.starts_at))
-            .chain(self.recovery.timeouts())
+        let gates = self.gates.iter().flat_map(move |gate| gate.health.timeouts(buffer).chain(own(gate)));
+        let turns = self.places.iter().filter_map(|place| place.starts_at);
+        gates.chain(turns).chain(self.recovery.timeouts())
     }
 
     pub(super) fn status(&self, dest: usize, buffer: &Buffer) -> DestinationStatus {

@@ -24,7 +24,7 @@ pub(crate) struct Recovery {
     wanted: usize,
     /// How many more records to publish without batches.
     unbatched: usize,
-    /// The suspect that runs alone. Once it has ended, also until when its outcome may take to be persisted.
+    /// The suspect that runs alone and, once its attempt has ended, the deadline for persisting its outcome.
     isolated: Option<(Ticket, Option<Instant>)>,
 }
 
@@ -90,7 +90,9 @@ impl Recovery {
 
     /// Tells the group what this relay has in flight and waits for, once nothing more can start.
     pub(super) fn report(&mut self, buffer: &Buffer, now: Instant) {
-        if let Some((_, until)) = self.isolated.as_mut().filter(|(ticket, _)| !buffer.is_in_flight(*ticket)) {
+        if let Some((ticket, until)) = &mut self.isolated
+            && !buffer.is_in_flight(*ticket)
+        {
             until.get_or_insert(now + PATIENCE);
         }
         self.participant.update(buffer.in_flight(), self.is_isolating(), now);
@@ -105,12 +107,16 @@ impl Recovery {
 
     /// Ends an isolation and the recovery at their deadlines.
     pub(super) fn expire(&mut self, buffer: &mut Buffer, now: Instant) {
-        if let Some((ticket, _)) = self.isolated.filter(|(_, until)| until.is_some_and(|until| now >= until))
+        if let Some((ticket, Some(until))) = self.isolated
+            && now >= until
         {
             self.resolved(ticket, now);
         }
+
         if self.deadline.take_if(|deadline| now >= *deadline).is_some() {
-            (self.lanes, self.wanted, self.unbatched) = Default::default();
+            self.lanes.clear();
+            self.wanted = 0;
+            self.unbatched = 0;
             buffer.clear_suspects();
         }
     }

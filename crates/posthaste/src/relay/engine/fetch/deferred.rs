@@ -80,10 +80,15 @@ impl Deferred {
         if let Some(own) = self.keys.get(key) {
             return Some((Cursor::Key(own.destination), own.span));
         }
+
         let mut populated = self.shared.iter().filter(|(_, shared)| shared.members.len() > 0).peekable();
-        let member = populated.peek().map(|_| fingerprint(key))?;
+        // The key is hashed only if some cursor has members.
+        populated.peek()?;
+        let member = fingerprint(key);
         populated.find_map(|(cursor, shared)| {
-            Some((*cursor, shared.members.get(member)?.beyond(shared.span.after)?))
+            let span = shared.members.get(member)?;
+            let unread = span.beyond(shared.span.after)?;
+            Some((*cursor, unread))
         })
     }
 
@@ -104,6 +109,7 @@ impl Deferred {
         for shared in self.shared.values_mut() {
             shared.members.remove(member);
         }
+
         if let Cursor::Key(destination) = cursor {
             let (batch, served) = own.map_or((usize::MAX, self.round), |own| (own.batch, own.served));
             self.keys.insert(key.clone(), KeyCursor { span, destination, batch, served });
@@ -150,9 +156,11 @@ impl Deferred {
             self.shared.remove(&cursor);
             return;
         };
+
         shared.span = rest;
         shared.is_moving = true;
         shared.advances += 1;
+
         // Amortized, so that an advance costs the same however many members there are.
         if shared.advances > shared.members.len() / 4_096 {
             shared.members.retain_after(reached);
@@ -165,12 +173,16 @@ impl Deferred {
     pub(super) fn begin_sweep(&mut self, last: Position, is_stuck: impl Fn(Cursor) -> bool) {
         let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
         for (cursor, shared) in &mut self.shared {
-            if !std::mem::take(&mut shared.is_moving) && is_stuck(*cursor) {
+            let has_moved = std::mem::take(&mut shared.is_moving);
+            if !has_moved && is_stuck(*cursor) {
                 for (member, span) in std::mem::take(&mut shared.members).iter() {
-                    span.beyond(shared.span.after).into_iter().for_each(|span| members.insert(member, span));
+                    if let Some(unread) = span.beyond(shared.span.after) {
+                        members.insert(member, unread);
+                    }
                 }
             }
         }
+
         debug_assert!(!self.shared.contains_key(&Cursor::Sweep), "one sweep at a time");
         self.extend(Cursor::Sweep, Span { after: Position::START, last }).members = members;
     }
@@ -194,8 +206,9 @@ impl Deferred {
             .map(|(key, own)| (key, own, demand(key, own.destination).min(own.batch)))
             .filter(|(.., rows)| *rows > 0)
             .collect();
-        let start =
-            runnable.iter().map(|(_, own, _)| (own.served, own.span.after)).min().map(|(_, after)| after);
+
+        let longest_waiting = runnable.iter().map(|(_, own, _)| (own.served, own.span.after)).min();
+        let start = longest_waiting.map(|(_, after)| after);
         runnable.retain(|(_, own, _)| Some(own.span.after) >= start || own.span.is_empty());
         runnable.sort_by_key(|(_, own, _)| (own.span.after, own.served));
         runnable.into_iter().map(|(key, own, rows)| (key, own.span, rows)).collect()

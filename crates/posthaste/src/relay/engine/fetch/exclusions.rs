@@ -16,9 +16,18 @@ pub(super) struct Exclusions {
 }
 
 impl Exclusions {
-    /// The number of unscheduled rows and of due rows.
-    pub(super) fn len(&self) -> (usize, usize) {
-        (self.ready.len(), self.due.values().map(BTreeSet::len).sum())
+    /// The number of unscheduled rows.
+    pub(super) fn ready_len(&self) -> usize {
+        self.ready.len()
+    }
+
+    /// The number of due rows.
+    pub(super) fn due_len(&self) -> usize {
+        self.due.values().map(BTreeSet::len).sum()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ready.is_empty() && self.due_len() == 0
     }
 
     pub(super) fn insert(&mut self, record: &Record, waits_for: Cursor) {
@@ -33,7 +42,8 @@ impl Exclusions {
     }
 
     pub(super) fn ready_after(&self, after: Option<Position>) -> impl Iterator<Item = Position> {
-        self.ready.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)).copied()
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.ready.range((start, Bound::Unbounded)).copied()
     }
 
     pub(super) fn due(&self) -> impl Iterator<Item = Position> {
@@ -42,9 +52,8 @@ impl Exclusions {
 
     pub(super) fn forget_ready(&mut self, span: Span) {
         if !span.is_empty() {
-            self.ready
-                .extract_if((Bound::Excluded(span.after), Bound::Included(span.last)), |_| true)
-                .for_each(drop);
+            let range = (Bound::Excluded(span.after), Bound::Included(span.last));
+            self.ready.extract_if(range, |_| true).for_each(drop);
         }
     }
 
@@ -54,8 +63,11 @@ impl Exclusions {
 
     /// Lets the search find up to `limit` due rows again. Returns how many.
     pub(super) fn release_due(&mut self, waits_for: Cursor, limit: usize) -> usize {
-        self.due
-            .get_mut(&waits_for)
-            .map_or(0, |set| std::iter::from_fn(|| set.pop_first()).take(limit).count())
+        let Some(positions) = self.due.get_mut(&waits_for) else { return 0 };
+        let released = limit.min(positions.len());
+        for _ in 0..released {
+            positions.pop_first();
+        }
+        released
     }
 }

@@ -135,6 +135,7 @@ impl Schedule {
         self.not_before = Some(not_before);
         self.skips_due = page.is_crowded;
         self.first_lane = page.unscanned.unwrap_or(self.first_lane);
+
         if page.rows * 2 >= max_rows || is_slow {
             self.scan_factor = self.scan_factor.div_ceil(2);
         } else if !page.is_complete {
@@ -176,9 +177,9 @@ impl LanePage {
             blocked: Vec::new(),
             gone: Vec::new(),
         };
-        let mut pages: BTreeMap<_, _> = lanes
-            .zip(page.reached.into_iter().zip(fetched.due).zip(fetched.uncommitted).map(empty))
-            .collect();
+        let progress = page.reached.into_iter().zip(fetched.due).zip(fetched.uncommitted);
+        let mut pages: BTreeMap<_, _> = lanes.zip(progress.map(empty)).collect();
+
         for record in page.records {
             pages.entry(record.lane).and_modify(|page| page.records.push(record));
         }
@@ -193,16 +194,18 @@ impl LanePage {
 
     /// The keys that reached the per-key limit, each with its last position: the store may have skipped later rows.
     pub(super) fn truncated_keys(&self, max_per_key: usize) -> Vec<(Key, Position)> {
-        let (mut counts, mut truncated) = (HashMap::<_, usize>::new(), Vec::new());
-        if self.records.len() >= max_per_key {
-            for (key, position) in
-                self.records.iter().filter_map(|record| Some((record.key()?, record.position)))
-            {
-                let count = counts.entry(key).or_default();
-                *count += 1;
-                if *count == max_per_key {
-                    truncated.push((key.clone(), position));
-                }
+        if self.records.len() < max_per_key {
+            return Vec::new();
+        }
+
+        let mut counts = HashMap::<_, usize>::new();
+        let mut truncated = Vec::new();
+        for record in &self.records {
+            let Some(key) = record.key() else { continue };
+            let count = counts.entry(key).or_default();
+            *count += 1;
+            if *count == max_per_key {
+                truncated.push((key.clone(), record.position));
             }
         }
         truncated

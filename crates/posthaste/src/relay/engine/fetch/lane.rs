@@ -19,8 +19,8 @@ use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::Group;
 use crate::relay::routing::{Routed, Routing};
 
-/// With a smaller buffer, the tail sees too few keys at a time to get past a backlog of them. Up to this many keys then keep
-/// their own cursors, and stay skipped, until the tail is at its end.
+/// With a buffer of fewer rows than this, the tail sees too few keys at a time to get past their backlogs. Up to this many
+/// keys then keep their own cursors, so that the tail skips them until it is at its end.
 const TINY_WINDOW: usize = 16;
 
 /// How much further the exclusion cache grows for rows that a scan could not otherwise get past.
@@ -43,8 +43,10 @@ pub(super) struct PageContext<'a> {
     pub(super) horizon: Option<Position>,
     /// A lane with this weight of deferred keys is saturated.
     pub(super) max_deferred: usize,
-    /// The unscheduled rows and the due rows in all exclusion caches.
-    pub(super) excluded: (usize, usize),
+    /// The unscheduled rows in the exclusion caches of all lanes.
+    pub(super) excluded_ready: usize,
+    /// The due rows in the exclusion caches of all lanes.
+    pub(super) excluded_due: usize,
     pub(super) max_excluded: usize,
     pub(super) max_scanned: usize,
     /// Whether to assert that no buffered record follows a deferred row of its key.
@@ -119,17 +121,16 @@ pub(super) struct LaneReader {
 
 impl LaneReader {
     pub(super) fn new(lane: Lane, tokens: Vec<Option<i64>>) -> Self {
-        let (tail, due, unscanned_due, deferred, exclusions) = Default::default();
         Self {
             lane,
             tokens,
             is_shared: false,
             revision: None,
-            tail,
-            due,
-            unscanned_due,
-            deferred,
-            exclusions,
+            tail: Tail::default(),
+            due: DueSearch::default(),
+            unscanned_due: UnscannedDue::default(),
+            deferred: Deferred::default(),
+            exclusions: Exclusions::default(),
             min_scan: 0,
             unrouted: [0; 2],
         }
@@ -168,7 +169,7 @@ impl LaneReader {
 
     /// The position up to which nothing is left to read, and the revision for which that holds.
     pub(super) fn completed(&self) -> Option<(Position, i64)> {
-        self.tail.finalized().zip(self.revision).filter(|_| self.deferred.is_empty())
+        if self.deferred.is_empty() { self.tail.finalized().zip(self.revision) } else { None }
     }
 
     pub(super) fn has_unread_rows(&self) -> bool {
@@ -184,10 +185,8 @@ impl LaneReader {
     pub(super) fn has_tail_work(&self, capacities: &[Option<Capacity>], exhaustive: bool) -> bool {
         let can_release =
             |dest: usize| capacities[dest].is_some() && self.exclusions.has_due(Cursor::Destination(dest));
-        self.has_unread_rows()
-            || self.due.is_scanning()
-            || exhaustive && self.due.is_woken()
-            || (0..capacities.len()).any(can_release)
+        let has_due_work = self.due.is_scanning() || (exhaustive && self.due.is_woken());
+        self.has_unread_rows() || has_due_work || (0..capacities.len()).any(can_release)
     }
 
     /// Plans a scan of the tail. `free` is how many excluded due rows each destination can still take.
@@ -203,6 +202,7 @@ impl LaneReader {
                 *free -= self.release_due(Cursor::Destination(dest), *free);
             }
         }
+
         // Due rows beyond the tail would be loaded only to be refused, unless this scan reaches the end.
         let may_end = exhaustive || self.tail.is_at_end() || self.tail.covered().is_none();
         let due = if may_end { DueRecords::All } else { self.covered_due() };
@@ -211,7 +211,9 @@ impl LaneReader {
     }
 
     pub(super) fn plan_rescan(&self, cursor: Cursor, max_keys: usize) -> Option<LanePlan> {
-        Some(self.skipping_keys(self.scan(self.deferred.remaining(cursor)?, DueRecords::Skip), max_keys))
+        let remaining = self.deferred.remaining(cursor)?;
+        let scan = self.scan(remaining, DueRecords::Skip);
+        Some(self.skipping_keys(scan, max_keys))
     }
 
     pub(super) fn plan_keys(
@@ -221,19 +223,24 @@ impl LaneReader {
     ) -> Option<LanePlan> {
         let mut chosen = self.deferred.keys_to_read(demand);
         chosen.truncate(max_keys);
+        let &(_, first_span, _) = chosen.first()?;
+
         // A key with an empty span wants only its due rows.
         let spans = chosen.iter().map(|(_, span, _)| *span).filter(|span| !span.is_empty());
-        let mut scan = self.scan(spans.reduce(Span::union).unwrap_or(chosen.first()?.1), self.covered_due());
+        let combined = spans.reduce(Span::union).unwrap_or(first_span);
+        let mut scan = self.scan(combined, self.covered_due());
         if self.tail.stable() < self.tail.covered() {
             // Due rows beyond the stable position are admitted only if the scan reaches them.
             scan.until = self.tail.covered();
         }
+
         let (keys, demand) = chosen.into_iter().map(|(key, _, rows)| (key.clone(), rows)).unzip();
         Some(LanePlan { scan, keys, demand, due_after: None })
     }
 
     fn scan(&self, span: Span, due: DueRecords) -> Scan {
-        let after = Some(span.after).filter(|after| *after != Position::START).min(self.tail.stable());
+        let start = (span.after != Position::START).then_some(span.after);
+        let after = start.min(self.tail.stable());
         Scan { lane: self.lane, after, until: Some(span.last), due }
     }
 
@@ -248,7 +255,7 @@ impl LaneReader {
     }
 
     pub(super) fn wants_horizon(&self, scan: &Scan) -> bool {
-        scan.after > self.tail.finalized() || !self.deferred.is_empty() || self.exclusions.len().0 > 0
+        scan.after > self.tail.finalized() || !self.deferred.is_empty() || self.exclusions.ready_len() > 0
     }
 
     /// The refused rows that a job's scan of up to `limit` rows should not return again.
@@ -278,27 +285,34 @@ impl LaneReader {
         let known = self.tail.covered();
         let is_contiguous = after <= self.tail.stable();
         self.revision = Some(reached.revision);
+
         let start = after.unwrap_or(Position::START);
         let scanned = Span { after: start, last: reached.position.unwrap_or(start) };
-        let end = until.filter(|_| reached.end).unwrap_or(scanned.last);
+        let end = if reached.end { until.unwrap_or(scanned.last) } else { scanned.last };
         self.advance(plan, page, Span { after: start, last: end }, context);
 
         if context.job == Job::Tail && !scanned.is_empty() {
-            plan.keys.iter().for_each(|key| self.defer(key, Cursor::Key(None), scanned));
+            for key in &plan.keys {
+                self.defer(key, Cursor::Key(None), scanned);
+            }
         }
         for blocked in &page.blocked {
             self.defer(&blocked.key, Cursor::NextSweep, Span::inclusive(blocked.position, scanned.last));
         }
+
         // A row that is gone may have been rescheduled, so the rest of its key is read again.
         let positions = page.records.iter().chain(&page.gone).map(|record| record.position);
         let last_seen = positions.fold(scanned.last, Position::max);
-        for (key, position) in page.gone.iter().filter_map(|record| Some((record.key()?, record.position))) {
-            self.defer(key, Cursor::Key(None), Span { after: position, last: last_seen });
+        for record in &page.gone {
+            if let Some(key) = record.key() {
+                self.defer(key, Cursor::Key(None), Span { after: record.position, last: last_seen });
+            }
         }
 
         // Beyond the stable position, a row's predecessors are known only if this snapshot was scanned up to it.
         let seen = if reached.end && until.is_none() { self.tail.covered() } else { Some(end) };
-        let safe = self.tail.stable().max(seen.filter(|_| is_contiguous)).min(self.tail.covered());
+        let confirmed = if is_contiguous { seen } else { None };
+        let safe = self.tail.stable().max(confirmed).min(self.tail.covered());
         if context.job == Job::Tail {
             self.unscanned_due.confirm(safe);
         }
@@ -310,14 +324,17 @@ impl LaneReader {
         let scanned = coverage.scanned;
         let buffered = context.buffer.len();
         let truncated = page.truncated_keys(context.max_per_key);
+
         let mut records = std::mem::take(&mut page.records);
         let found_ready = records.iter().any(|record| !record.held_back);
         let dropped_due = self.drop_uncovered(&mut records, coverage.safe);
         let refused = self.admit_all(records, coverage.known, context);
+
         for (key, last) in truncated {
             let cursor = refused.get(&key).copied().unwrap_or(Cursor::Key(None));
             self.defer(&key, cursor, Span { after: last.max(scanned.after), last: last.max(scanned.last) });
         }
+
         Admitted { is_productive: context.buffer.len() > buffered, found_ready, dropped_due }
     }
 
@@ -337,19 +354,23 @@ impl LaneReader {
         if is_stuck && !admitted.found_ready {
             self.min_scan = (context.max_scanned * 2).min(MAX_SCAN_ROWS);
         }
+
         if context.job == Job::Tail {
-            if reached.position <= self.tail.stable() && (reached.end || reached.position.is_some()) {
+            let was_scanned = reached.end || reached.position.is_some();
+            if was_scanned && reached.position <= self.tail.stable() {
                 self.min_scan = 0;
             }
-            if is_stuck && context.excluded.0 >= context.max_excluded * PINNED_FACTOR {
+            if is_stuck && context.excluded_ready >= context.max_excluded * PINNED_FACTOR {
                 self.tail.suspend();
             }
+
             let wasted = if admitted.is_productive { Duration::ZERO } else { context.took };
             self.tail.pace(coverage.is_first, wasted, context.now);
             if plan.scan.due != DueRecords::Skip {
                 self.due.advance(plan.due_after.is_none(), page.due, wasted, context.now);
             }
-            let was_partial = admitted.dropped_due || reached.end && plan.scan.due != DueRecords::All;
+
+            let was_partial = admitted.dropped_due || (reached.end && plan.scan.due != DueRecords::All);
             if was_partial && self.deferred.weight() < context.max_deferred {
                 self.due.wake();
             }
@@ -391,10 +412,14 @@ impl LaneReader {
         let mut dropped = HashSet::new();
         let mut any_due = false;
         records.retain(|record| {
-            let Some(key) = record.key().filter(|_| Some(record.position) > safe) else { return true };
+            let Some(key) = record.key() else { return true };
+            if Some(record.position) <= safe {
+                return true;
+            }
             if self.unscanned_due.is_confirmed(record.position) {
                 return !dropped.contains(key);
             }
+
             if record.held_back {
                 self.unscanned_due.insert(record.position);
                 any_due = true;
@@ -405,27 +430,34 @@ impl LaneReader {
         any_due
     }
 
+    fn has_own_cursor(&self, key: &Key) -> bool {
+        matches!(self.deferred.find(key), Some((Cursor::Key(_), _)))
+    }
+
+    /// Resumes the search for the due rows of keys that no longer have their own cursor after a fetch by key.
     fn after_keys(&mut self, keys: &[Key], window_rows: usize) {
-        // Releasing them after every fetch would keep the search from getting past them.
-        if keys.iter().any(|key| !matches!(self.deferred.find(key), Some((Cursor::Key(_), _)))) {
+        // Releasing the excluded due rows after every fetch would keep the search from getting past them.
+        if keys.iter().any(|key| !self.has_own_cursor(key)) {
             self.exclusions.release_due(Cursor::Key(None), usize::MAX);
         }
+
         for key in keys {
             if self.deferred.find(key).is_some() {
                 continue;
             }
             // The search skipped this key while it had its own cursor.
             self.due.wake();
+
             let keeps_cursor =
                 window_rows < TINY_WINDOW && self.deferred.len() < TINY_WINDOW && self.has_unread_rows();
-            if let Some(last) = self.tail.covered().filter(|_| keeps_cursor) {
+            if keeps_cursor && let Some(last) = self.tail.covered() {
                 self.defer(key, Cursor::Key(None), Span { after: last, last });
             }
         }
     }
 
-    /// Returns the keys of which a due record was refused. Such a record needs no entry in `deferred`, because the table
-    /// blocks its successors in later fetches.
+    /// Admits or defers each record, and returns the keys of which a due record was refused. Such a record needs no entry in
+    /// `deferred`, because the table blocks its successors in later fetches.
     fn admit_all(
         &mut self,
         records: Vec<Record>,
@@ -438,24 +470,10 @@ impl LaneReader {
             if context.buffer.contains(record.id) && !context.buffer.suspend_key(record.id) {
                 continue;
             }
+
             let cursor = match self.admission(&record, &refused, context) {
-                Ok(Placement { dest, token, group, is_held }) => {
-                    if context.checks_order {
-                        ensure(!self.follows_deferred(&record), ORDER);
-                    }
-                    self.exclusions.remove(record.position);
-                    self.unscanned_due.remove(record.position);
-                    if let Some(key) = record.key().filter(|_| record.held_back) {
-                        self.deferred.unblock(key);
-                    }
-                    context.has_hopped |=
-                        context.job == Job::Sweep && record.key().is_some() && self.is_shared && !is_held;
-                    let id = record.id;
-                    context.buffer.insert(record, dest, group, token, context.now);
-                    if is_held {
-                        context.buffer.hold(id);
-                    }
-                    context.admitted[dest] += 1;
+                Ok(placement) => {
+                    self.insert(record, &placement, context);
                     continue;
                 }
                 Err(Refusal::Unrouted) => {
@@ -472,6 +490,7 @@ impl LaneReader {
                 }
                 Err(Refusal::Deferred(cursor) | Refusal::Target(cursor)) => cursor,
             };
+
             match (record.key(), cursor) {
                 (Some(key), _) => {
                     // After a late commit, later records of the key may be buffered already.
@@ -488,15 +507,45 @@ impl LaneReader {
                 }
                 (None, _) => {}
             }
+
             self.exclude(&record, cursor, context);
-            if context.checks_order {
-                to_check.extend(record.key().map(|key| (key.clone(), record.position)));
+            if context.checks_order
+                && let Some(key) = record.key()
+            {
+                to_check.push((key.clone(), record.position));
             }
         }
+
         for (key, position) in to_check {
             ensure(context.buffer.last_waiting(&key) < Some(position), ORDER);
         }
         refused
+    }
+
+    /// Puts a record that has passed admission into the buffer.
+    fn insert(&mut self, record: Record, placement: &Placement, context: &mut PageContext<'_>) {
+        let Placement { dest, token, group, is_held } = *placement;
+        if context.checks_order {
+            ensure(!self.follows_deferred(&record), ORDER);
+        }
+
+        self.exclusions.remove(record.position);
+        self.unscanned_due.remove(record.position);
+        if record.held_back
+            && let Some(key) = record.key()
+        {
+            self.deferred.unblock(key);
+        }
+
+        let is_swept_key = context.job == Job::Sweep && record.key().is_some();
+        context.has_hopped |= is_swept_key && self.is_shared && !is_held;
+
+        let id = record.id;
+        context.buffer.insert(record, dest, group, token, context.now);
+        if is_held {
+            context.buffer.hold(id);
+        }
+        context.admitted[dest] += 1;
     }
 
     /// Whether a position before a record is deferred for its key.
@@ -519,17 +568,23 @@ impl LaneReader {
             // A deferred unscheduled row is left to its cursor. Rescans skip due rows, so one may be taken from the
             // start of a span.
             let limit = if record.held_back { before(record.position) } else { record.position };
-            let earlier = self.deferred.find(key).filter(|(_, span)| span.after < limit);
-            if let Some(cursor) = earlier.map(|(cursor, _)| cursor).or_else(|| refused.get(key).copied()) {
+            if let Some((cursor, span)) = self.deferred.find(key)
+                && span.after < limit
+            {
                 return Err(Refusal::Deferred(cursor));
             }
+            if let Some(cursor) = refused.get(key) {
+                return Err(Refusal::Deferred(*cursor));
+            }
         }
+
         let dest = match context.routing.of(record) {
             Routed::To(dest) => dest,
             Routed::Elsewhere => return Err(Refusal::Elsewhere),
             Routed::Unrouted => return Err(Refusal::Unrouted),
         };
         let token = self.tokens[dest].ok_or(Refusal::Elsewhere)?;
+
         if record.key().is_some_and(|key| context.buffer.key_capacity(key, dest) == 0) {
             return Err(Refusal::Deferred(Cursor::Key(Some(dest))));
         }
@@ -537,12 +592,10 @@ impl LaneReader {
             // A long queue on the shared cursor would make the other keys wait while it is scanned.
             let has_queue =
                 record.key().is_some_and(|key| context.job == Job::Keys || context.buffer.has_queue(key));
-            return Err(Refusal::Deferred(if has_queue {
-                Cursor::Key(Some(dest))
-            } else {
-                Cursor::Destination(dest)
-            }));
+            let cursor = if has_queue { Cursor::Key(Some(dest)) } else { Cursor::Destination(dest) };
+            return Err(Refusal::Deferred(cursor));
         }
+
         let group = context.dispatcher.group(dest, record);
         let allowance = context.dispatcher.allowance(dest, group, context.buffer, context.now);
         if allowance.is_some_and(|allowance| !context.buffer.may_hold(dest, group, record, allowance)) {
@@ -554,21 +607,25 @@ impl LaneReader {
 
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.
     fn defer(&mut self, key: &Key, cursor: Cursor, span: Span) {
-        if let Some(covered) = self.tail.covered().filter(|covered| span.after <= *covered) {
+        if let Some(covered) = self.tail.covered()
+            && span.after <= covered
+        {
             self.deferred.defer(key, cursor, Span { last: span.last.min(covered), ..span });
         }
     }
 
+    /// Adds a refused record to the exclusion cache, if a scan would load it again and the cache has capacity.
     fn exclude(&mut self, record: &Record, cursor: Cursor, context: &PageContext<'_>) {
-        let (ready, due) = context.excluded;
         let position = Some(record.position);
-        let max_ready = context.max_excluded * if position > self.tail.stable() { PINNED_FACTOR } else { 1 };
-        let is_cached = if record.held_back {
-            due < context.max_excluded
+        let factor = if position > self.tail.stable() { PINNED_FACTOR } else { 1 };
+        let max_ready = context.max_excluded * factor;
+        let should_cache = if record.held_back {
+            context.excluded_due < context.max_excluded
         } else {
-            ready < max_ready && position > self.tail.finalized()
+            context.excluded_ready < max_ready && position > self.tail.finalized()
         };
-        if is_cached {
+
+        if should_cache {
             let waits_for = match cursor {
                 Cursor::Key(_) => Cursor::Key(None),
                 Cursor::Destination(dest) if context.routing.of(record) == Routed::To(dest) => cursor,
@@ -582,8 +639,9 @@ impl LaneReader {
     fn count_unrouted(&mut self, record: &Record, known: Option<Position>, context: &PageContext<'_>) {
         let position = Some(record.position);
         let is_new = !record.held_back && position > known && position <= self.tail.covered();
-        let is_recounted = context.job == Job::Sweep
-            || context.job == Job::Tail && record.held_back && context.excluded.1 < context.max_excluded;
+        let is_cached_due = record.held_back && context.excluded_due < context.max_excluded;
+        let is_recounted = context.job == Job::Sweep || (context.job == Job::Tail && is_cached_due);
+
         self.unrouted[0] += u64::from(is_new);
         self.unrouted[1] += u64::from(is_new || is_recounted);
     }
@@ -635,7 +693,7 @@ impl LaneReader {
     /// Resumes a key after a scheduled row was settled, which may make its later rows deliverable.
     pub(super) fn unblock(&mut self, key: &Key) {
         self.deferred.unblock(key);
-        if !matches!(self.deferred.find(key), Some((Cursor::Key(_), _))) {
+        if !self.has_own_cursor(key) {
             self.due.wake();
         }
     }
@@ -659,10 +717,11 @@ impl LaneReader {
     /// Starts a sweep, unless the tail reads the whole lane anyway and nothing waits. Returns the due rows to be read again.
     pub(super) fn begin_sweep(&mut self, is_stuck: impl Fn(Cursor) -> bool) -> usize {
         let is_needed =
-            self.tail.finalized().is_some() || !self.deferred.is_empty() || self.exclusions.len().0 > 0;
-        if let Some(last) = self.tail.covered().filter(|_| is_needed) {
+            self.tail.finalized().is_some() || !self.deferred.is_empty() || self.exclusions.ready_len() > 0;
+        if is_needed && let Some(last) = self.tail.covered() {
             self.deferred.begin_sweep(last, is_stuck);
         }
+
         self.unrouted = [self.unrouted[1], 0];
         self.release_due(Cursor::NextSweep, usize::MAX) + self.release_due(Cursor::Key(None), usize::MAX)
     }

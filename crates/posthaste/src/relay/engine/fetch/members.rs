@@ -28,8 +28,11 @@ pub(super) struct Members {
 
 fn pack(position: Position, base: i64) -> Option<u32> {
     let is_end = position.minor == u128::MAX;
-    let offset =
-        u32::try_from(position.major.checked_sub(base)?).ok().filter(|_| is_end || position.minor == 0)?;
+    if !is_end && position.minor != 0 {
+        return None;
+    }
+
+    let offset = u32::try_from(position.major.checked_sub(base)?).ok()?;
     Some(offset.checked_mul(2)? + u32::from(is_end))
 }
 
@@ -64,9 +67,12 @@ impl Members {
         if self.packed.is_empty() {
             self.base = span.last.major.saturating_sub(1 << 30);
         }
-        match pack(span.after, self.base).zip(pack(span.last, self.base)) {
-            Some(packed) => drop(self.packed.insert(member, packed.into())),
-            None => drop(self.wide.insert(member, span)),
+
+        let packed = pack(span.after, self.base).zip(pack(span.last, self.base));
+        if let Some(packed) = packed {
+            self.packed.insert(member, packed.into());
+        } else {
+            self.wide.insert(member, span);
         }
     }
 

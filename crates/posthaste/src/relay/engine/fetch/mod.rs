@@ -46,7 +46,7 @@ const MIN_FETCH_COST: Duration = Duration::from_millis(1);
 const MAX_FETCH_COST: Duration = Duration::from_millis(200);
 /// Pages shrink after a failure, down to this size, so that large records get through a slow network.
 const MIN_PAGE_BYTES: usize = 64 * 1024;
-/// They grow again while fetches take less than this.
+/// Pages grow again while fetches take less than this.
 const FAST_FETCH: Duration = Duration::from_millis(500);
 /// Scans shrink while fetches take longer than this and than four times the fastest one, which allows for a slow network.
 const SLOW_SCAN: Duration = Duration::from_millis(60);
@@ -123,14 +123,12 @@ pub(super) struct Fetcher {
 impl Fetcher {
     pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
         let destinations = (0..config.destinations.len()).map(Job::Destination);
+        let targets = (0..config.destinations.len() * TARGET_CURSORS).map(Job::Target);
+        let jobs = [Job::Tail, Job::Keys, Job::Sweep].into_iter().chain(destinations).chain(targets);
+
         Self {
             lanes: BTreeMap::new(),
-            schedules: [Job::Tail, Job::Keys, Job::Sweep]
-                .into_iter()
-                .chain(destinations)
-                .chain((0..config.destinations.len() * TARGET_CURSORS).map(Job::Target))
-                .map(Schedule::new)
-                .collect(),
+            schedules: jobs.map(Schedule::new).collect(),
             in_flight: None,
             revision_check: RevisionCheck::Unneeded,
             retired: Vec::new(),
@@ -202,6 +200,7 @@ impl Fetcher {
         if let Some(plan) = &mut self.in_flight {
             plan.reset.insert(lane);
         }
+
         self.lanes.remove(&lane);
         if tokens.iter().any(Option::is_some) {
             self.lanes.insert(lane, LaneReader::new(lane, tokens));
@@ -240,21 +239,30 @@ impl Fetcher {
         if self.is_fetching() {
             return;
         }
+
+        self.remove_retired(buffer, now);
+        self.trim_keys(buffer, now);
+        self.trim_shares(buffer);
+        self.trim_targets(buffer, dispatcher, now);
+    }
+
+    /// Removes the finished records from the buffer, and tells their lanes what became of the rows.
+    fn remove_retired(&mut self, buffer: &mut Buffer, now: Instant) {
         for (ticket, state) in self.retired.drain(..) {
             let Some(record) = buffer.get(ticket) else { continue };
-            if (record.scheduled || record.outdated || state != RowState::Processed)
-                && let Some(lane) = self.lanes.get_mut(&record.lane)
-            {
+            let affects_lane = record.scheduled || record.outdated || state != RowState::Processed;
+            if affects_lane && let Some(lane) = self.lanes.get_mut(&record.lane) {
                 let record = record.clone();
                 // After a reset, a fetch may have found the row redriven and skipped it as already buffered.
                 let is_unknown =
-                    state == RowState::Unknown || record.outdated && state != RowState::Processed;
+                    state == RowState::Unknown || (record.outdated && state != RowState::Processed);
                 match &record.key {
                     _ if is_unknown => lane.reread(buffer, &record),
                     Some(key) if state == RowState::Blocking => lane.block(buffer, key, record.position),
                     Some(key) if record.scheduled => lane.unblock(key),
                     _ => {}
                 }
+
                 if is_unknown || record.outdated || state == RowState::Blocking {
                     lane.wake_due();
                 }
@@ -262,17 +270,30 @@ impl Fetcher {
             }
             buffer.remove(ticket.id);
         }
+    }
+
+    /// Evicts the waiting records of keys that are stopped or take too much of a congested share.
+    fn trim_keys(&mut self, buffer: &mut Buffer, now: Instant) {
         let mut excess: Vec<_> =
             self.stopped.drain(..).filter_map(|ticket| buffer.get(ticket).cloned()).collect();
         excess.extend(buffer.excess(now));
+
         for record in excess {
-            if let Some((lane, key)) = self.lanes.get_mut(&record.lane).zip(record.key) {
+            if let Some(lane) = self.lanes.get_mut(&record.lane)
+                && let Some(key) = record.key
+            {
                 lane.evict(buffer, &key, record.position, Cursor::Key(Some(record.dest)));
             }
         }
+    }
+
+    /// Evicts the records beyond a share that the group has reduced.
+    fn trim_shares(&mut self, buffer: &mut Buffer) {
         for dest in 0..self.config.destinations.len() {
             for (id, record) in buffer.surplus(dest) {
-                if let Some(lane) = self.lanes.get_mut(&record.lane).filter(|_| buffer.contains(id)) {
+                if buffer.contains(id)
+                    && let Some(lane) = self.lanes.get_mut(&record.lane)
+                {
                     let has_own_cursor =
                         record.key.as_ref().is_some_and(|key| record.scheduled || buffer.has_queue(key));
                     let cursor =
@@ -281,6 +302,10 @@ impl Fetcher {
                 }
             }
         }
+    }
+
+    /// Evicts the held records beyond the allowance of their target.
+    fn trim_targets(&mut self, buffer: &mut Buffer, dispatcher: &mut Dispatcher, now: Instant) {
         for (id, record) in dispatcher.overflow(buffer, now) {
             let cursor = dispatcher.defer(record.dest, record.group, record.scheduled, now);
             if let Some(lane) = self.lanes.get_mut(&record.lane) {
@@ -303,28 +328,37 @@ impl Fetcher {
         let Some(key_limit) = open.map(Quota::key_limit).max() else {
             return self.revision_check.start(self.lanes.values().map(LaneReader::empty_scan), now);
         };
+
         let capacities: Vec<_> = destinations.map(|dest| buffer.quota(dest).capacity()).collect();
         let is_poll = scope.may_poll && self.poll.is_due(now);
+
+        // The rows that a key wants: none until its queue is half empty.
         let demand = |key: &Key, dest: Option<usize>| {
             let Some(dest) = dest.or_else(|| buffer.last_destination(key)) else { return key_limit };
-            let free = capacities[dest].map_or(0, |_| buffer.key_capacity(key, dest));
+            let free = if capacities[dest].is_some() { buffer.key_capacity(key, dest) } else { 0 };
             if free * 2 >= buffer.quota(dest).key_limit() { free } else { 0 }
         };
         // The destinations whose capacity a job needs, and how many rows it wants.
         let needs = |job| match job {
             Job::Destination(dest) => (dest..=dest, usize::MAX),
             Job::Target(cursor) => {
-                (cursor / TARGET_CURSORS..=cursor / TARGET_CURSORS, dispatcher.demand(cursor, buffer, now))
+                let dest = cursor / TARGET_CURSORS;
+                (dest..=dest, dispatcher.demand(cursor, buffer, now))
             }
             Job::Tail | Job::Keys | Job::Sweep => {
                 (0..=capacities.len() - 1, scope.round_rows.unwrap_or(usize::MAX))
             }
         };
+
+        // The first runnable job fetches, and moves to the end of the queue.
         let (index, lanes) = (0..self.schedules.len()).find_map(|index| {
             let (destinations, rows) = needs(self.schedules[index].job());
             let has_capacity = rows > 0 && capacities[destinations].iter().any(Option::is_some);
+            if !has_capacity {
+                return None;
+            }
             let scope = Scope { may_poll: is_poll, ..scope };
-            let lanes = has_capacity.then(|| self.plan_lanes(index, &capacities, scope, demand, now))?;
+            let lanes = self.plan_lanes(index, &capacities, scope, demand, now);
             (!lanes.is_empty()).then_some((index, lanes))
         })?;
         let job = self.schedules[index].job();
@@ -332,26 +366,22 @@ impl Fetcher {
 
         let (destinations, mut wanted) = needs(job);
         let free = &capacities[destinations];
+        let free_rows: usize = free.iter().flatten().map(|free| free.rows).sum();
+        let free_bytes: usize = free.iter().flatten().map(|free| free.bytes).sum();
         let is_catch_up = !self.schedules.last()?.lagging().is_empty();
         if is_catch_up {
-            let rows = free.iter().flatten().map(|free| free.rows).sum::<usize>();
-            wanted = wanted.min((rows * lanes.len()).div_ceil(self.lanes.len()));
+            wanted = wanted.min((free_rows * lanes.len()).div_ceil(self.lanes.len()));
         }
-        let demand = lanes.iter().flat_map(|lane| &lane.demand).copied();
-        let wanted = demand.clone().reduce(usize::saturating_add).unwrap_or(wanted);
+
+        let key_demands = lanes.iter().flat_map(|lane| &lane.demand).copied();
+        let wanted = key_demands.clone().reduce(usize::saturating_add).unwrap_or(wanted);
         let page = Capacity {
-            rows: free
-                .iter()
-                .flatten()
-                .map(|free| free.rows)
-                .sum::<usize>()
-                .min(wanted)
-                .min(self.config.settings.limits.page_rows),
-            bytes: free.iter().flatten().map(|free| free.bytes).sum::<usize>().min(self.page_bytes),
+            rows: free_rows.min(wanted).min(self.config.settings.limits.page_rows),
+            bytes: free_bytes.min(self.page_bytes),
         };
-        let max_per_key = demand.max().unwrap_or(key_limit);
+        let max_per_key = key_demands.max().unwrap_or(key_limit);
+
         let is_poll = is_poll && job == Job::Tail;
-        let (excluding, reset) = Default::default();
         let mut plan = Plan {
             job,
             is_poll,
@@ -361,11 +391,12 @@ impl Fetcher {
             page,
             max_per_key,
             max_scanned: 0,
-            excluding,
-            reset,
+            excluding: BTreeSet::new(),
+            reset: BTreeSet::new(),
             began: now,
         };
         let request = self.request(&mut plan, buffer, scope.sample_rows)?;
+
         if is_poll {
             self.revision_check = RevisionCheck::Unneeded;
         }
@@ -384,17 +415,20 @@ impl Fetcher {
     ) -> Vec<LanePlan> {
         if let Some(cursor) = self.schedules[index].job().cursor() {
             let has_rows = |lane: &Lane| {
-                self.lanes.get(lane).is_some_and(|it| it.deferred().remaining(cursor).is_some())
+                self.lanes.get(lane).is_some_and(|reader| reader.deferred().remaining(cursor).is_some())
             };
             let lagging = self.schedules[index].lagging().iter().copied().filter(has_rows).collect();
             self.schedules[index].set_lagging(lagging);
         }
+
         let schedule = &self.schedules[index];
         let is_round = scope.round_rows.is_some();
         let job = schedule.job();
-        if schedule.not_before() > Some(now) || is_round && job != Job::Tail {
+        let is_paused = schedule.not_before() > Some(now);
+        if is_paused || (is_round && job != Job::Tail) {
             return Vec::new();
         }
+
         let has_work = |lane: &LaneReader| match job {
             Job::Tail => scope.may_poll || lane.has_tail_work(capacities, is_round),
             _ => !lane.deferred().is_empty(),
@@ -407,6 +441,7 @@ impl Fetcher {
             // The oldest rows go first, so that a lagging lane catches up.
             lanes.sort_by_key(|(_, lane)| Some(lane.deferred().remaining(job.cursor()?)?.after));
         }
+
         let mut free: Vec<_> = capacities.iter().map(|free| free.map_or(0, |free| free.rows)).collect();
         let mut max_keys = self.config.settings.limits.request_keys;
         let plans = lanes.into_iter().filter_map(|(_, lane)| {
@@ -422,9 +457,11 @@ impl Fetcher {
             max_keys -= plan.keys.len();
             Some(plan)
         });
-        plans.take(if job == Job::Sweep { self.sweep.max_lanes() } else { usize::MAX }).collect()
+        let max_lanes = if job == Job::Sweep { self.sweep.max_lanes() } else { usize::MAX };
+        plans.take(max_lanes).collect()
     }
 
+    /// Builds the request for a plan, and completes the plan with its scan budget and exclusions.
     fn request(
         &mut self,
         plan: &mut Plan,
@@ -433,27 +470,29 @@ impl Fetcher {
     ) -> Option<FetchRequest> {
         let scans: Vec<_> = plan.lanes.iter().map(|lane| lane.scan).collect();
         let starts: HashMap<_, _> = scans.iter().map(|scan| (scan.lane, scan.after)).collect();
+
         let mut excluded = Vec::<Position>::new();
         let mut admitted = Vec::new();
         for record in buffer.iter().filter(|record| !record.outdated) {
-            if starts
-                .get(&record.lane)
-                .is_some_and(|after| record.scheduled || Some(record.position) > *after)
-            {
+            let Some(after) = starts.get(&record.lane) else { continue };
+            let would_be_read = record.scheduled || Some(record.position) > *after;
+            if would_be_read {
                 excluded.push(record.position);
-                admitted.extend(record.scheduled.then_some(record.position));
+                if record.scheduled {
+                    admitted.push(record.position);
+                }
                 plan.excluding.insert(record.lane);
             }
         }
 
-        // Each lane with a backlog gets an equal part of the budget: their rows are neighbours on disk.
         let tails =
             || scans.iter().filter(|_| plan.job == Job::Tail).map(|scan| (scan, &self.lanes[&scan.lane]));
-        let busy = Some(tails().filter(|(_, lane)| lane.has_unread_rows()).count()).filter(|busy| *busy > 0);
-        let cached: usize = tails().map(|(_, lane)| lane.exclusions().len().0).sum();
+        let busy_lanes = tails().filter(|(_, lane)| lane.has_unread_rows()).count();
+        let cached: usize = tails().map(|(_, lane)| lane.exclusions().ready_len()).sum();
+
         let max = self.config.settings.limits.scan_rows;
         let rows = sample_rows.map_or(plan.page.rows, |rows| rows.min(plan.page.rows));
-        // Half of the lanes can then fill the page, which leaves the choice to their order.
+        // With twice the budget, half of the lanes can fill the page, so the lanes with the oldest rows get more of it.
         let rows = if plan.job.waits_for_capacity() && scans.len() > 1 { rows * 2 } else { rows };
         let budget = if plan.is_catch_up {
             max / 2
@@ -461,18 +500,22 @@ impl Fetcher {
             self.schedules.last_mut()?.start(scans.first()?.lane, rows, max)
         };
         let budget = (budget + cached).min(max) + excluded.len() - admitted.len();
-        let min = if sample_rows.is_some() || busy.is_some() { 1 } else { MIN_SCAN_ROWS };
+
+        // Each lane with a backlog gets an equal part of the budget: their rows are neighbours on disk.
+        let parts = if busy_lanes > 0 { busy_lanes } else { scans.len() };
+        let min = if sample_rows.is_some() || busy_lanes > 0 { 1 } else { MIN_SCAN_ROWS };
         let lanes = || scans.iter().map(|scan| (scan, &self.lanes[&scan.lane]));
         let min = lanes().map(|(_, lane)| lane.min_scan()).fold(min, usize::max);
-        plan.max_scanned = (budget / busy.unwrap_or(scans.len())).max(min);
+        plan.max_scanned = (budget / parts).max(min);
         let wants_horizon = tails().any(|(scan, lane)| lane.wants_horizon(scan));
 
-        for (scan, lane) in lanes().filter(|(_, lane)| lane.exclusions().len() != (0, 0)) {
+        for (scan, lane) in lanes().filter(|(_, lane)| !lane.exclusions().is_empty()) {
             excluded.extend(lane.excluded(plan.job, scan, plan.max_scanned));
             plan.excluding.insert(scan.lane);
         }
         excluded.sort_unstable();
         admitted.sort_unstable();
+
         let keys = plan.lanes.iter().flat_map(|lane| &lane.keys).cloned().collect();
         let read = ReadRequest {
             scans,
@@ -516,23 +559,27 @@ impl Fetcher {
             self.revision_check = RevisionCheck::Unneeded;
             return None;
         }
+
         let horizon = fetched.horizon;
-        let shape = PageShape::of(&self.in_flight.as_ref()?.lanes, &fetched.page);
-        let mut pages =
-            LanePage::split(self.in_flight.as_ref()?.lanes.iter().map(|lane| lane.scan.lane), fetched);
+        let planned = &self.in_flight.as_ref()?.lanes;
+        let shape = PageShape::of(planned, &fetched.page);
+        let mut pages = LanePage::split(planned.iter().map(|lane| lane.scan.lane), fetched);
         for (id, page) in &pages {
             self.reset_if_revised(*id, &page.reached, buffer);
         }
+
         let plan = self.in_flight.take()?;
         // After a failover, a position that was excluded for one lane may belong to a new row of any other.
         if !plan.reset.is_disjoint(&plan.excluding) {
             return None;
         }
         pages.retain(|lane, _| !plan.reset.contains(lane));
+
         if plan.job.waits_for_capacity() {
             // A full page can end within a lane that is not sparse.
             let is_cut = plan.is_catch_up || shape.rows >= plan.page.rows;
-            let mut lagging = sparse_lanes(&pages, if is_cut { 1 } else { plan.max_scanned / 2 });
+            let min_rows = if is_cut { 1 } else { plan.max_scanned / 2 };
+            let mut lagging = sparse_lanes(&pages, min_rows);
             if !plan.is_catch_up && lagging.len() * 2 > pages.len() {
                 lagging.clear();
             }
@@ -557,7 +604,8 @@ impl Fetcher {
             } else {
                 usize::MAX
             },
-            excluded: (total(|lane| lane.exclusions().len().0), total(|lane| lane.exclusions().len().1)),
+            excluded_ready: total(|lane| lane.exclusions().ready_len()),
+            excluded_due: total(|lane| lane.exclusions().due_len()),
             max_excluded: limits.exclusions,
             checks_order: limits.checks_invariants(),
             max_scanned: plan.max_scanned,
@@ -567,16 +615,19 @@ impl Fetcher {
             has_hopped: false,
         };
         for part in &plan.lanes {
-            if let Some((lane, page)) = self.lanes.get_mut(&part.scan.lane).zip(pages.remove(&part.scan.lane))
+            if let Some(lane) = self.lanes.get_mut(&part.scan.lane)
+                && let Some(page) = pages.remove(&part.scan.lane)
             {
                 lane.receive(part, page, &mut context);
             }
         }
+
         let PageContext { admitted, has_hopped, .. } = context;
         if has_hopped {
             self.sweep.hopped(now);
         }
-        self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), total_lanes, now);
+        let is_productive = admitted.iter().any(|count| *count > 0);
+        self.pace(&plan, shape, is_productive, total_lanes, now);
         if plan.is_poll {
             self.begin_sweep(buffer, dispatcher, now);
         }
@@ -598,10 +649,12 @@ impl Fetcher {
         if took < FAST_FETCH {
             self.page_bytes = self.page_bytes.saturating_mul(2);
         }
+
         let took = took.min(MAX_FETCH_COST);
         self.min_duration = self.min_duration.min(took);
         if plan.is_poll {
-            let relays = u32::try_from(total_lanes.div_ceil(self.lanes.len().max(1))).unwrap_or(1).max(1);
+            let relays = total_lanes.div_ceil(self.lanes.len().max(1));
+            let relays = u32::try_from(relays).unwrap_or(1).max(1);
             self.poll.polled(Polled { began: plan.began, found_work: is_productive, relays }, now);
         } else if is_productive {
             self.poll.found_backlog(now);
@@ -609,35 +662,41 @@ impl Fetcher {
         if is_productive && self.lanes.values().any(LaneReader::may_have_due_rows) {
             self.poll.soon(now);
         }
+
         if plan.job == Job::Sweep {
             self.sweep.fetched(plan.lanes.len(), shape.rows, took, self.last_duration, now);
         } else {
             self.last_duration = took;
         }
+
         let pause = match plan.job {
             Job::Sweep if !is_productive => took * 4,
             Job::Keys | Job::Destination(_) | Job::Target(_) if !is_productive => MIN_FETCH_COST,
             _ => Duration::ZERO,
         };
-        if let Some(schedule) = self.schedules.last_mut().filter(|_| !plan.is_catch_up) {
+        if !plan.is_catch_up
+            && let Some(schedule) = self.schedules.last_mut()
+        {
             let is_slow = took > SLOW_SCAN.max(self.min_duration.saturating_mul(4));
             schedule.finish(shape, plan.page.rows, is_slow, now + pause);
         }
     }
 
     fn begin_sweep(&mut self, buffer: &Buffer, dispatcher: &Dispatcher, now: Instant) {
-        if now >= self.sweep.due_at(now)
-            && self.lanes.values().all(|lane| lane.deferred().remaining(Cursor::Sweep).is_none())
-        {
-            let is_stuck = |cursor| match cursor {
-                Cursor::Destination(dest) => {
-                    self.config.destinations.len() > 1 && buffer.quota(dest).is_congested()
-                }
-                Cursor::Target(cursor) => dispatcher.demand(cursor, buffer, now) == 0,
-                _ => false,
-            };
-            self.sweep.began(self.lanes.values_mut().map(|lane| lane.begin_sweep(is_stuck)).sum(), now);
+        let is_sweeping = |lane: &LaneReader| lane.deferred().remaining(Cursor::Sweep).is_some();
+        if now < self.sweep.due_at(now) || self.lanes.values().any(is_sweeping) {
+            return;
         }
+
+        let is_stuck = |cursor| match cursor {
+            Cursor::Destination(dest) => {
+                self.config.destinations.len() > 1 && buffer.quota(dest).is_congested()
+            }
+            Cursor::Target(cursor) => dispatcher.demand(cursor, buffer, now) == 0,
+            _ => false,
+        };
+        let due_rows = self.lanes.values_mut().map(|lane| lane.begin_sweep(is_stuck)).sum();
+        self.sweep.began(due_rows, now);
     }
 
     /// A probe of the whole table that skips what the cursors have completed.

@@ -7,15 +7,16 @@ use std::time::{Duration, Instant};
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// Not zero, because virtual time advances only while every task waits.
 const IMMEDIATE: Duration = Duration::from_micros(1);
-/// The pause grows by one interval in this much time without work, up to a number of intervals.
+/// Without work, the pause grows by one interval in this much time, up to `MAX_BACKOFF` intervals.
 const BACKOFF_STEP: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: f64 = 4.0;
 /// After this long without work, the idle interval applies. A job that enqueues every second stays below it.
 const IDLE_AFTER: Duration = Duration::from_millis(1_200);
-/// A poll that finds work or follows a notification keeps the relay busy for this many intervals, which add up to a limit.
+/// A poll that finds work or follows a notification keeps the relay busy for this many more intervals, up to
+/// `MAX_BUSY_INTERVALS`.
 const BUSY_INTERVALS: u32 = 2;
 const MAX_BUSY_INTERVALS: u32 = 10;
-/// Later retries are found by the idle poll.
+/// Only this many of the earliest retries have a timer. The idle poll finds the others.
 const MAX_RETRY_TIMERS: usize = 4_096;
 
 /// The result of a poll.
@@ -100,18 +101,24 @@ impl Poll {
         self.is_idle = began >= self.busy_until;
         if found_work || was_notified {
             let unit = self.interval * relays;
-            self.busy_until =
-                (self.busy_until.max(now) + unit * BUSY_INTERVALS).min(now + unit * MAX_BUSY_INTERVALS);
+            let extended = self.busy_until.max(now) + unit * BUSY_INTERVALS;
+            self.busy_until = extended.min(now + unit * MAX_BUSY_INTERVALS);
         }
-        // A notification without rows is for another relay, if there is one. Otherwise they are delayed or not yet visible.
+
+        // A notification without rows is for another relay, if there is one. Otherwise its rows are delayed or not yet visible.
         let expects_more = if was_notified { !found_work && relays == 1 } else { found_work };
         if expects_more {
             self.active_at = now;
         }
-        let pause = match now - self.active_at {
-            _ if !self.is_idle => self.interval,
-            quiet if quiet >= IDLE_AFTER => self.idle_interval,
-            quiet => self.interval.mul_f64(quiet.div_duration_f64(BACKOFF_STEP).clamp(1.0, MAX_BACKOFF)),
+
+        let quiet = now - self.active_at;
+        let pause = if !self.is_idle {
+            self.interval
+        } else if quiet >= IDLE_AFTER {
+            self.idle_interval
+        } else {
+            let intervals = quiet.div_duration_f64(BACKOFF_STEP).clamp(1.0, MAX_BACKOFF);
+            self.interval.mul_f64(intervals)
         };
         self.at = (began + pause.min(self.idle_interval)).max(now + MIN_INTERVAL);
     }

@@ -91,23 +91,22 @@ impl Probe {
         // A store without a cursor shows further due rows only when these are excluded.
         let may_hide_due = fetched.page.records.iter().any(|record| record.held_back)
             && self.undeliverable_due.len() < self.limits.exclusions;
+
         for (lane, page) in LanePage::split(self.lanes.keys().copied(), fetched) {
             let mut progress = self.lanes.remove(&lane)?;
             let reached = page.reached;
             progress.after = progress.after.max(reached.position);
+
+            let known_revision = *progress.revision.get_or_insert(reached.revision);
+            let has_changed = known_revision != reached.revision || !page.gone.is_empty();
             let is_covered = |record: &&Record| {
                 reached.end || record.key().is_none() || Some(record.position) <= progress.after
             };
-            if *progress.revision.get_or_insert(reached.revision) != reached.revision
-                || !page.gone.is_empty()
-                || page
-                    .records
-                    .iter()
-                    .filter(is_covered)
-                    .any(|record| self.is_deliverable(record, &is_served))
-            {
+            let mut covered = page.records.iter().filter(is_covered);
+            if has_changed || covered.any(|record| self.is_deliverable(record, &is_served)) {
                 return Some(Verdict::Deliverable(lane));
             }
+
             let has_searched = reached.end && progress.due == DueRecords::All;
             progress.due = if reached.end { DueRecords::All } else { DueRecords::Skip };
             if has_searched {
@@ -129,8 +128,11 @@ impl Probe {
         if !waits && is_served(record) {
             return true;
         }
+
         if !record.held_back {
-            self.waiting.extend(key.filter(|_| !waits).map(|key| (key, record.position)));
+            if !waits && let Some(key) = key {
+                self.waiting.insert(key, record.position);
+            }
         } else if self.undeliverable_due.len() < self.limits.exclusions {
             self.undeliverable_due.insert(record.position);
         }

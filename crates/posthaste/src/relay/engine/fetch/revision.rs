@@ -30,6 +30,7 @@ impl RevisionCheck {
             *self = Self::DueAt(at);
             return None;
         }
+
         let scans: Vec<_> = scans.collect();
         *self = Self::InFlight(scans.iter().map(|scan| scan.lane).collect());
         Some(FetchRequest::new(ReadRequest {

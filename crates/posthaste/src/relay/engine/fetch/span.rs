@@ -32,6 +32,7 @@ impl Span {
 
     /// The part after `position`, if there is one.
     pub(super) fn beyond(self, position: Position) -> Option<Self> {
-        Some(Self { after: self.after.max(position), ..self }).filter(|rest| !rest.is_empty())
+        let rest = Self { after: self.after.max(position), ..self };
+        if rest.is_empty() { None } else { Some(rest) }
     }
 }

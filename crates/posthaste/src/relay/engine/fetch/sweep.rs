@@ -6,7 +6,8 @@ const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between sweeps is at least this many times the cost of the last one.
 const COOLDOWN_FACTOR: u32 = 20;
 /// The same two limits for a sweep that a target is waiting for, and while keys pass between relays.
-const HURRIED: (Duration, u32) = (Duration::from_millis(50), 2);
+const HURRIED_INTERVAL: Duration = Duration::from_millis(50);
+const HURRIED_FACTOR: u32 = 2;
 /// After a key has come back from another relay, the interval is the time since then divided by this.
 const HOP_BACKOFF: u32 = 4;
 /// The minimum assumed cost of loading a row again.
@@ -38,10 +39,14 @@ impl SweepPacer {
     }
 
     pub(super) fn due_at(&self, now: Instant) -> Instant {
-        let (interval, factor) = match self.hopped_at.filter(|_| self.are_keys_hopping(now)) {
-            _ if self.is_hurried => HURRIED,
-            Some(at) => (HURRIED.0.max((now - at) / HOP_BACKOFF), HURRIED.1),
-            None => (MIN_INTERVAL, COOLDOWN_FACTOR),
+        let (interval, factor) = if self.is_hurried {
+            (HURRIED_INTERVAL, HURRIED_FACTOR)
+        } else if self.are_keys_hopping(now)
+            && let Some(at) = self.hopped_at
+        {
+            (HURRIED_INTERVAL.max((now - at) / HOP_BACKOFF), HURRIED_FACTOR)
+        } else {
+            (MIN_INTERVAL, COOLDOWN_FACTOR)
         };
         self.last_active.map_or(now, |at| at + interval.max(self.cost * factor))
     }
@@ -50,7 +55,7 @@ impl SweepPacer {
         self.hopped_at = Some(now);
     }
 
-    /// A key that has just come back from another relay is likely to do so again.
+    /// Whether a key has recently come back from another relay, and so is likely to do that again.
     pub(super) fn are_keys_hopping(&self, now: Instant) -> bool {
         self.hopped_at.is_some_and(|at| now < at + MIN_INTERVAL * HOP_BACKOFF)
     }
@@ -84,7 +89,8 @@ impl SweepPacer {
         usual: Duration,
         now: Instant,
     ) {
-        self.max_lanes = if took > TARGET_DURATION.max(usual * 4) { lanes.div_ceil(2) } else { lanes * 2 };
+        let is_slow = took > TARGET_DURATION.max(usual * 4);
+        self.max_lanes = if is_slow { lanes.div_ceil(2) } else { lanes * 2 };
         self.cost += took.max(cost_of(rows));
         self.last_active = Some(now);
     }

@@ -110,7 +110,11 @@ impl Tail {
 
     /// Where the next fetch starts. During the cooldown, it reads only the rows after the last pass.
     pub(super) fn start(&self, now: Instant) -> Option<Position> {
-        let restarts = self.pass.state == State::Restart || self.is_at_end() && self.cooldown.is_over(now);
+        let restarts = match self.pass.state {
+            State::Restart => true,
+            State::Scanning => false,
+            State::AtEnd => self.cooldown.is_over(now),
+        };
         if restarts { self.finalized } else { self.pass.cursor }
     }
 
@@ -126,26 +130,35 @@ impl Tail {
                 ..Pass::default()
             };
         }
+
         let pass = &mut self.pass;
         if saturated {
             pass.limit = self.covered;
         }
+
         let scanned = after.max(reached.position);
         let done = if reached.end { pass.limit } else { scanned.min(pass.limit) };
         if after <= self.stable {
             self.covered = self.covered.max(done);
             self.finalized = self.finalized.max(done.min(pass.watermark));
-            let stable = self.stable.max(done).min(pass.horizon).filter(|_| seen.horizon.is_some());
-            self.stable =
-                seen.before_uncommitted.map_or(stable, |open| stable.min(Some(open))).max(self.finalized);
+
+            let mut stable =
+                if seen.horizon.is_some() { self.stable.max(done).min(pass.horizon) } else { None };
+            if let Some(limit) = seen.before_uncommitted {
+                stable = stable.min(Some(limit));
+            }
+            self.stable = stable.max(self.finalized);
         }
+
         // A saturated lane continues, to read its unkeyed rows.
         pass.cursor = if saturated { scanned } else { done.min(self.stable) };
-        let needs_pass = last_record > pass.limit || !reached.end && scanned > pass.limit;
-        pass.state = match (needs_pass && !saturated, reached.end) {
-            (true, _) => State::Restart,
-            (false, true) => State::AtEnd,
-            (false, false) => State::Scanning,
+        let needs_pass = last_record > pass.limit || (!reached.end && scanned > pass.limit);
+        pass.state = if needs_pass && !saturated {
+            State::Restart
+        } else if reached.end {
+            State::AtEnd
+        } else {
+            State::Scanning
         };
     }
 
@@ -188,11 +201,14 @@ impl DueSearch {
     }
 
     pub(super) fn start(&self, now: Instant) -> Option<DueCursor> {
-        self.cursor.clone().filter(|_| self.is_scanning || !(self.is_woken || self.cooldown.is_over(now)))
+        let restarts = !self.is_scanning && (self.is_woken || self.cooldown.is_over(now));
+        if restarts { None } else { self.cursor.clone() }
     }
 
     pub(super) fn advance(&mut self, is_first: bool, progress: DueProgress, wasted: Duration, now: Instant) {
-        self.is_woken &= !is_first;
+        if is_first {
+            self.is_woken = false;
+        }
         self.cooldown.record(is_first, progress.end, wasted, now);
         self.cursor = progress.cursor;
         self.is_scanning = !progress.end;
@@ -213,7 +229,10 @@ impl UnscannedDue {
     }
 
     pub(super) fn confirm(&mut self, scanned: Option<Position>) {
-        self.0.range_mut(..=scanned.unwrap_or(Position::START)).for_each(|(_, confirmed)| *confirmed = true);
+        let last = scanned.unwrap_or(Position::START);
+        for (_, confirmed) in self.0.range_mut(..=last) {
+            *confirmed = true;
+        }
     }
 
     pub(super) fn is_confirmed(&self, position: Position) -> bool {

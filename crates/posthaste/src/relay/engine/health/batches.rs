@@ -1,7 +1,7 @@
 //! The size of batches. A batch that fails is halved.
 //!
-//! The half applies to its own messages, which finds a bad one. It also applies to its target until a single message explains
-//! the failure, or a target that cannot handle full batches would receive every message twice.
+//! The halved limit applies to the batch's messages, which isolates a bad one. It also applies to the target until a single
+//! message explains the failure. Otherwise a target that cannot handle full batches would receive every message twice.
 
 use hashbrown::HashMap;
 
@@ -20,7 +20,7 @@ pub(super) struct Batches {
     messages: HashMap<MessageId, Split>,
     /// Bounds what remains of messages that were cancelled, or delivered by another relay.
     capacity: usize,
-    /// In rows and in bytes.
+    /// The limits of each target, in rows and in bytes.
     targets: HashMap<TargetId, [Ceiling; 2]>,
 }
 
@@ -33,7 +33,9 @@ struct Split {
 }
 
 fn size(request: &Attempt) -> [usize; 2] {
-    [request.members().count(), request.members().map(|member| member.record.size()).sum()]
+    let rows = request.members().count();
+    let bytes = request.members().map(|member| member.record.size()).sum();
+    [rows, bytes]
 }
 
 impl Batches {
@@ -48,8 +50,10 @@ impl Batches {
     }
 
     pub(super) fn target_limit(&self, target: TargetId) -> Capacity {
-        let limit = |index: usize| self.targets.get(&target).map_or(usize::MAX, |it| it[index].limit);
-        Capacity { rows: limit(0), bytes: limit(1) }
+        match self.targets.get(&target) {
+            Some([rows, bytes]) => Capacity { rows: rows.limit, bytes: bytes.limit },
+            None => Capacity { rows: usize::MAX, bytes: usize::MAX },
+        }
     }
 
     fn ceilings(&mut self, target: TargetId) -> &mut [Ceiling; 2] {
@@ -60,26 +64,32 @@ impl Batches {
     }
 
     pub(super) fn accepted(&mut self, target: TargetId, request: &Attempt) {
-        if !request.followers.is_empty() || !self.targets.is_empty() && self.targets.contains_key(&target) {
-            self.ceilings(target).iter_mut().zip(size(request)).for_each(|(it, size)| it.accepted(size));
+        let is_batch = !request.followers.is_empty();
+        if is_batch || (!self.targets.is_empty() && self.targets.contains_key(&target)) {
+            let [request_rows, request_bytes] = size(request);
+            let [rows, bytes] = self.ceilings(target);
+            rows.accepted(request_rows);
+            bytes.accepted(request_bytes);
         }
     }
 
-    /// After a slow failure the messages go alone, because each halving would cost them another timeout.
+    /// Lowers the limits after a batch has failed. After a slow failure its messages go alone, because each halving would
+    /// cost them another timeout.
     pub(super) fn split(&mut self, target: TargetId, batch: &Attempt, error: &PublishError, is_slow: bool) {
-        let size = size(batch);
+        let [batch_rows, batch_bytes] = size(batch);
         let [rows, bytes] = self.ceilings(target);
         if error.class() == FailureClass::Rejected {
             // A request is rejected for its bytes, as with HTTP 413. Such a limit rarely changes.
             bytes.needed = MAX_ACCEPTS_TO_GROW;
-            bytes.failed(size[1]);
+            bytes.failed(batch_bytes);
         } else {
-            rows.failed(size[0]);
+            rows.failed(batch_rows);
         }
+
         if self.messages.len() >= self.capacity {
             self.messages.clear();
         }
-        let limit = if is_slow { 1 } else { size[0].div_ceil(2) };
+        let limit = if is_slow { 1 } else { batch_rows.div_ceil(2) };
         let began = error.scope().map(|_| batch.start.number);
         for record in batch.members().map(|member| &member.record) {
             let unexplained = self.messages.get(&record.id).and_then(|split| split.unexplained).or(began);
@@ -93,6 +103,7 @@ impl Batches {
     pub(super) fn explain(&mut self, target: TargetId, record: &Record) -> Option<u64> {
         self.targets.remove(&target);
         let began = self.messages.get_mut(&record.id)?.unexplained.take()?;
+
         let of_key = |split: &&mut Split| split.key.is_some() && split.key.as_ref() == record.key();
         self.messages.values_mut().filter(of_key).for_each(|split| split.unexplained = None);
         Some(began)
@@ -136,10 +147,12 @@ impl Ceiling {
         }
     }
 
-    /// The size is not the cause if as much was just accepted.
+    /// Lowers the limit to half of a failed request, unless a request of that size was accepted since the last failure.
     fn failed(&mut self, size: usize) {
-        if std::mem::take(&mut self.largest) < size && size.div_ceil(2) < self.limit {
-            self.limit = size.div_ceil(2);
+        let largest_accepted = std::mem::take(&mut self.largest);
+        let half = size.div_ceil(2);
+        if largest_accepted < size && half < self.limit {
+            self.limit = half;
             self.refused = size;
             self.accepts = 0;
             self.needed = (self.needed * 2).min(MAX_ACCEPTS_TO_GROW);

@@ -13,8 +13,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// A record that has not failed yet may succeed where others fail, so it probes at least this often.
 const MAX_FIRST_TRY_PAUSE: Duration = Duration::from_secs(3);
-/// After this long, an outage that is only inferred tries the remaining keys with this pause, because any may succeed.
-const SEARCH: (Duration, Duration) = (Duration::from_mins(1), Duration::from_millis(50));
+/// After this long, an outage that is only inferred tries the remaining keys every `SEARCH_PAUSE`, because any may succeed.
+const SEARCH_AFTER: Duration = Duration::from_mins(1);
+const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 /// A shorter retry-after is ignored, and a longer one is capped.
 const MIN_RETRY_AFTER: Duration = Duration::from_millis(10);
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
@@ -159,7 +160,8 @@ impl Breaker {
     }
 
     pub(super) fn blocks(&self, is_repeat: bool) -> bool {
-        self.blocks >= if is_repeat { Blocks::Repeats } else { Blocks::All }
+        let needed = if is_repeat { Blocks::Repeats } else { Blocks::All };
+        self.blocks >= needed
     }
 
     pub(super) fn probe_at(&self, is_repeat: bool) -> Instant {
@@ -188,7 +190,24 @@ impl Breaker {
 
     /// Allows the next probe now.
     pub(super) fn end_pause(&mut self, now: Instant) {
-        self.probes.iter_mut().for_each(|(at, _)| *at = now.min(*at));
+        for (at, _) in &mut self.probes {
+            *at = now.min(*at);
+        }
+    }
+
+    fn schedule_probe(&mut self, is_repeat: bool, at: Instant) {
+        self.probes[usize::from(is_repeat)].0 = at;
+    }
+
+    /// Forgets a probe that has ended. Returns whether the attempt was one.
+    fn finish_probe(&mut self, ticket: Ticket) -> bool {
+        for (_, probe) in &mut self.probes {
+            if *probe == Some(ticket) {
+                *probe = None;
+                return true;
+            }
+        }
+        false
     }
 
     /// Records a failure. Returns the pause, if a new one begins.
@@ -200,50 +219,57 @@ impl Breaker {
     ) -> Option<Duration> {
         let attempt = trip.attempt;
         let requested = requested_delay(trip.error);
-        let was_probe = (self.probes.iter_mut())
-            .any(|(_, probe)| probe.take_if(|probe| *probe == attempt.ticket).is_some());
-        let is_running = self.is_requested && now < self.probe_at(true);
-        let is_new_evidence =
-            !is_running && (was_probe || attempt.start.number > self.paused_at && now >= self.probe_at(true));
+        let was_probe = self.finish_probe(attempt.ticket);
+        let is_paused = now < self.probe_at(true);
+        let is_paused_on_request = self.is_requested && is_paused;
+        let follows_pause = attempt.start.number > self.paused_at && !is_paused;
+        let is_new_evidence = !is_paused_on_request && (was_probe || follows_pause);
         let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
+
         // A late failure does not change why the destination asked for a pause.
         let is_outranked = self.is_requested
             && !is_longer
             && (trip.basis == self.basis || trip.class == FailureClass::Failed);
-        if is_new_evidence || trip.basis >= self.basis && !is_outranked {
+        if is_new_evidence || (trip.basis >= self.basis && !is_outranked) {
             trip.error.reason().clone_into(&mut self.reason);
             self.class = trip.class;
             self.basis = trip.basis;
         }
         self.blocks = if is_new_evidence { trip.blocks } else { self.blocks.max(trip.blocks) };
+
         // An attempt that was accepted just before the destination declared an outage does not end it.
-        let is_declared = trip.basis > Basis::Inferred || requested.is_some() && trip.blocks == Blocks::All;
-        self.closes_after =
-            self.closes_after.max(if is_declared { trip.number } else { attempt.start.number });
+        let is_declared = trip.basis > Basis::Inferred || (requested.is_some() && trip.blocks == Blocks::All);
+        let closes_after = if is_declared { trip.number } else { attempt.start.number };
+        self.closes_after = self.closes_after.max(closes_after);
+
         let is_searching =
-            trip.basis == Basis::Inferred && requested.is_none() && now >= self.since + SEARCH.0;
-        let first_try_pause = if is_searching { SEARCH.1 } else { MAX_FIRST_TRY_PAUSE };
-        if is_searching && is_new_evidence && !attempt.group.is_repeat && now < self.probe_at(true) {
-            self.probes[0].0 = now + first_try_pause.max(trip.min_pause);
+            trip.basis == Basis::Inferred && requested.is_none() && now >= self.since + SEARCH_AFTER;
+        let max_first_try_pause = if is_searching { SEARCH_PAUSE } else { MAX_FIRST_TRY_PAUSE };
+        if is_searching && is_new_evidence && !attempt.group.is_repeat && is_paused {
+            self.schedule_probe(false, now + max_first_try_pause.max(trip.min_pause));
             return None;
         }
         if !is_new_evidence && !is_longer {
             return None;
         }
+
         self.pauses = self.pauses.saturating_add(u32::from(is_new_evidence));
         let is_backpressure = trip.basis == Basis::Target && self.class == FailureClass::Failed;
-        let own = backoff(self.pauses, if is_backpressure { MAX_PAUSE / 2 } else { MAX_PAUSE }, random);
+        let max_pause = if is_backpressure { MAX_PAUSE / 2 } else { MAX_PAUSE };
+        let own = backoff(self.pauses, max_pause, random);
         let pause = requested.unwrap_or(own).max(trip.min_pause);
         let is_fixed = requested.is_some() || trip.basis == Basis::Destination;
-        self.probes[0].0 =
-            now + if is_fixed { pause } else { pause.min(first_try_pause).max(trip.min_pause) };
-        self.probes[1].0 = now + pause;
+        let first_try_pause =
+            if is_fixed { pause } else { pause.min(max_first_try_pause).max(trip.min_pause) };
+
+        self.schedule_probe(false, now + first_try_pause);
+        self.schedule_probe(true, now + pause);
         self.paused_at = trip.number;
         self.is_requested = requested.is_some();
         Some(pause)
     }
 
-    /// `since` is the start of the outage, if that may precede this breaker.
+    /// Describes the outage. `since` is its start, if that may precede this breaker.
     pub(super) fn report(&self, since: Option<Instant>, now: Instant) -> Outage {
         Outage {
             reason: self.reason.clone(),

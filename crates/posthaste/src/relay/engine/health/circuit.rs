@@ -36,7 +36,7 @@ impl Circuit {
         }
     }
 
-    /// The breaker, if it makes such records wait.
+    /// The breaker, if it blocks repeats or first tries, as `is_repeat` selects.
     pub(super) fn blocker(&self, is_repeat: bool) -> Option<&Breaker> {
         self.breaker.as_ref().filter(|breaker| breaker.blocks(is_repeat))
     }
@@ -54,6 +54,7 @@ impl Circuit {
         if !breaker.blocks(false) && in_flight >= self.concurrency.limit() {
             return None;
         }
+
         let pick = if !is_repeat && self.probes_newest() { Pick::Newest } else { Pick::Oldest };
         breaker.may_probe(is_repeat, is_in_flight, now).then_some(pick)
     }
@@ -85,8 +86,10 @@ impl Circuit {
 
     /// When `permit` may change without any input.
     pub(super) fn timeout(&self, is_repeat: bool, in_flight: usize) -> Option<Instant> {
-        let breaker = self.blocker(is_repeat).map(|breaker| breaker.probe_at(is_repeat));
-        breaker.or_else(|| self.concurrency.next_extra(in_flight))
+        match self.blocker(is_repeat) {
+            Some(breaker) => Some(breaker.probe_at(is_repeat)),
+            None => self.concurrency.next_extra(in_flight),
+        }
     }
 
     pub(super) fn started(&mut self, attempt: &Attempt, is_repeat: bool, in_flight: usize) {

@@ -68,18 +68,24 @@ impl Concurrency {
         self.limit
     }
 
-    /// Beyond the limit, the newest record tests whether only the records in flight are slow.
+    /// Which record may start now, if any. Beyond the limit, the newest tests whether only the records in flight are slow.
     pub(super) fn permit(&self, in_flight: usize, now: Instant) -> Option<Pick> {
         if in_flight < self.limit {
             return Some(Pick::Oldest);
         }
-        (self.may_start_extra || now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
+
+        let allows_extra = self.may_start_extra || self.next_extra(in_flight).is_some_and(|at| now >= at);
+        allows_extra.then_some(Pick::Newest)
     }
 
     /// When a publish beyond the limit may start, if no response arrives.
     pub(super) fn next_extra(&self, in_flight: usize) -> Option<Instant> {
-        let extras = Some(self.extras).filter(|extras| in_flight >= self.limit && *extras < MAX_EXTRAS)?;
-        self.silent_since.checked_add(exponential(self.silence(), extras, Duration::MAX))
+        if in_flight < self.limit || self.extras >= MAX_EXTRAS {
+            return None;
+        }
+
+        let silence = exponential(self.silence(), self.extras, Duration::MAX);
+        self.silent_since.checked_add(silence)
     }
 
     /// Whether this is the latest attempt beyond the limit.
@@ -99,7 +105,10 @@ impl Concurrency {
             self.may_start_extra = false;
         }
         if in_flight > self.limit {
-            self.extras += u32::from(!std::mem::take(&mut self.may_start_extra));
+            if !self.may_start_extra {
+                self.extras += 1;
+            }
+            self.may_start_extra = false;
             self.latest_extra = start.number;
         }
         if in_flight >= self.limit {
@@ -110,8 +119,11 @@ impl Concurrency {
     pub(super) fn accepted(&mut self, start: Start, bounds: Bounds, now: Instant) {
         let latency = now - start.at;
         let has_overtaken = start.at >= self.silent_since + self.silence();
-        let fastest = *self.fastest.insert(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
+        let fastest = self.fastest.map_or(latency, |fastest| fastest.min(latency));
+        self.fastest = Some(fastest);
         self.end_silence(now);
+
+        // Whether the response took at most this many quarters of the range from the fastest response to the timeout.
         let is_within = |quarters: u32| {
             bounds
                 .timeout
@@ -126,13 +138,15 @@ impl Concurrency {
             }
             return;
         }
+
         if !is_within(2) || self.exhausted_by < start.number {
             return;
         }
+
         self.accepts += 1;
         let accepts_per_slot = match self.slow_growth {
             Some((from, until)) if self.limit >= from && now < until => self.limit.max(MIN_ACCEPTS_PER_SLOT),
-            // A response shows the queue of one round trip ago, so only a prompt one leaves time for that to double.
+            // A response shows the receiver's queue one round trip ago. Only a prompt one shows that the load can double.
             _ if is_within(1) => 1,
             _ => MIN_ACCEPTS_PER_SLOT,
         };

@@ -33,8 +33,9 @@ pub(super) struct MessageFacts {
     pub(super) blame: Blame,
     /// Other targets accept records, and it is the only one of its target that fails.
     pub(super) is_lone: bool,
-    /// The number of its earlier failures, and of its counted attempts.
+    /// The number of its earlier failures.
     pub(super) failures: u32,
+    /// The number of its counted attempts.
     pub(super) attempts: u32,
     pub(super) previous: Charge,
 }
@@ -44,7 +45,7 @@ pub(super) struct MessageFacts {
 pub(super) enum Charge {
     #[default]
     Target,
-    /// It was the first, and counts if the next is the message's own.
+    /// The failure is not counted yet. It counts later if the next failure is the message's own.
     Deferred,
     Message,
 }
@@ -57,20 +58,21 @@ pub(super) struct TargetFacts {
     pub(super) unexplained: usize,
     /// How many recent failures have turned out to be the messages' own.
     pub(super) poison: usize,
-    /// How long it has accepted nothing, and how long it has failed with a grace period of the publisher.
+    /// How long it has accepted nothing.
     pub(super) outage: Duration,
+    /// How long it has failed with errors for which the publisher sets a grace period.
     pub(super) refused: Duration,
     /// A connection to the destination has failed, and it has not answered since.
     pub(super) is_unreachable: bool,
     /// Only the message's key uses it.
     pub(super) is_of_key: bool,
-    /// It can get fewer requests than when this one started.
+    /// Its concurrency limit can be lower than it was when this request started.
     pub(super) can_shed: bool,
     /// Another relay may succeed, and is about to get the lanes.
     pub(super) awaits_peer: bool,
 }
 
-/// What waits.
+/// What must wait after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     Key,
@@ -83,7 +85,7 @@ pub(super) enum Scope {
 pub(super) enum RetryDelay {
     /// It waits in memory, for a probe to succeed.
     Outage,
-    /// The others wait in the table.
+    /// The delay of the retry policy. With this and the following delays, the message waits in the table.
     Policy,
     Fixed(Duration),
     /// A delay that grows with its failures.
@@ -97,7 +99,7 @@ pub(super) struct Decision {
     pub(super) scope: Scope,
     /// The attempts to count.
     pub(super) cost: u32,
-    pub(super) pause: RetryDelay,
+    pub(super) delay: RetryDelay,
     pub(super) charge: Charge,
     /// The class that the error is treated as.
     pub(super) class: FailureClass,
@@ -125,8 +127,9 @@ impl Symptom {
         let class = error.class();
         let scope = error.scope().filter(|_| class != FailureClass::Rejected);
         let plain = Self { class, scope, is_denied: false, exempt: error.uncounted_retry(retry) };
-        let is_guilty = message.blame == Blame::Proven
-            || message.blame > Blame::None && message.previous == Charge::Message;
+
+        let is_blamed_again = message.blame > Blame::None && message.previous == Charge::Message;
+        let is_guilty = message.blame == Blame::Proven || is_blamed_again;
         match error.hint().filter(|_| scope.is_some()) {
             Some(FailureHint::Denied) => Self { is_denied: true, ..plain },
             Some(FailureHint::Rotating(period)) if is_guilty || target.outage >= period => Self {
@@ -167,7 +170,8 @@ impl Symptom {
                 is_throttled && message.failures > 0 && message.blame >= Blame::Overtaken
             }
             Some(FailureScope::Unknown) => {
-                message.blame > Blame::None || message.is_lone && !is_throttled && !self.is_denied
+                let fails_alone = message.is_lone && !is_throttled && !self.is_denied;
+                message.blame > Blame::None || fails_alone
             }
         }
     }
@@ -185,34 +189,39 @@ pub(super) fn decide(
     let is_outage = symptom.is_outage();
     let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
-    let pause = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
-    let free = Decision { scope: Scope::Key, cost: 0, pause, charge: Charge::Message, class, divisor: 1 };
+    let delay = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
+    let free = Decision { scope: Scope::Key, cost: 0, delay, charge: Charge::Message, class, divisor: 1 };
 
     if symptom.is_blamed(message, target) {
-        let is_awaited = message.failures + 1 < AWAITED_FAILURES;
+        let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
         let is_owed = message.previous == Charge::Deferred
             && symptom.scope.is_some()
             && !policy.retry.is_exhausted(message.attempts.saturating_add(1));
+
         // A restart of the server also loses requests that later ones overtake, so one such failure is not enough. Behind a
-        // proxy the next one is the same, and then the other messages fail too.
+        // proxy, the retry fails in the same way during the restart, but other messages then fail too.
         let others_fail =
-            target.is_unreachable || message.blame == Blame::Overtaken && target.unexplained > 0;
+            target.is_unreachable || (message.blame == Blame::Overtaken && target.unexplained > 0);
         let is_shared = others_fail && message.blame < Blame::Proven && !symptom.is_denied;
+
         // The last answers of a server that has stopped can also arrive after its first failure.
-        let is_new = is_first || message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
+        let may_be_shutdown = message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
+        let is_new = is_first || may_be_shutdown;
+
         return match (could_count, is_outage) {
             (true, true) if is_new || is_shared => {
-                Decision { pause: RetryDelay::Backoff { is_awaited }, charge: Charge::Deferred, ..free }
+                Decision { delay: backoff, charge: Charge::Deferred, ..free }
             }
             (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
-            (false, true) => Decision { pause: RetryDelay::Backoff { is_awaited }, ..free },
+            (false, true) => Decision { delay: backoff, ..free },
             (false, false) => free,
         };
     }
+
     let Some(scope) = symptom.scope else {
         return Decision {
             scope: Scope::Destination,
-            pause: RetryDelay::Outage,
+            delay: RetryDelay::Outage,
             charge: Charge::Target,
             ..free
         };
@@ -221,6 +230,7 @@ pub(super) fn decide(
     let is_overdue = policy.retry.has_explicit_limit() || target.outage >= policy.grace_period;
     let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
     let is_deferred = is_first && scope == FailureScope::Unknown && could_count && !counts;
+
     let is_cheap = class == FailureClass::Failed && error.retry_after().is_none();
     // Several failures were the messages' own, so further ones suggest neither an outage nor overload.
     let is_selective = target.poison >= FAILURES_FOR_OUTAGE;
@@ -234,11 +244,12 @@ pub(super) fn decide(
         _ if target.unexplained >= needed => (Basis::Inferred, Blocks::All),
         _ => (Basis::Inferred, Blocks::Repeats),
     };
+
     let is_overload = policy.is_adaptive && is_outage && !symptom.is_denied && !is_selective;
     Decision {
         scope: Scope::Target(basis, blocks),
         cost: counts.into(),
-        pause: if is_outage { RetryDelay::Outage } else { pause },
+        delay: if is_outage { RetryDelay::Outage } else { delay },
         charge: if is_deferred { Charge::Deferred } else { Charge::Target },
         class,
         divisor: match scope {

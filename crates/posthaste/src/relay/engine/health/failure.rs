@@ -17,7 +17,7 @@ use crate::retry::RetryPolicy;
 
 /// The longest backoff of a message whose failures cost no attempts.
 const MAX_MESSAGE_BACKOFF: Duration = Duration::from_mins(1);
-/// A relay that cannot deliver has left its lanes to another by then.
+/// The time within which a relay that cannot deliver leaves its lanes to another.
 const HANDOVER: Duration = Duration::from_secs(10);
 
 /// What to do with a record whose publish failed.
@@ -34,7 +34,7 @@ pub(crate) enum Verdict {
 /// A request that failed.
 #[derive(Clone, Copy)]
 struct Incident<'a> {
-    /// Its group has the part of the target that failed.
+    /// The target of its group is what failed: the whole target, or the part that only its key uses.
     attempt: &'a Attempt,
     /// The whole target, which has the evidence.
     target: TargetId,
@@ -62,10 +62,12 @@ impl DestinationHealth {
             attempt.group.target = target.of_key(&attempt.record);
             self.circuit_mut(attempt.group.target, now).parent = Some(target);
         }
+
         let incident = Incident { attempt, target, error, now };
         let is_batch = !attempt.followers.is_empty();
         let earlier_batch = if is_batch {
-            self.batches.split(target, attempt, error, now - attempt.start.at >= self.publish_timeout / 4);
+            let is_slow = now - attempt.start.at >= self.publish_timeout / 4;
+            self.batches.split(target, attempt, error, is_slow);
             None
         } else {
             self.batches.explain(target, &attempt.record)
@@ -77,28 +79,30 @@ impl DestinationHealth {
         let (message, facts, latest) =
             if is_scoped { self.gather(incident, earlier_batch) } else { Default::default() };
         let decision = decide(error, message, facts, policy);
+
         let failures = message.failures.saturating_add(1);
         if is_scoped {
             let charge = if is_batch { Charge::Target } else { decision.charge };
-            self.messages.insert(
-                attempt.record.id,
-                History { target: attempt.group.target, failures, latest, charge },
-            );
+            let history = History { target: attempt.group.target, failures, latest, charge };
+            self.messages.insert(attempt.record.id, history);
         }
+
         if may_be_busy(error, policy) {
             self.shed_load(attempt, now);
         }
         if is_scoped && decision.scope == Scope::Key {
             self.explain_outage(incident.attempt, usize::from(message.blame == Blame::None), now);
-            if failures == 2 || failures > 2 && message.previous != Charge::Message {
+            let is_new_poison = failures == 2 || (failures > 2 && message.previous != Charge::Message);
+            if is_new_poison {
                 self.add_poison(target, now);
             }
         }
+
         let name = error.key_target().map(str::to_owned).or(name).unwrap_or_default();
         self.apply(incident, decision, name, random);
 
         let requested = requested_delay(error);
-        let (after, is_awaited) = match decision.pause {
+        let (after, is_awaited) = match decision.delay {
             RetryDelay::Outage => return Verdict::Requeue,
             RetryDelay::Fixed(after) => (after, false),
             // Only a delay that the destination asked for is worth a write for each key of a batch.
@@ -121,7 +125,7 @@ impl DestinationHealth {
         in_batch: Option<u64>,
     ) -> (MessageFacts, TargetFacts, [Failure; 2]) {
         let Incident { attempt, target, error, now } = incident;
-        // A denial is also overtaken by the rest of its own request.
+        // For a denial, accepted records of the same request also count as having overtaken it.
         let began = attempt.start.number - u64::from(error.hint() == Some(FailureHint::Denied));
         let part = attempt.group.target;
         let earlier = self.messages.get(attempt.record.id);
@@ -133,6 +137,7 @@ impl DestinationHealth {
         let (blame, unexplained, since) = self.ledger.with_evidence(target.get(), now, |evidence| {
             (evidence.failed(began, previous(1)), evidence.unexplained(), evidence.failing_since(now))
         });
+
         let message = MessageFacts {
             blame,
             is_lone: target != TargetId::NONE && by_whole > Blame::None && unexplained == 1,
@@ -140,6 +145,7 @@ impl DestinationHealth {
             attempts: attempt.record.attempts,
             previous: earlier.map_or(Charge::Target, |history| history.charge),
         };
+
         let can_shed = self.blocker(attempt.group).is_none();
         let is_unreachable = self.is_unreachable();
         let circuit = self.circuit_mut(part, now);
@@ -156,12 +162,13 @@ impl DestinationHealth {
             can_shed,
             awaits_peer: self.has_able_peer && now < opened + HANDOVER,
         };
+
         let failure = |blame| Failure { began, ended: self.events, was_blamed: blame > Blame::None };
         (message, facts, [by_whole, blame].map(failure))
     }
 
     fn is_unreachable(&self) -> bool {
-        self.whole.breaker.as_ref().is_some_and(|it| it.basis() == Basis::Destination)
+        self.whole.breaker.as_ref().is_some_and(|breaker| breaker.basis() == Basis::Destination)
     }
 
     /// Applies a decision to the circuits.
@@ -179,8 +186,9 @@ impl DestinationHealth {
         self.whole.concurrency.end_silence(now);
         let circuit = self.circuit_mut(part, now);
         circuit.concurrency.end_silence(now);
-        circuit.timeouts +=
-            usize::from(class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown));
+        let is_timeout = class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
+        circuit.timeouts += usize::from(is_timeout);
+
         let trip =
             |basis, blocks| Trip { attempt, error, class, basis, blocks, min_pause: Duration::ZERO, number };
         if decision.scope == Scope::Destination {
@@ -190,11 +198,15 @@ impl DestinationHealth {
             let closed = self.whole.close(attempt.start.number, self.bounds);
             self.report_closed(TargetId::NONE, closed);
         }
+
         let Scope::Target(basis, blocks) = decision.scope else { return };
-        if part == target || self.ledger.with_evidence(target.get(), now, |it| it.unexplained() > 1) {
-            self.ledger.with_evidence(target.get(), now, |it| it.extend_outage(now));
+        let affects_target = part == target
+            || self.ledger.with_evidence(target.get(), now, |evidence| evidence.unexplained() > 1);
+        if affects_target {
+            self.ledger.with_evidence(target.get(), now, |evidence| evidence.extend_outage(now));
         }
-        // A probe tests an outage that is known already.
+
+        // A failed probe does not reduce the concurrency, because its outage is known already.
         if divisor > 1 && self.blocker(attempt.group).is_none() {
             self.circuit_mut(part, now).concurrency.reduce(attempt.start, divisor, number, now);
             // Targets usually share a server, whose queue delays them all.
@@ -202,16 +214,15 @@ impl DestinationHealth {
                 self.whole.concurrency.reduce(attempt.start, divisor, number, now);
             }
         }
-        self.newly_failing += usize::from(part != TargetId::NONE && !self.targets.is_failing(part));
+
+        if part != TargetId::NONE && !self.targets.is_failing(part) {
+            self.newly_failing += 1;
+        }
         if part == TargetId::NONE {
             self.trip(part, &trip(basis, blocks), now, random);
         } else if self.targets.open(part, || name) {
-            self.trip(
-                part,
-                &Trip { min_pause: self.targets.shared_pause(), ..trip(basis, blocks) },
-                now,
-                random,
-            );
+            let min_pause = self.targets.shared_pause();
+            self.trip(part, &Trip { min_pause, ..trip(basis, blocks) }, now, random);
         } else {
             self.trip(TargetId::NONE, &trip(basis, Blocks::All), now, random);
         }
@@ -242,17 +253,22 @@ impl DestinationHealth {
     }
 
     fn trip(&mut self, target: TargetId, trip: &Trip<'_>, now: Instant, random: &mut fastrand::Rng) {
-        self.is_asked_to_wait = trip.error.retry_after().is_some()
-            || trip.basis == Basis::Target && trip.class != FailureClass::Unavailable;
+        let is_refusal = trip.basis == Basis::Target && trip.class != FailureClass::Unavailable;
+        self.is_asked_to_wait = trip.error.retry_after().is_some() || is_refusal;
+
         let relay = self.relay;
         let ledger = self.ledger.clone();
         let breaker = self.circuit_mut(target, now).breaker.get_or_insert_with(|| Breaker::new(now));
         let was_confirmed = breaker.is_confirmed();
         let pause = breaker.trip(trip, now, random);
-        if let Some(requested) = pause.and_then(|_| breaker.requested_pause(relay)) {
+        if pause.is_some()
+            && let Some(requested) = breaker.requested_pause(relay)
+        {
             ledger.add_pause(target.get(), requested);
         }
-        if !breaker.is_confirmed() || was_confirmed && pause.is_none() {
+
+        let is_reported = was_confirmed && pause.is_none();
+        if !breaker.is_confirmed() || is_reported {
             return;
         }
         let pause = breaker.probe_at(true) - now;
@@ -269,10 +285,12 @@ impl DestinationHealth {
     /// Ends an outage that was inferred from no more than this many messages, whose failures have another explanation.
     fn explain_outage(&mut self, attempt: &Attempt, messages: usize, now: Instant) {
         let target = attempt.group.target;
-        // The part of a single key has no evidence of its own, so that counts as none.
-        let unexplained = self.ledger.with_evidence(target.get(), now, |it| it.unexplained());
+        // The part of a target that a single key uses has no evidence of its own, so its count is zero.
+        let unexplained = self.ledger.with_evidence(target.get(), now, |evidence| evidence.unexplained());
+
         let breaker = &mut self.circuit_mut(target, now).breaker;
-        let explained = breaker.take_if(|it| it.basis() == Basis::Inferred && unexplained <= messages);
+        let explained =
+            breaker.take_if(|breaker| breaker.basis() == Basis::Inferred && unexplained <= messages);
         self.report_closed(target, explained);
     }
 }

@@ -44,7 +44,7 @@ impl Histories {
         self.messages.insert(id, history);
     }
 
-    /// Returns whether it had a history.
+    /// Forgets a message. Returns whether it had a history.
     pub(super) fn dead_lettered(&mut self, id: MessageId) -> bool {
         self.messages.remove(&id).is_some()
     }
@@ -64,6 +64,7 @@ impl Histories {
         if self.refusals.len() >= MAX_MESSAGES {
             self.refusals.clear();
         }
+
         let known = self.refusals.get(&target).filter(|(_, latest)| now < *latest + REFUSAL_MEMORY);
         let since = known.map_or(now, |(first, _)| *first);
         self.refusals.insert(target, (since, now));
@@ -76,6 +77,9 @@ impl Histories {
 
     /// How many recent failures have turned out to be the message's own, while no retry has succeeded.
     pub(super) fn poison(&self, now: Instant) -> usize {
-        self.poison.filter(|(_, at)| now < *at + POISON_MEMORY).map_or(0, |(count, _)| count)
+        match self.poison {
+            Some((count, at)) if now < at + POISON_MEMORY => count,
+            _ => 0,
+        }
     }
 }

@@ -71,7 +71,7 @@ pub(super) struct DestinationHealth {
     /// The number of the latest start or result.
     events: u64,
     last_accepted: Option<(TargetId, Instant)>,
-    /// The targets that began to fail since then.
+    /// The number of targets that began to fail since a record was last accepted.
     newly_failing: usize,
     /// The latest outage is the destination's own request to wait, which any other relay would get too.
     is_asked_to_wait: bool,
@@ -88,6 +88,7 @@ impl DestinationHealth {
         let max = config.max_in_flight;
         let initial = if config.latency_limit.is_some() { INITIAL_CONCURRENCY.min(max) } else { max };
         let bounds = Bounds { initial, max, timeout: config.latency_limit };
+
         Self {
             dest,
             bounds,
@@ -119,9 +120,14 @@ impl DestinationHealth {
 
     /// The group of a record of a target. It waits apart from the target's other keys while its own part of it fails.
     pub(super) fn group(&self, target: TargetId, record: &Record) -> Group {
-        let own = (target != TargetId::NONE && self.targets.failing() > 0).then(|| target.of_key(record));
-        let target = own.filter(|own| self.targets.is_failing(*own)).unwrap_or(target);
-        Group { target, is_repeat: self.messages.get(record.id).is_some() }
+        let is_repeat = self.messages.get(record.id).is_some();
+        if target != TargetId::NONE && self.targets.failing() > 0 {
+            let part = target.of_key(record);
+            if self.targets.is_failing(part) {
+                return Group { target: part, is_repeat };
+            }
+        }
+        Group { target, is_repeat }
     }
 
     /// The rows of the largest batch that a message may join.
@@ -168,10 +174,10 @@ impl DestinationHealth {
 
     /// Whether an outage makes a group wait.
     pub(super) fn is_blocked(&self, group: Group) -> bool {
-        self.blocker(group).or_else(|| self.blocker(Group::default())).is_some()
+        self.blocker(group).is_some() || self.blocker(Group::default()).is_some()
     }
 
-    /// Whether that outage is one that a drain does not wait for.
+    /// Whether a group is blocked by an outage that a drain does not wait for.
     pub(super) fn is_refused(&self, group: Group) -> bool {
         [group, Group::default()]
             .into_iter()
@@ -179,7 +185,7 @@ impl DestinationHealth {
             .any(Breaker::is_refusing)
     }
 
-    /// Whether, and which, record of a group may start now.
+    /// Which record of a group may start now, if any.
     pub(super) fn permit(&self, group: Group, buffer: &Buffer, now: Instant) -> Option<Pick> {
         let dest = self.dest;
         let is_in_flight = |ticket| buffer.is_in_flight(ticket);
@@ -187,22 +193,24 @@ impl DestinationHealth {
         if group.is_repeat && self.is_blocking_all(group.target) {
             // A record that has not failed yet is a better probe.
             let first_tries = buffer.held_size(dest, Group { is_repeat: false, ..group }).rows;
-            if first_tries > 0 || !has_target && buffer.has_ready(dest) {
+            if first_tries > 0 || (!has_target && buffer.has_ready(dest)) {
                 return None;
             }
         }
+
         let in_flight = buffer.in_flight_to(dest);
         let is_repeat = group.is_repeat;
         let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
         let mut own = Pick::Oldest;
-        if let Some(target) = self.targets.get(group.target).filter(|_| has_target) {
+        if has_target && let Some(target) = self.targets.get(group.target) {
             own = target.permit(is_repeat, buffer.in_flight_at(dest, group.target), is_in_flight, now)?;
         }
+
         // A repeat is likely to be slow again, so it gets no slot beyond a limit. During an outage of the destination,
         // the repeat of a target may still serve as the probe.
         let may_probe = has_target && self.whole.breaker.is_some();
-        let is_extra = own == Pick::Newest || whole == Pick::Newest && !may_probe;
-        (!is_repeat || !is_extra).then_some(own.max(whole))
+        let is_extra = own == Pick::Newest || (whole == Pick::Newest && !may_probe);
+        if is_repeat && is_extra { None } else { Some(own.max(whole)) }
     }
 
     fn is_blocking_all(&self, target: TargetId) -> bool {
@@ -222,11 +230,12 @@ impl DestinationHealth {
             let own = self.circuit(target).and_then(|circuit| circuit.breaker.as_ref());
             own.is_none_or(|own| !own.knows(&pause)).then_some((target, pause))
         };
-        let of_target = || (target != TargetId::NONE).then(|| new_pause(target))?;
+        let of_target = || if target == TargetId::NONE { None } else { new_pause(target) };
         let Some((target, pause)) = new_pause(TargetId::NONE).or_else(of_target) else { return false };
         if target != TargetId::NONE && !self.targets.open(target, name) {
             return false;
         }
+
         self.is_asked_to_wait = true;
         self.circuit_mut(target, now).breaker = Some(Breaker::adopt(&pause));
         self.report_opened(target, pause.until - now, pause.reason);
@@ -238,7 +247,8 @@ impl DestinationHealth {
         if !self.circuit(target).is_some_and(Circuit::probes_newest) {
             return false;
         }
-        let began = self.ledger.with_evidence(target.get(), now, |it| it.newest_accepted());
+
+        let began = self.ledger.with_evidence(target.get(), now, |evidence| evidence.newest_accepted());
         let bounds = if target == TargetId::NONE { self.bounds } else { self.targets.bounds() };
         let Some(closed) = self.circuit_mut(target, now).close(began, bounds) else { return false };
         self.report_closed(target, Some(closed));
@@ -254,20 +264,19 @@ impl DestinationHealth {
         let Group { target, is_repeat } = attempt.group;
         let dest = self.dest;
         let has_target = target != TargetId::NONE;
-        if has_target
-            && self.bounds.initial == self.targets.bounds().initial
-            && self.bounds.initial < self.bounds.max
-        {
+
+        // The first record with a target doubles the destination's initial concurrency. See `INITIAL_CONCURRENCY`.
+        let may_double =
+            self.bounds.initial == self.targets.bounds().initial && self.bounds.initial < self.bounds.max;
+        if has_target && may_double {
             self.bounds.initial = (self.bounds.initial * 2).min(self.bounds.max);
             self.whole.concurrency.restart(self.bounds.initial.max(self.whole.concurrency.limit()));
         }
+
         self.whole.started(attempt, is_repeat && !has_target, buffer.in_flight_to(dest));
         if has_target {
-            self.targets.entry(target, attempt.start.at).started(
-                attempt,
-                is_repeat,
-                buffer.in_flight_at(dest, target),
-            );
+            let circuit = self.targets.entry(target, attempt.start.at);
+            circuit.started(attempt, is_repeat, buffer.in_flight_at(dest, target));
             self.targets.prune(|target| buffer.in_flight_at(dest, target) > 0);
         }
     }
@@ -301,23 +310,28 @@ impl DestinationHealth {
         let began = attempt.start.number;
         let ended = self.events;
         let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
+
         self.ledger.add_acceptance(parent.get(), (began, ended), now);
         self.ledger.lift(target.get(), began, now);
         if target != TargetId::NONE && self.whole.breaker.is_some() {
             self.ledger.lift(TargetId::NONE.get(), began, now);
         }
+
         self.evidence.accepted(began, ended);
         self.batches.accepted(parent, attempt);
         self.shedding.accepted(attempt);
         self.standby.accepted();
         self.last_accepted = Some((target, now));
         self.newly_failing = 0;
+
         let accept = |circuit: &mut Circuit, bounds| {
             let closed = circuit.accepted(attempt, bounds, now);
-            (circuit.breaker.is_none() && std::mem::take(&mut circuit.has_swept_rows), closed)
+            let has_rows = circuit.breaker.is_none() && std::mem::take(&mut circuit.has_swept_rows);
+            (has_rows, closed)
         };
         let (mut has_rows, closed) = accept(&mut self.whole, self.bounds);
         self.report_closed(TargetId::NONE, closed);
+
         if target != TargetId::NONE {
             let bounds = self.targets.bounds();
             let (has_own_rows, closed) = accept(self.targets.entry(target, now), bounds);
@@ -339,12 +353,14 @@ impl DestinationHealth {
             }
             None => Notice::CircuitClosed(self.dest),
         };
-        self.notices.extend(breaker.is_confirmed().then_some(notice));
+        if breaker.is_confirmed() {
+            self.notices.push(notice);
+        }
     }
 
     fn report_opened(&mut self, target: TargetId, pause: Duration, reason: String) {
         let dest = self.dest;
-        self.notices.push(if target == TargetId::NONE {
+        let notice = if target == TargetId::NONE {
             Notice::CircuitOpened { dest, pause, reason }
         } else {
             Notice::TargetFailing {
@@ -353,7 +369,8 @@ impl DestinationHealth {
                 failing: self.targets.failing(),
                 reason,
             }
-        });
+        };
+        self.notices.push(notice);
     }
 
     /// Allows every breaker to probe now, at an operator's request.
@@ -374,15 +391,19 @@ impl DestinationHealth {
 
     /// Whether the failing targets are assumed to represent all of them.
     fn are_targets_down(&self) -> bool {
+        if self.targets.failing() == 0 || self.newly_failing == 0 {
+            return false;
+        }
+
         let is_last_failing = || self.last_accepted.is_none_or(|(target, _)| self.targets.is_failing(target));
-        self.targets.failing() > 0
-            && (self.newly_failing >= FAILURES_FOR_OUTAGE || self.newly_failing > 0 && is_last_failing())
+        self.newly_failing >= FAILURES_FOR_OUTAGE || is_last_failing()
     }
 
     /// Expires old outages and updates the reach. Returns whether to probe the destination.
     pub(super) fn tick(&mut self, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
         let lifted = self.ledger.lifted();
-        if std::mem::replace(&mut self.lifted, lifted) != lifted {
+        if self.lifted != lifted {
+            self.lifted = lifted;
             let relay = self.relay;
             let ledger = self.ledger.clone();
             let is_lifted = |target: TargetId, breaker: &Breaker| {
@@ -390,14 +411,17 @@ impl DestinationHealth {
             };
             self.end_pauses_if(is_lifted, now);
         }
+
         if now >= self.expire_at && !self.standby.is_active() {
             self.expire_at = now + EXPIRY_INTERVAL;
-            let is_old =
-                |it: &Breaker| it.basis() != Basis::Destination && now >= it.probe_at(true) + OUTAGE_EXPIRY;
+            let is_old = |breaker: &Breaker| {
+                breaker.basis() != Basis::Destination && now >= breaker.probe_at(true) + OUTAGE_EXPIRY
+            };
             self.targets.forget(is_old);
             let expired = self.whole.breaker.take_if(|breaker| is_old(breaker));
             self.report_closed(TargetId::NONE, expired);
         }
+
         let was_active = self.standby.is_active();
         let is_down = !self.is_asked_to_wait && (self.whole.breaker.is_some() || self.are_targets_down());
         let probes = self.standby.update(is_down, has_lanes, now);
@@ -423,19 +447,22 @@ impl DestinationHealth {
     pub(super) fn report(&self, now: Instant) -> DestinationReport {
         // A trial drops the breakers, but only an acceptance ends an outage.
         let outage = |target: TargetId, breaker: &Breaker| {
-            let evidence = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
-            let since = self.ledger.with_evidence(evidence.get(), now, |it| it.failing_since(now));
+            let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
+            let since = self.ledger.with_evidence(parent.get(), now, |evidence| evidence.failing_since(now));
             breaker.report(since, now)
         };
         let targets = self.targets.report(outage);
-        let whole =
-            self.whole.breaker.as_ref().filter(|it| it.is_confirmed()).map(|it| outage(TargetId::NONE, it));
+        let confirmed = self.whole.breaker.as_ref().filter(|breaker| breaker.is_confirmed());
+        let whole = confirmed.map(|breaker| outage(TargetId::NONE, breaker));
         let of_targets = || -> Option<Outage> {
             let outage = &targets.first()?.outage;
-            let is_down = targets.len() > 1 && self.are_targets_down()
-                || self.targets.is_confirmed() && self.ledger.is_down(now.checked_sub(outage.duration)?, now);
+            let are_several_down = targets.len() > 1 && self.are_targets_down();
+            let is_down = are_several_down
+                || (self.targets.is_confirmed()
+                    && self.ledger.is_down(now.checked_sub(outage.duration)?, now));
             is_down.then(|| outage.clone())
         };
+
         DestinationReport {
             outage: whole.or_else(of_targets),
             failing_targets: self.targets.failing(),

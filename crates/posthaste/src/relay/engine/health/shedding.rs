@@ -11,7 +11,7 @@ const MAX_FAILED_RETRIES: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hint {
     None,
-    /// Its targets share the capacity.
+    /// The server is overloaded, and its targets share its capacity.
     Busy,
     /// The earlier hints were wrong.
     NotBusy,
@@ -33,10 +33,15 @@ impl Shedding {
     pub(super) fn throttled(&mut self, attempt: &Attempt) -> Hint {
         let Group { target, is_repeat } = attempt.group;
         self.failed_retries = self.failed_retries.saturating_add(usize::from(is_repeat));
-        match self.last.replace(target) {
-            _ if is_repeat && self.failed_retries == MAX_FAILED_RETRIES => Hint::NotBusy,
-            Some(last) if last != target && self.failed_retries < MAX_FAILED_RETRIES => Hint::Busy,
-            _ => Hint::None,
+        let previous = self.last.replace(target);
+        let is_other_target = previous.is_some_and(|previous| previous != target);
+
+        if is_repeat && self.failed_retries == MAX_FAILED_RETRIES {
+            Hint::NotBusy
+        } else if is_other_target && self.failed_retries < MAX_FAILED_RETRIES {
+            Hint::Busy
+        } else {
+            Hint::None
         }
     }
 }

@@ -77,6 +77,7 @@ impl Standby {
             }
             state => state,
         };
+
         let State::Standby { probe_at, .. } = &mut self.state else { return false };
         probe_at.take_if(|at| *at <= now).is_some()
     }

@@ -13,7 +13,7 @@ use crate::health::{Outage, RelayReport, TargetReport};
 use crate::internal::truncate::truncate_chars;
 use crate::relay::engine::protocol::TargetId;
 
-/// The failure of a further target counts against the whole destination.
+/// The most failing targets that are tracked. The failure of a further one counts against the whole destination.
 const MAX_FAILING: usize = 65_536;
 const MIN_KEPT: usize = 4_096;
 const MAX_NAME_CHARS: usize = 200;
@@ -105,7 +105,10 @@ impl Targets {
         for (target, _) in later.chain(self.failing.range(..=last)).take(count) {
             self.last_hurried = *target;
             let breaker = self.circuits.get_mut(target).and_then(|circuit| circuit.breaker.as_mut());
-            if let Some(breaker) = breaker.filter(|it| !it.is_requested() && it.probe_at(true) > now) {
+            if let Some(breaker) = breaker
+                && !breaker.is_requested()
+                && breaker.probe_at(true) > now
+            {
                 breaker.end_pause(now);
                 has_ended = true;
             }
@@ -117,7 +120,8 @@ impl Targets {
     pub(super) fn forget(&mut self, matches: impl Fn(&Breaker) -> bool) {
         self.failing.retain(|target, _| {
             let breaker = self.circuits.get(target).and_then(|circuit| circuit.breaker.as_ref());
-            !(breaker.is_none_or(&matches) && self.circuits.remove(target).is_some())
+            let is_removed = breaker.is_none_or(&matches) && self.circuits.remove(target).is_some();
+            !is_removed
         });
     }
 
@@ -138,6 +142,7 @@ impl Targets {
             all.select_nth_unstable_by_key(RelayReport::MAX_LISTED, |(breaker, ..)| breaker.since());
             all.truncate(RelayReport::MAX_LISTED);
         }
+
         all.sort_by_key(|(breaker, name, _)| (breaker.since(), *name));
         all.into_iter()
             .map(|(breaker, name, target)| TargetReport {

@@ -73,8 +73,8 @@ impl Case {
 #[track_caller]
 fn check<const N: usize>(rows: [(PublishError, Case, (Scope, u32, RetryDelay)); N]) {
     for (row, (error, case, expected)) in rows.into_iter().enumerate() {
-        let Decision { scope, cost, pause, .. } = case.decide(&error);
-        assert_eq!((scope, cost, pause), expected, "row {row}: {error}");
+        let Decision { scope, cost, delay, .. } = case.decide(&error);
+        assert_eq!((scope, cost, delay), expected, "row {row}: {error}");
     }
 }
 
