@@ -182,8 +182,8 @@ impl RelayBuilder {
     /// use posthaste::{BoxError, Destination, MemoryStore, Relay, Route, publish_fn};
     ///
     /// # fn main() -> Result<(), posthaste::Error> {
-    /// # let (rabbit, archive) =
-    /// #     (publish_fn(|_| async { Ok::<_, BoxError>(()) }), publish_fn(|_| async { Ok::<_, BoxError>(()) }));
+    /// # let rabbit = publish_fn(|_| async { Ok::<_, BoxError>(()) });
+    /// # let archive = publish_fn(|_| async { Ok::<_, BoxError>(()) });
     /// let relay = Relay::builder(Arc::new(MemoryStore::new(4)))
     ///     .destination(Destination::new("rabbit", rabbit).max_in_flight(64))
     ///     .destination(Destination::new("archive", archive))
@@ -290,8 +290,8 @@ impl RelayBuilder {
 
     /// How long to collect outcomes into a batch. The wait ends early when nothing is left to publish, and zero disables it.
     ///
-    /// If this is not set, it is 2 ms when something waits for an outcome, such as a retry. Other outcomes are then
-    /// collected for four times the [`poll_interval`](Self::poll_interval).
+    /// By default, outcomes are collected for four times the [`poll_interval`](Self::poll_interval). The relay shortens that
+    /// to 2 ms if other work depends on an outcome. For example, a retry cannot start until its failure is persisted.
     pub fn settle_linger(mut self, linger: Duration) -> Self {
         self.settings.settle_linger = Some(linger);
         self
@@ -318,10 +318,11 @@ impl RelayBuilder {
 
     /// Polling interval while messages are arriving, which trades load on the database for latency. Default: 25 ms.
     ///
-    /// A message waits half of it on average, unless a notification or [`Receipt::wake`](crate::Receipt::wake) announces it.
-    /// Backlogs and retries do not wait for it. Outcomes are persisted every four intervals, so a crash repeats the messages
-    /// of that period too. 2 ms removes most of the wait. The interval is at least 1 ms and at most
-    /// [`idle_poll`](Self::idle_poll).
+    /// A message waits half of the interval on average, unless a notification or [`Receipt::wake`](crate::Receipt::wake)
+    /// announces it. An interval of 2 ms removes most of that wait. Backlogs and retries do not wait for a poll.
+    ///
+    /// Outcomes are persisted every four intervals, so the messages of that period are published again after a crash. The
+    /// interval is at least 1 ms and at most [`idle_poll`](Self::idle_poll).
     pub fn poll_interval(mut self, interval: Duration) -> Self {
         self.settings.poll_interval = interval;
         self

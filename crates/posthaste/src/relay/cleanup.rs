@@ -66,7 +66,8 @@ pub(super) async fn expire_copies(outbox: &dyn Store, parts: &[Arc<Shared>]) -> 
     std::future::pending().await
 }
 
-/// Returns the number of branches that this relay does not serve. `logged` has the errors that are not repeated.
+/// Cleans the branches that no relay serves, and returns the number that this relay does not serve. The errors in
+/// `logged` are not logged again.
 async fn clean_unserved(
     tables: Arc<Tables>,
     parts: &[Arc<Shared>],
@@ -80,7 +81,7 @@ async fn clean_unserved(
     for branch in &others {
         let admin = branch.admin.clone();
         match store_call(async move { admin.stats(Some(0)).await }).await {
-            // That relay applies its own retention.
+            // The relay that serves the branch applies its own retention.
             Ok(stats) if has_relay(&stats) => {}
             // The lease expires at once, so that it never delays a relay that starts to serve the branch.
             Ok(_) => clean(&parts[0], &branch.store, RelayId::random(), Duration::ZERO, max_rows).await,

@@ -18,9 +18,9 @@ use crate::store::RecordRef;
 
 /// The bytes of one transaction, so that it ends well within the statement timeout.
 const MAX_BYTES: usize = 8 * 1024 * 1024;
-/// How long it counts as known that no relay bypasses a branch.
+/// How long the result of a check that no relay bypasses a branch is reused.
 const CHECK_VALIDITY: Duration = Duration::from_secs(10);
-/// How often it asks again while one does.
+/// How often the check is repeated while a relay bypasses a branch.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Copier {
@@ -46,9 +46,11 @@ impl Copier {
         if checked_at().is_some_and(|at| at.elapsed() < CHECK_VALIDITY) {
             return Ok(());
         }
+
         let source = self.source.clone();
         let relays =
             store_call(async move { source.relays().await }).await.map_err(|error| failure(&error))?;
+
         let bypasses = |name: &&String| *name == DEFAULT_DESTINATION || self.branches.contains_key(*name);
         for relay in relays.iter().filter(|relay| relay.lease_left.is_some()) {
             if let Some(name) = relay.destinations.iter().find(bypasses) {
@@ -59,23 +61,28 @@ impl Copier {
                 return Err(PublishError::throttled(Some(CHECK_INTERVAL), reason));
             }
         }
+
         *checked_at() = Some(Instant::now());
         Ok(())
     }
 
     async fn transfer(&self, records: &[Arc<Record>]) -> Result<(), PublishError> {
         self.check_relays().await?;
+
         let mut transfer = Transfer { records: records.to_vec(), copies: BTreeMap::new() };
         transfer.records.sort_unstable_by_key(|record| record.position);
         for record in &transfer.records {
-            let route = self.routes.iter().find(|route| route.matches_record(record));
-            for name in route.into_iter().flat_map(|route| &route.to) {
+            let Some(route) = self.routes.iter().find(|route| route.matches_record(record)) else { continue };
+            for name in &route.to {
                 transfer.copies.entry(name.clone()).or_default().push(record.clone());
             }
         }
-        let wakers: Vec<_> = transfer.copies.keys().filter_map(|name| self.branches.get(name)).collect();
+
+        let filled: Vec<_> = transfer.copies.keys().filter_map(|name| self.branches.get(name)).collect();
         store_call(run(self.source.clone(), transfer)).await.map_err(|error| failure(&error))?;
-        wakers.iter().for_each(|branch| branch.waker.wake());
+        for branch in filled {
+            branch.waker.wake();
+        }
         Ok(())
     }
 }
@@ -84,7 +91,8 @@ async fn run(source: Arc<dyn Branching>, transfer: Transfer) -> Result<(), Error
     if source.transfer(&transfer).await? == transfer.records.len() {
         return Ok(());
     }
-    // The others were cancelled or moved before, unless the database skipped them without an error.
+
+    // The records that did not move were cancelled or moved before, unless the database skipped them without an error.
     for record in &transfer.records {
         let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token: 0 };
         if source.is_pending(&record).await? {
@@ -96,7 +104,7 @@ async fn run(source: Arc<dyn Branching>, transfer: Transfer) -> Result<(), Error
     Ok(())
 }
 
-/// Only a statement that the database refuses may be the fault of one message.
+/// Classifies an error of a transfer. Only a statement that the database refuses may be the fault of one message.
 fn failure(error: &Error) -> PublishError {
     match error.kind() {
         ErrorKind::Database | ErrorKind::InvalidMessage | ErrorKind::PayloadTooLarge => {

@@ -18,7 +18,7 @@ use crate::support::FanOutSupport;
 
 /// What a relay does next.
 pub(super) enum Layout {
-    /// It runs these parts. That of the outbox is the first, if there is one. Without any, it has nothing to do.
+    /// It runs these parts, of which the outbox's is the first if there is one. With an empty list, it has nothing to do.
     Parts(Vec<Arc<Shared>>),
     Wait(Wait),
 }

@@ -47,10 +47,9 @@ impl Routing {
         if self.routes.is_empty() {
             return Routed::To(0);
         }
-        self.routes
-            .iter()
-            .find(|(route, _)| route.matches_record(record))
-            .map_or(Routed::Unrouted, |(_, routed)| *routed)
+
+        let first_match = self.routes.iter().find(|(route, _)| route.matches_record(record));
+        first_match.map_or(Routed::Unrouted, |(_, routed)| *routed)
     }
 }
 
@@ -59,6 +58,7 @@ pub(super) fn check(routes: &[Route], destinations: &[Destination]) -> Result<()
     if routes.iter().any(|route| route.to.is_empty()) {
         return Err(Error::invalid_input("a route has an empty list of destinations"));
     }
+
     let named = || routes.iter().flat_map(|route| &route.to);
     if let Some(to) = named().find(|to| destinations.iter().all(|one| one.name != **to)) {
         let known: Vec<_> = destinations.iter().map(|one| format!("`{}`", one.name)).collect();
@@ -66,13 +66,15 @@ pub(super) fn check(routes: &[Route], destinations: &[Destination]) -> Result<()
         let text = format!("a route refers to `{to}`, which is not one of the destinations: {known}");
         return Err(Error::invalid_input(text));
     }
-    // One with a branch may still have messages to deliver.
+
+    // A destination with a branch needs no route, because it may still have messages to deliver.
     let mut served = destinations.iter().filter(|one| one.publisher.is_some() && !one.has_branch);
-    match served.find(|one| named().all(|to| *to != one.name)) {
-        Some(idle) => {
-            Err(Error::invalid_input(format!("no route refers to the destination `{}`", idle.name)))
-        }
-        None if routes.is_empty() => Err(Error::invalid_input("the relay has destinations but no route")),
-        None => Ok(()),
+    if let Some(unused) = served.find(|one| named().all(|to| *to != one.name)) {
+        let text = format!("no route refers to the destination `{}`", unused.name);
+        return Err(Error::invalid_input(text));
     }
+    if routes.is_empty() {
+        return Err(Error::invalid_input("the relay has destinations but no route"));
+    }
+    Ok(())
 }

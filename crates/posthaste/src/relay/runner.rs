@@ -29,7 +29,7 @@ pub(super) fn run(
     goal: Goal,
 ) -> BoxFuture<'static, Result<Summary, Error>> {
     Box::pin(async move {
-        // Any other relay learns of branches from its first poll for pauses, before it publishes.
+        // A relay that requires no branch learns of existing ones from its first poll for pauses, before it publishes.
         let mut needs_parts = !blueprint.required_branches().is_empty();
         loop {
             if needs_parts && !build_parts(&blueprint, &handle, goal).await? {
@@ -118,7 +118,8 @@ fn log_wait(wait: &Wait) {
     }
 }
 
-/// The other parts end after the first, because it may still fill their branches. If one part cannot start, all stop.
+/// Runs the parts together. The others end after the first, because it may still fill their branches. If one part cannot
+/// start, all stop.
 async fn run_parts(parts: &[Arc<Shared>], relay: RelayId, goal: Goal) -> Result<(), Error> {
     let premise = &parts[0].role.premise;
     let stop = |urgency| parts.iter().for_each(|part| part.request_stop(urgency));

@@ -145,7 +145,7 @@ impl Summary {
 }
 
 impl Snapshot {
-    /// Adds the state of a branch. The worse of two signs of health applies.
+    /// Adds the state of a branch. Where the two differ in health, the result has the worse value.
     pub(super) fn add(mut self, other: Self) -> Self {
         let older = |a: Option<Duration>, b: Option<Duration>| Some(a?.max(b?));
         self.destinations.extend(other.destinations);

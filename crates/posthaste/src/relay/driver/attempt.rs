@@ -39,10 +39,10 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     if let Err(result) = prepared {
         return Attempted { attempt, result, took: began.elapsed(), has_able_peer: None };
     }
+
     failpoint::hit(failpoint::BEFORE_PUBLISH);
-    let restore = |it: &Attempt| outgoing(&shared, it);
-    let record = restore(&attempt);
-    let followers = attempt.followers.iter().map(restore).collect::<Vec<_>>();
+    let record = outgoing(&shared, &attempt);
+    let followers: Vec<_> = attempt.followers.iter().map(|follower| outgoing(&shared, follower)).collect();
     let destination = &shared.config.destinations[attempt.dest];
     #[cfg(feature = "opentelemetry-0_33")]
     let span = crate::telemetry::publish_span(&record, followers.iter().map(|it| &**it));
@@ -51,7 +51,8 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
         "publish", id = %record.id, event_type = record.event_type, attempt = record.attempt(), destination = destination.name,
         followers = (!followers.is_empty()).then_some(followers.len())
     );
-    // The timeout is inside, so that a panic while it drops the future is caught too.
+
+    // The timeout is inside `catch_unwind`, so that a panic while it drops the publisher's future is caught too.
     let publish = async {
         failpoint::hit(failpoint::IN_PUBLISH);
         let publisher = &shared.publishers[attempt.dest];
@@ -69,11 +70,12 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     let result =
         result.unwrap_or_else(|_panic| AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)));
     failpoint::hit(failpoint::AFTER_PUBLISH);
+
     let took = began.elapsed();
     let mut has_able_peer = None;
     if may_count_in_outage(&result) {
-        has_able_peer =
-            Some(Box::pin(shared.peers.can_deliver(&shared.store, relay, &destination.name)).await);
+        let can_deliver = Box::pin(shared.peers.can_deliver(&shared.store, relay, &destination.name));
+        has_able_peer = Some(can_deliver.await);
     }
     Attempted { attempt, result, took, has_able_peer }
 }
@@ -87,14 +89,16 @@ fn outgoing(shared: &Shared, Attempt { record, dest, .. }: &Attempt) -> Arc<Reco
     if !sends_position && !shared.role.is_branch() {
         return record.restored().map_or_else(|| record.clone(), Arc::new);
     }
+
     let mut stored = Record::clone(record);
     let position = if shared.role.is_branch() {
         stored.headers.remove(SOURCE_POSITION)
     } else {
         Some(stored.position.major.to_string())
     };
+
     let mut outgoing = stored.restored().unwrap_or(stored);
-    if let Some(position) = position.filter(|_| sends_position) {
+    if sends_position && let Some(position) = position {
         outgoing.headers.retain(|name, _| !name.eq_ignore_ascii_case(POSITION_HEADER));
         outgoing.headers.insert(POSITION_HEADER.to_owned(), position);
     }
@@ -112,8 +116,10 @@ fn may_count_in_outage(result: &AttemptResult) -> bool {
     }
 }
 
-/// A slow suspect cannot continue beside others: their crash would cost it an attempt. It is rescheduled instead. If it
-/// has been rescheduled before, it runs to its end, so that a message that kills slowly is found too.
+/// Whether an attempt is rescheduled if it is slow and other records wait for it.
+///
+/// A suspect cannot run beside other records, because a crash that they cause would cost it an attempt. A suspect that has
+/// been rescheduled before runs to its end, so that a message that takes long to crash the relay is found too.
 fn may_interrupt(attempt: &Attempt) -> bool {
     attempt.suspect && !attempt.record.held_back
 }
@@ -149,16 +155,20 @@ async fn call(
 pub(super) async fn probe(shared: Arc<Shared>, dest: usize) -> (usize, bool) {
     let timeout = shared.config.destinations[dest].publish_timeout;
     let probe = async { tokio::time::timeout(timeout, shared.publishers[dest].probe()).await };
-    (dest, matches!(AssertUnwindSafe(probe).catch_unwind().await, Ok(Ok(Ok(())))))
+    let result = AssertUnwindSafe(probe).catch_unwind().await;
+    let succeeded = matches!(result, Ok(Ok(Ok(()))));
+    (dest, succeeded)
 }
 
 /// Counts an attempt in the table before it is made.
 async fn persist(shared: &Shared, relay: RelayId, attempt: &Attempt) -> Result<(), AttemptResult> {
     let request = BeginAttempt { relay, record: attempt.record_ref(), attempts: attempt.record.attempt() };
     let store = shared.store.clone();
+
     failpoint::hit(failpoint::BEFORE_BEGIN_ATTEMPT);
     let result = store_call(async move { store.begin_attempt(&request).await }).await;
     failpoint::hit(failpoint::AFTER_BEGIN_ATTEMPT);
+
     match result {
         Ok(true) => Ok(()),
         Ok(false) => Err(AttemptResult::Refused),

@@ -80,23 +80,27 @@ impl EventLoop {
         let mut actions = Vec::new();
         let mut stop = shared.stop_requests();
         let mut grants = self.heartbeat.subscribe();
+
         // A settle that a panicked loop left running could reschedule records after this loop has read them.
         tokio::select! {
             biased;
             _ = shared.settling.write() => {}
             _ = stop.wait_for(|stop| *stop >= Stop::Gracefully) => {}
         }
+
         let mut pauses = shared.pauses.subscribe();
         stop.mark_changed();
         pauses.mark_changed();
         grants.mark_changed();
         let mut notification = shared.store.rung();
+
         loop {
             failpoint::before_iteration().await;
             let now = self.step(&mut actions);
             if self.engine.is_stopped() {
                 return shared.counters.unsettled.add(self.engine.status().unsettled);
             }
+
             let wake_at = self.engine.timeout(now).map_or(now + MAX_SLEEP, |at| at.min(now + MAX_SLEEP));
             tokio::select! {
                 biased;
@@ -125,24 +129,26 @@ impl EventLoop {
 
     fn step(&mut self, actions: &mut Vec<Action>) -> std::time::Instant {
         let now = Instant::now();
-        for (dest, revision) in
-            self.shared.publishers.iter().map(|publisher| publisher.revision()).enumerate()
-        {
-            if std::mem::replace(&mut self.revisions[dest], revision) != revision {
+        for (dest, publisher) in self.shared.publishers.iter().enumerate() {
+            let revision = publisher.revision();
+            if self.revisions[dest] != revision {
+                self.revisions[dest] = revision;
                 self.engine.handle(now.into_std(), Input::Reconfigured(dest));
             }
         }
+
         self.engine.step(now.into_std(), actions);
         self.update_report(actions, now);
         actions.drain(..).for_each(|action| self.perform(action));
         self.publishing.flush(self.granted.unwrap_or(now));
-        let mut health = self.shared.health();
-        health.status = self.engine.status();
-        health.stepped_at = Some(now);
+
+        let mut observations = self.shared.observations();
+        observations.status = self.engine.status();
+        observations.stepped_at = Some(now);
         now.into_std()
     }
 
-    /// Runs before the actions, so that a renewal or an observer that they trigger sees the new state.
+    /// Rebuilds the report if it is due. That precedes the actions, so that a renewal or an observer sees the new state.
     fn update_report(&self, actions: &[Action], now: Instant) {
         let is_change = |action: &Action| {
             use Notice::{CircuitClosed, CircuitOpened, TargetFailing, TargetRecovered};
@@ -157,10 +163,12 @@ impl EventLoop {
                     )
             )
         };
-        let mut health = self.shared.health();
-        if health.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) || actions.iter().any(is_change) {
-            health.report = self.engine.health_report(now.into_std());
-            health.reported_at = Some(now);
+
+        let mut observations = self.shared.observations();
+        let is_due = observations.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL);
+        if is_due || actions.iter().any(is_change) {
+            observations.report = self.engine.health_report(now.into_std());
+            observations.reported_at = Some(now);
         }
     }
 
@@ -195,6 +203,7 @@ impl EventLoop {
             failpoint::hit(failpoint::BEFORE_READ);
             let mut result = shared.store.fetch(&request).await;
             failpoint::hit(failpoint::AFTER_READ);
+
             if let (Ok(fetched), Some(outbox)) = (&mut result, &shared.config.outbox) {
                 fetched.page.records.iter_mut().for_each(|record| record.set_outbox(outbox));
             }
@@ -211,16 +220,18 @@ impl EventLoop {
         let lane = settlements[0].record.lane;
         let delete_processed = self.shared.config.settings.retain == Retain::DeleteOnSettle;
         let request = SettleRequest { relay: self.relay, delete_processed, settlements };
+
         let shared = self.shared.clone();
         let guard = self.shared.settling.clone().try_read_owned();
         let settle = async move {
-            let _guard = guard;
             let began = Instant::now();
             failpoint::hit(failpoint::BEFORE_SETTLE);
             let result = shared.settle(request).await;
             failpoint::hit(failpoint::AFTER_SETTLE);
+            drop(guard);
             Ok((result?, began.elapsed()))
         };
+
         let mut call = Some(tokio::spawn(settle.instrument(span)));
         self.settling.push(Box::pin(async move { (lane, result_of(&mut call).await) }));
     }
@@ -236,17 +247,21 @@ impl EventLoop {
     }
 
     fn on_grant(&mut self, grant: Grant) {
+        let Some(until) = grant.until else { return };
+
         // A renewal is applied once: repeating it would bring back a lane that has been lost since.
-        if let Some(until) = grant.until.filter(|until| self.granted.replace(*until) != Some(*until)) {
+        if self.granted != Some(until) {
+            self.granted = Some(until);
             self.input(Input::Lease(grant.leases, until.into_std()));
         }
     }
 
     fn on_fetched(&mut self, result: Result<Fetched, Error>) {
         match &result {
-            Ok(_) => self.shared.health().read_at = Some(Instant::now()),
+            Ok(_) => self.shared.observations().read_at = Some(Instant::now()),
             Err(error) => self.shared.store_failed("read", error),
         }
+
         // The fetch may have polled for pauses, and finished before this loop saw the change.
         self.apply_pauses();
         if self.shared.role.premise.is_outdated() {
@@ -270,7 +285,7 @@ impl EventLoop {
     fn on_settled(&mut self, (lane, result): Settled) {
         match &result {
             Ok((report, took)) => {
-                self.shared.health().settled_at = Some(Instant::now());
+                self.shared.observations().settled_at = Some(Instant::now());
                 if report.applied > 0 {
                     self.shared.freshness.confirm();
                 }

@@ -54,11 +54,13 @@ impl Freshness {
         if now < admitted_at + VALIDITY {
             return Some(true);
         }
+
         let times = self.times();
         if times.refuted > Some(admitted_at) {
             return Some(false);
         }
-        times.confirmed.filter(|at| now < *at + VALIDITY).map(|_| true)
+        let is_confirmed = times.confirmed.is_some_and(|at| now < at + VALIDITY);
+        is_confirmed.then_some(true)
     }
 
     /// Asks the store. A record is assumed to belong to a table that cannot be reached.
@@ -73,6 +75,7 @@ impl Freshness {
             if let Some(is_current) = self.known(attempt, Instant::now()) {
                 return is_current;
             }
+
             let this = self.clone();
             let store = store.clone();
             let record = attempt.record_ref();
@@ -92,6 +95,7 @@ impl Freshness {
             };
             tokio::spawn(call.instrument(span)).await.unwrap_or(true)
         };
+
         timeout(CHECK_TIMEOUT, check).await.unwrap_or(true)
     }
 }

@@ -105,9 +105,10 @@ impl Heartbeat {
             name: config.settings.name.clone(),
             duration: config.settings.lease,
             destinations: config.destinations.iter().map(|destination| destination.name.clone()).collect(),
-            unrouted: shared.health().status.unrouted,
+            unrouted: shared.observations().status.unrouted,
             give_back: give_back.clone(),
         };
+
         failpoint::hit(failpoint::BEFORE_LEASE);
         let mut failed = self.call_lock.clone().lock_owned().await;
         let store = shared.store.clone();
@@ -121,6 +122,7 @@ impl Heartbeat {
         })
         .await;
         failpoint::hit(failpoint::AFTER_LEASE);
+
         match result {
             Ok((mut leases, failed_before)) => {
                 shared.lease_renewed();
@@ -143,12 +145,13 @@ impl Heartbeat {
         }
     }
 
-    /// Other relays may have begun to fill a branch while this one had no lease.
+    /// After a time without a lease, checks the branches again, because other relays may have begun to fill one.
     async fn check_for_gap(&self, shared: &Shared) {
         let until = self.grant.borrow().until;
         if until.is_some_and(|until| until >= Instant::now()) {
             return;
         }
+
         shared.role.premise.end_gap();
         if until.is_some() {
             // If this fails, the next fetch repeats it.
@@ -163,8 +166,8 @@ fn carry_over_expired(leases: &mut Leases, before: &Leases, failed_before: bool)
     for lease in &mut leases.lanes {
         let is_same =
             |known: &&LaneLease| LaneLease { from_expired: lease.from_expired, ..**known } == *lease;
-        lease.from_expired |=
-            before.lanes.iter().find(is_same).map_or(failed_before, |known| known.from_expired);
+        let known = before.lanes.iter().find(is_same);
+        lease.from_expired |= known.map_or(failed_before, |known| known.from_expired);
     }
 }
 

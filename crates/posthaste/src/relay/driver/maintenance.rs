@@ -43,7 +43,9 @@ pub(in crate::relay) async fn clean(
         if !(report.ours && report.more) {
             return;
         }
-        deleted = deleted.saturating_add(report.purged.max(report.keys_purged).max(report.inbox_purged));
+
+        let most_of_one_kind = report.purged.max(report.keys_purged).max(report.inbox_purged);
+        deleted = deleted.saturating_add(most_of_one_kind);
         if deleted > max_rows {
             tracing::warn!(
                 deleted,
@@ -67,9 +69,11 @@ async fn step(shared: &Shared, store: Arc<dyn Store>, relay: RelayId, lease: Dur
         keep_inbox: settings.keep_inbox,
         limit: BATCH_ROWS,
     };
+
     failpoint::hit(failpoint::BEFORE_UPKEEP);
     let done = store_call(async move { store.upkeep(&request).await }).await;
     failpoint::hit(failpoint::AFTER_UPKEEP);
+
     match done {
         Ok(report) => {
             shared.hooks.emit(&Event::Upkeep { report: &report });

@@ -34,7 +34,7 @@ use crate::store::RelayId;
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs one part of a relay.
+/// Runs one part of a relay: the engine and the background tasks for the outbox's own table or for one branch.
 pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<(), Error> {
     let span = shared.span();
     run_tasks(shared, relay, goal).instrument(span).await
@@ -46,7 +46,9 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
         Err(error) if is_fatal(&error) => return Err(error),
         Err(_) => {}
         Ok(_) => {
-            if let Some(error) = pause_polling::poll(&shared).await.err().filter(is_fatal) {
+            if let Err(error) = pause_polling::poll(&shared).await
+                && is_fatal(&error)
+            {
                 leave(&shared, &heartbeat).await;
                 return Err(error);
             }
@@ -56,6 +58,7 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
         leave(&shared, &heartbeat).await;
         return Ok(());
     }
+
     tracing::info!(%relay, name = shared.config.settings.name, "relay started");
     let mut background = JoinSet::new();
     let lease = heartbeat.clone();
@@ -65,11 +68,14 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
     background
         .spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay, goal)));
     background.spawn(supervise("sampling", shared.clone(), sampling::run));
+
     supervise("loop", shared.clone(), |shared| EventLoop::new(shared, relay, heartbeat.clone(), goal).run())
         .await;
-    shared.health().stepped_at = None;
+
+    shared.observations().stepped_at = None;
     background.shutdown().await;
     leave(&shared, &heartbeat).await;
+
     let summary = shared.summary();
     if !shared.is_missing() {
         tracing::info!(%relay, ?summary, "relay stopped");
@@ -79,8 +85,8 @@ async fn run_tasks(shared: Arc<Shared>, relay: RelayId, goal: Goal) -> Result<()
 
 /// Releases all lanes, without letting an unresponsive database delay the exit.
 async fn leave(shared: &Shared, heartbeat: &Heartbeat) {
-    match tokio::time::timeout(shared.config.settings.lease.min(LEAVE_TIMEOUT), heartbeat.leave(shared)).await
-    {
+    let timeout = shared.config.settings.lease.min(LEAVE_TIMEOUT);
+    match tokio::time::timeout(timeout, heartbeat.leave(shared)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => shared.store_failed("leave", &error),
         Err(_elapsed) => {

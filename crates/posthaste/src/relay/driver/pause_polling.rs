@@ -25,9 +25,10 @@ pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
             None => store.paused().await,
         }
     };
+
     let read = async {
         let mut paused = store_call(call).await?;
-        // This precedes the result, so that no message overtakes those in a new branch.
+        // The stop is requested before the result is visible, so that no message overtakes those in a new branch.
         if premise.is_outdated() {
             shared.request_stop(Stop::Gracefully);
         }
@@ -37,13 +38,14 @@ pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
         }
         Ok(paused)
     };
+
     shared.pauses.update(read).await.inspect_err(|error| shared.store_failed("paused", error))
 }
 
 /// Records that a fetch has found records, and makes up for any skipped poll.
 ///
 /// # Errors
-/// The records must not be published, because earlier messages of their keys may be in a branch.
+/// A required poll failed. The records must not be published, because earlier messages of their keys may be in a branch.
 pub(super) async fn catch_up(shared: &Shared) -> Result<(), Error> {
     let has_skipped = shared.pauses.end_idle_intervals() > 1 && intervals_per_idle_poll(shared) > 1;
     if !shared.role.is_branch() && shared.role.premise.is_in_doubt() {
@@ -60,7 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let pauses = &shared.pauses;
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if !is_idle(&shared.health().status) {
+        if !is_idle(&shared.observations().status) {
             pauses.end_idle_intervals();
         }
         if pauses.count_idle_interval().is_multiple_of(intervals_per_idle_poll(&shared)) {

@@ -32,7 +32,11 @@ impl Pauses {
     ) -> Result<(), Error> {
         let _polling = self.polling.lock().await;
         let paused = Some(read.await?);
-        self.paused.send_if_modified(|known| std::mem::replace(known, paused) != *known);
+        self.paused.send_if_modified(|known| {
+            let has_changed = *known != paused;
+            *known = paused;
+            has_changed
+        });
         Ok(())
     }
 

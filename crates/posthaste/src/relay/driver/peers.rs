@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use crate::health::{Reach, StoredReport};
 use crate::store::{RelayId, Store};
 
-/// How long the reports serve further failures.
+/// How long the reports are cached.
 const VALIDITY: Duration = Duration::from_millis(250);
 /// A database that does not answer delays a failure by this long.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Peers(Mutex<(Option<Instant>, Vec<StoredReport>)>);
 
 impl Peers {
-    /// If the store does not answer, the previous reports apply.
+    /// Whether another relay reports that it reaches a destination. If the store does not answer, the cached reports apply.
     pub(super) async fn can_deliver(
         &self,
         store: &Arc<dyn Store>,
@@ -28,17 +28,17 @@ impl Peers {
         let (read_at, reports) = &mut *self.0.lock().await;
         if read_at.is_none_or(|at| at.elapsed() >= VALIDITY) {
             let store = store.clone();
-            if let Ok(Ok(Ok(current))) =
-                timeout(TIMEOUT, tokio::spawn(async move { store.live_reports().await })).await
-            {
+            let read = tokio::spawn(async move { store.live_reports().await });
+            if let Ok(Ok(Ok(current))) = timeout(TIMEOUT, read).await {
                 *reports = current;
                 reports.retain(|stored| stored.relay != relay.to_string());
             }
             *read_at = Some(Instant::now());
         }
+
         reports
             .iter()
             .filter_map(|stored| stored.report.destination(destination))
-            .any(|it| it.reach == Reach::Reachable)
+            .any(|report| report.reach == Reach::Reachable)
     }
 }

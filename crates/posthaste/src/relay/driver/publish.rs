@@ -109,10 +109,12 @@ impl Publishing {
                         Some(took) if took <= MAX_BURST_DURATION => *size,
                         _ => 1,
                     };
-                    for (ticket, pending) in
-                        completed.pending.into_iter().filter(|(ticket, _)| is_wanted(*ticket))
-                    {
-                        self.handles.insert(ticket, self.tasks.spawn(run_alone(pending, 1)));
+
+                    for (ticket, pending) in completed.pending {
+                        if is_wanted(ticket) {
+                            let handle = self.tasks.spawn(run_alone(pending, 1));
+                            self.handles.insert(ticket, handle);
+                        }
                     }
                     ended.extend(completed.ended);
                 }
@@ -122,6 +124,7 @@ impl Publishing {
             }
             next = self.tasks.try_join_next();
         }
+
         for attempted in &ended {
             self.handles.remove(&attempted.attempt.ticket);
         }
@@ -137,6 +140,7 @@ async fn run_alone(attempt: impl Future<Output = Attempted>, mut polls: u64) -> 
         attempt.as_mut().poll(context)
     })
     .await;
+
     let dest = attempted.attempt.dest;
     let immediate = (polls == 1).then_some(attempted.took);
     Completed { dest, ended: vec![attempted], pending: Vec::new(), immediate }
@@ -155,6 +159,7 @@ async fn run_burst(
     let mut pending = Vec::<(_, Pending)>::new();
     // The allocation of the last finished attempt is reused.
     let mut spare = None;
+
     for attempt in attempts {
         if Instant::now() >= deadline {
             ended.push(Attempted {
@@ -165,6 +170,7 @@ async fn run_burst(
             });
             continue;
         }
+
         let ticket = attempt.ticket;
         let future = attempt::run(shared.clone(), relay, attempt);
         let mut future = match spare.take() {
@@ -174,6 +180,7 @@ async fn run_burst(
             }
             None => Box::pin(future),
         };
+
         match poll_fn(|context| Poll::Ready(future.as_mut().poll(context))).await {
             Poll::Ready(attempted) => {
                 ended.push(attempted);
@@ -182,7 +189,9 @@ async fn run_burst(
             Poll::Pending => pending.push((ticket, future)),
         }
     }
-    Completed { dest, immediate: pending.is_empty().then(|| began.elapsed()), ended, pending }
+
+    let immediate = pending.is_empty().then(|| began.elapsed());
+    Completed { dest, ended, pending, immediate }
 }
 
 #[cfg(test)]

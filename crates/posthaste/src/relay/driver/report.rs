@@ -28,11 +28,14 @@ enum Condition {
     Saturation,
 }
 
-/// Also applies the user's classifier. A batch that fails as a whole counts as one failure, of its first record.
+/// Counts and reports the results of an attempt, and applies the user's classifier to its failures.
+///
+/// A batch that fails as a whole counts as one failure of its first record.
 pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
     let Attempted { ref attempt, ref mut result, took, .. } = *attempted;
     let counters = &shared.counters.by_dest[attempt.dest];
     let destination = &shared.config.destinations[attempt.dest].name;
+
     // Moving a message into its branches is not a publish for the user's hooks.
     let is_publish = !shared.role.is_copier(attempt.dest);
     let published = |record: &Record| {
@@ -48,6 +51,7 @@ pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
             shared.hooks.failed(record, error);
         }
     };
+
     let records = attempt.members().map(|member| &*member.record);
     match result {
         AttemptResult::Published => records.for_each(published),
@@ -163,6 +167,7 @@ impl Reporter {
         let name = |dest: usize| &*shared.config.destinations[dest].name;
         let counters = &shared.counters;
         self.log_health(shared, notice);
+
         let event = match *notice {
             Notice::LanesAcquired { lanes, from_expired } => {
                 tracing::info!(lanes, from_expired, "lanes acquired");

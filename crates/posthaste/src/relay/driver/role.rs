@@ -18,7 +18,7 @@ enum Table {
     Outbox {
         /// The index of the destination that moves messages into branches.
         copier: Option<usize>,
-        /// Its lanes and their tokens.
+        /// The lanes that the relay holds for that destination, with their tokens.
         copied_lanes: Mutex<HashSet<(Lane, i64)>>,
     },
     /// Holds the outbox, which stores the pauses.
@@ -68,8 +68,9 @@ impl Role {
         let Table::Outbox { copier: Some(_), copied_lanes } = &self.table else { return 0 };
         let lanes = copied_lanes.lock().unwrap_or_else(PoisonError::into_inner);
         let before = settlements.len();
-        settlements.retain(|it| {
-            it.outcome != Outcome::Processed || !lanes.contains(&(it.record.lane, it.record.token))
+        settlements.retain(|Settlement { record, outcome }| {
+            let is_moved = *outcome == Outcome::Processed && lanes.contains(&(record.lane, record.token));
+            !is_moved
         });
         before - settlements.len()
     }

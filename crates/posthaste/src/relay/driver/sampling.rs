@@ -11,8 +11,12 @@ const MAX_COUNT: u64 = 100_000;
 
 /// Samples until it is aborted. Returns immediately if sampling is off.
 pub(super) async fn run(shared: Arc<Shared>) {
+    let Some(sampling) = &shared.hooks.sampling else { return };
     // The outbox's samples include its branches.
-    let Some(sampling) = shared.hooks.sampling.as_ref().filter(|_| shared.role.is_first()) else { return };
+    if !shared.role.is_first() {
+        return;
+    }
+
     loop {
         let admin = sampling.admin.clone();
         match store_call(async move { admin.stats(Some(MAX_COUNT)).await }).await {

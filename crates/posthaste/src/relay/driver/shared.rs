@@ -66,6 +66,7 @@ pub(super) struct DestinationCounters {
     pub(super) abandoned: Counter,
 }
 
+/// What the driver last saw of the engine and the store. Snapshots and reports are built from it.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     pub(super) status: Status,
@@ -76,7 +77,7 @@ pub(super) struct Observations {
     pub(super) settled_at: Option<Instant>,
     /// The last error of each store operation.
     pub(super) errors: BTreeMap<&'static str, String>,
-    /// Whether the log says that the tables are missing. It then omits what follows from that.
+    /// Whether missing tables have been logged. The errors that follow from them are then logged only at debug level.
     is_missing: bool,
 }
 
@@ -93,7 +94,7 @@ pub(crate) struct Shared {
     pub(super) peers: Peers,
     /// Locked for reading during each settle, even if the loop that started it has panicked.
     pub(super) settling: Arc<tokio::sync::RwLock<()>>,
-    health: Mutex<Observations>,
+    observations: Mutex<Observations>,
     stop: watch::Sender<Stop>,
 }
 
@@ -106,27 +107,19 @@ impl Shared {
         role: Role,
     ) -> Self {
         let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
-        let counters = Counters { by_dest, ..Counters::default() };
-        let settling = Arc::default();
-        let health = Mutex::default();
-        let stop = watch::Sender::new(Stop::No);
-        let config = Arc::new(config);
-        let pauses = Pauses::default();
-        let freshness = Arc::default();
-        let peers = Peers::default();
         Self {
-            config,
+            config: Arc::new(config),
             store,
             publishers,
             hooks,
             role,
-            counters,
-            pauses,
-            freshness,
-            peers,
-            settling,
-            health,
-            stop,
+            counters: Counters { by_dest, ..Counters::default() },
+            pauses: Pauses::default(),
+            freshness: Arc::default(),
+            peers: Peers::default(),
+            settling: Arc::default(),
+            observations: Mutex::default(),
+            stop: watch::Sender::new(Stop::No),
         }
     }
 
@@ -148,8 +141,8 @@ impl Shared {
         fastrand::Rng::with_seed(seed)
     }
 
-    pub(super) fn health(&self) -> MutexGuard<'_, Observations> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn observations(&self) -> MutexGuard<'_, Observations> {
+        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The destination whose branch this part publishes, if any.
@@ -177,7 +170,11 @@ impl Shared {
     }
 
     pub(crate) fn request_stop(&self, urgency: Stop) {
-        self.stop.send_if_modified(|stop| std::mem::replace(stop, urgency.max(*stop)) < urgency);
+        self.stop.send_if_modified(|stop| {
+            let is_more_urgent = urgency > *stop;
+            *stop = urgency.max(*stop);
+            is_more_urgent
+        });
     }
 
     pub(crate) fn stop_requests(&self) -> watch::Receiver<Stop> {
@@ -185,18 +182,21 @@ impl Shared {
     }
 
     pub(super) fn is_missing(&self) -> bool {
-        self.health().is_missing
+        self.observations().is_missing
     }
 
     /// Records that the tables are missing. Returns whether that is new.
     pub(crate) fn set_missing(&self) -> bool {
-        !std::mem::replace(&mut self.health().is_missing, true)
+        !std::mem::replace(&mut self.observations().is_missing, true)
     }
 
     pub(super) fn lease_renewed(&self) {
-        let mut health = self.health();
-        health.errors.remove("lease");
-        health.is_missing &= *self.stop.borrow() == Stop::Now;
+        let mut observations = self.observations();
+        observations.errors.remove("lease");
+        let is_aborting = *self.stop.borrow() == Stop::Now;
+        if !is_aborting {
+            observations.is_missing = false;
+        }
     }
 
     pub(crate) fn store_failed(&self, operation: &'static str, error: &Error) {
@@ -223,7 +223,7 @@ impl Shared {
 
     /// Records a failed store call without logging it.
     pub(crate) fn note_failure(&self, operation: &'static str, error: &Error) {
-        self.health().errors.insert(operation, format!("{operation} failed: {error}"));
+        self.observations().errors.insert(operation, format!("{operation} failed: {error}"));
         self.hooks.emit(&Event::StoreFailed { operation, error });
     }
 
@@ -244,20 +244,23 @@ impl Shared {
 
     /// The engine's latest report, brought up to date.
     pub(super) fn report(&self) -> RelayReport {
-        let health = self.health();
-        let mut report = health.report.clone();
-        let age = health.reported_at.map_or(Duration::ZERO, |at| at.elapsed());
+        let observations = self.observations();
+        let mut report = observations.report.clone();
+        let age = observations.reported_at.map_or(Duration::ZERO, |at| at.elapsed());
         let advance = |outage: &mut Outage| {
-            outage.duration = outage.duration + age;
+            outage.duration += age;
             outage.retry_in = outage.retry_in.saturating_sub(age);
         };
+
         report.retention = Some(self.config.settings.retain.posthaste_period());
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
             destination.name.clone_from(&self.config.destinations[dest].name);
             let address = self.publishers[dest].posthaste_address();
             destination.is_sink = Some(matches!(address.as_deref(), Some("stdout:" | "null:")));
-            destination.in_flight = health.status.destinations.get(dest).map_or(0, |status| status.in_flight);
+            destination.in_flight =
+                observations.status.destinations.get(dest).map_or(0, |status| status.in_flight);
+
             let counters = &self.counters.by_dest[dest];
             destination.published = counters.published.get();
             destination.failed = counters.failed.get();
@@ -270,10 +273,11 @@ impl Shared {
 
     pub(crate) fn snapshot(&self) -> Snapshot {
         let report = self.report();
-        let health = self.health();
+        let observations = self.observations();
         let now = Instant::now().into_std();
-        let status = &health.status;
+        let status = &observations.status;
         let ago = |at: Instant| now - at.into_std();
+
         let destinations =
             status.destinations.iter().enumerate().map(|(dest, destination)| DestinationSnapshot {
                 name: self.config.destinations[dest].name.clone(),
@@ -290,6 +294,7 @@ impl Shared {
                 stale: self.counters.by_dest[dest].stale.get(),
                 abandoned: self.counters.by_dest[dest].abandoned.get(),
             });
+
         let lease_left = status.lease_until.map(|until| until - now).filter(|left| !left.is_zero());
         let checks = [
             ("settle", status.settles_fail),
@@ -299,17 +304,18 @@ impl Shared {
             ("paused", status.awaits_pauses),
         ];
         let failing = checks.into_iter().find_map(|(operation, fails)| fails.then_some(operation));
+
         Snapshot {
-            ready: failing.is_none() && health.stepped_at.is_some_and(|at| ago(at) < MAX_STALL),
-            store_error: health.errors.get(failing.unwrap_or("lease")).cloned(),
-            last_turn: health.stepped_at.map(ago),
+            ready: failing.is_none() && observations.stepped_at.is_some_and(|at| ago(at) < MAX_STALL),
+            store_error: observations.errors.get(failing.unwrap_or("lease")).cloned(),
+            last_turn: observations.stepped_at.map(ago),
             lease_left,
             leases_lapsed: self.counters.leases_expired.get(),
             lanes_lost: self.counters.lanes_lost.get(),
             lanes_held: status.lanes_held,
             lanes_total: status.lanes_total,
-            last_read: health.read_at.map(ago),
-            last_settle: health.settled_at.map(ago),
+            last_read: observations.read_at.map(ago),
+            last_settle: observations.settled_at.map(ago),
             queued: status.queued,
             unsettled: status.unsettled,
             retries_known: status.retries_known,

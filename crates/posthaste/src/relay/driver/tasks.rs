@@ -42,6 +42,7 @@ where
         running.spawn(start(shared.clone()).instrument(shared.span()));
         let Some(Err(error)) = running.join_next().await else { return };
         let Ok(payload) = error.try_into_panic() else { return };
+
         tracing::error!(task, "a relay task panicked; restarting it");
         shared.hooks.emit(&Event::TaskRestarted { task });
         // This follows the event, from which the simulation builds its report.

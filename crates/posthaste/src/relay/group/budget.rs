@@ -48,6 +48,7 @@ impl Totals {
         if old == new {
             return;
         }
+
         self.needs.entry(old.need).and_modify(|count| *count = count.saturating_sub(1));
         *self.needs.entry(new.need).or_default() += 1;
         self.needs.retain(|need, count| *need > 0 && *count > 0);
@@ -61,8 +62,8 @@ impl Totals {
             if *need > rows / claims {
                 return (rows / claims, 0);
             }
-            rows = rows - need * count;
-            claims = claims - count;
+            rows -= need * count;
+            claims -= count;
         }
         (usize::MAX, rows / self.backlogs.max(1))
     }
@@ -107,14 +108,14 @@ impl Claim {
             totals.claims += 1;
             totals.relays += usize::from(is_first);
         }
-        let (demand, buffered, in_progress) = Default::default();
+
         Self {
             budget,
             window,
             is_first,
-            demand,
-            buffered,
-            in_progress,
+            demand: Demand::default(),
+            buffered: Peak::default(),
+            in_progress: Peak::default(),
             decays_at: None,
             overdrawn: 0,
             is_shared: false,
@@ -134,6 +135,7 @@ impl Claim {
         if is_new_period {
             self.decays_at = Some(now + DECAY_PERIOD);
         }
+
         let ask = |peak: &mut Peak, used: Capacity| {
             let rows = used.rows.max(scale(used.bytes, window.rows, window.bytes));
             peak.observe(rows, is_new_period).saturating_mul(HEADROOM).min(window.rows)
@@ -144,19 +146,32 @@ impl Claim {
         let demand = Demand { need, has_backlog: want > need };
 
         let mut totals = self.budget.totals();
-        totals.replace(std::mem::replace(&mut self.demand, demand), demand);
+        totals.replace(self.demand, demand);
+        self.demand = demand;
         self.is_shared = totals.relays > 1;
+
+        // Every claim gets an equal part of one fraction of the buffer.
         let fraction = if self.is_shared { 4 } else { 1 };
-        let (level, spare) = totals.divide(window.rows - window.rows / fraction);
         let parts = fraction * totals.claims;
-        let more = need.min(level) + want.saturating_sub(need).min(spare);
-        let base = window.bytes / parts;
-        let extra = scale(more, window.bytes, window.rows);
-        let pool = (window.bytes - window.bytes / fraction).max(1);
-        let bytes = base.saturating_add(scale(extra, pool.saturating_sub(totals.overdrawn), pool)).max(1);
-        let overdrawn = in_progress.bytes.saturating_sub(bytes);
-        totals.overdrawn = totals.overdrawn - std::mem::replace(&mut self.overdrawn, overdrawn) + overdrawn;
-        Capacity { rows: (window.rows / parts + more).max(1), bytes }
+        let base_rows = window.rows / parts;
+        let base_bytes = window.bytes / parts;
+
+        // The rest is a pool that is divided by demand.
+        let pool_rows = window.rows - window.rows / fraction;
+        let (max_need, per_backlog) = totals.divide(pool_rows);
+        let extra_rows = need.min(max_need) + want.saturating_sub(need).min(per_backlog);
+        let extra_bytes = scale(extra_rows, window.bytes, window.rows);
+
+        // Overdrawn bytes reduce the pool for all claims in proportion.
+        let pool_bytes = (window.bytes - window.bytes / fraction).max(1);
+        let available_bytes = pool_bytes.saturating_sub(totals.overdrawn);
+        let bytes = base_bytes.saturating_add(scale(extra_bytes, available_bytes, pool_bytes)).max(1);
+
+        totals.overdrawn -= self.overdrawn;
+        self.overdrawn = in_progress.bytes.saturating_sub(bytes);
+        totals.overdrawn += self.overdrawn;
+
+        Capacity { rows: (base_rows + extra_rows).max(1), bytes }
     }
 }
 

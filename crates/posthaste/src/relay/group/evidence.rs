@@ -62,6 +62,7 @@ impl Evidence {
     pub(crate) fn failed(&mut self, began: u64, previous: Option<Failure>) -> Blame {
         let is_counted = previous.is_some_and(|last| !last.was_blamed && last.ended > self.accepted_at);
         let others = self.unexplained.saturating_sub(usize::from(is_counted));
+
         let blame = match previous {
             Some(last) if self.newest_accepted > last.ended.max(last.began) => Blame::Proven,
             _ if self.newest_accepted > previous.map_or(began, |last| last.began) => Blame::Overtaken,
@@ -74,12 +75,14 @@ impl Evidence {
 
     /// When the current outage began. Only an acceptance ends it.
     pub(crate) fn failing_since(&self, now: Instant) -> Option<Instant> {
-        self.outage.filter(|(_, latest)| now < *latest + OUTAGE_MEMORY).map(|(first, _)| first)
+        let (first, latest) = self.outage?;
+        (now < latest + OUTAGE_MEMORY).then_some(first)
     }
 
     /// Records a failure that was charged to the target.
     pub(crate) fn extend_outage(&mut self, now: Instant) {
-        self.outage = Some((self.failing_since(now).unwrap_or(now), now));
+        let first = self.failing_since(now).unwrap_or(now);
+        self.outage = Some((first, now));
     }
 }
 

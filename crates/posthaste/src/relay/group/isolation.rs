@@ -31,18 +31,22 @@ pub(crate) enum Want {
 pub(crate) struct Order(u64);
 
 impl Order {
-    /// A suspect that has been rescheduled may be slow. Those come last in two of three recoveries.
+    /// The precedence of a suspect. One that has been rescheduled may be slow, so it comes last in two of three recoveries.
     pub(crate) fn want(self, record: &Record) -> Want {
-        match (record.held_back, record.attempts) {
-            (false, 1..) => Want::RepeatedSuspect,
-            (held_back, _) if held_back == self.0.is_multiple_of(3) => Want::Suspect,
-            _ => Want::LaterSuspect,
+        let prefers_rescheduled = self.0.is_multiple_of(3);
+        if !record.held_back && record.attempts > 0 {
+            Want::RepeatedSuspect
+        } else if record.held_back == prefers_rescheduled {
+            Want::Suspect
+        } else {
+            Want::LaterSuspect
         }
     }
 
-    /// The lowest goes first. Rescheduled suspects are shuffled, and the others keep their order.
+    /// The sort key of a suspect. Rescheduled suspects are shuffled, and the others keep their order.
     pub(crate) fn rank(self, record: &Record) -> (Reverse<Want>, u64) {
-        let shuffled = fastrand::Rng::with_seed(self.0 ^ record.id.as_uuid().as_u64_pair().1).u64(..);
+        let (_, id_bits) = record.id.as_uuid().as_u64_pair();
+        let shuffled = fastrand::Rng::with_seed(self.0 ^ id_bits).u64(..);
         (Reverse(self.want(record)), if record.held_back { shuffled } else { 0 })
     }
 }
@@ -59,7 +63,7 @@ struct State {
     relays: BTreeMap<u64, Entry>,
     /// The relay whose suspect runs alone, and since when.
     holder: Option<(u64, Instant)>,
-    /// Publishes that are older than this have not crashed the process, and no suspect waits for them.
+    /// When suspects stop waiting for the publishes in flight, which have then run long enough without a crash.
     quiet_at: Option<Instant>,
 }
 
@@ -87,7 +91,15 @@ impl State {
     /// The relay whose suspect is next.
     fn next(&self) -> Option<u64> {
         let waiting = self.relays.iter().filter(|(_, relay)| relay.want > Want::Ordinary);
-        Some(*waiting.min_by_key(|(_, relay)| (Reverse(relay.want), relay.used))?.0)
+        let (number, _) = waiting.min_by_key(|(_, relay)| (Reverse(relay.want), relay.used))?;
+        Some(*number)
+    }
+
+    fn update(&mut self, number: u64, want: Want, in_flight: usize) {
+        if let Some(relay) = self.relays.get_mut(&number) {
+            relay.want = want;
+            relay.in_flight = in_flight;
+        }
     }
 
     fn release(&mut self, number: u64, now: Option<Instant>) {
@@ -98,11 +110,17 @@ impl State {
 
     /// Wakes the relays that may be able to start, other than this one.
     fn wake_others(&self, number: u64) {
+        if self.holder.is_some() {
+            return;
+        }
+
         let next = self.next();
-        let is_due =
-            |other: u64, relay: &Entry| next.map_or(relay.want > Want::Nothing, |next| next == other);
-        for (other, relay) in self.relays.iter().filter(|_| self.holder.is_none()) {
-            if *other != number && is_due(*other, relay) {
+        for (other, relay) in &self.relays {
+            let may_start = match next {
+                Some(next) => next == *other,
+                None => relay.want > Want::Nothing,
+            };
+            if may_start && *other != number {
                 relay.wake.notify_one();
             }
         }
@@ -147,15 +165,15 @@ impl Participant {
             state.order = Order(random);
         }
         self.order = state.order;
+
         if self.number.is_none() {
             let mut number = random;
             while state.relays.contains_key(&number) {
                 number = number.wrapping_add(1);
             }
-            let wake = self.wake.clone();
-            state
-                .relays
-                .insert(number, Entry { wake, want: Want::Nothing, in_flight: 0, used: Duration::ZERO });
+            let entry =
+                Entry { wake: self.wake.clone(), want: Want::Nothing, in_flight: 0, used: Duration::ZERO };
+            state.relays.insert(number, entry);
             self.number = Some(number);
         }
     }
@@ -171,15 +189,20 @@ impl Participant {
         let Some(number) = self.number else { return true };
         self.want = self.want.max(want);
         let mut state = self.isolation.lock();
-        state.relays.entry(number).and_modify(|relay| (relay.want, relay.in_flight) = (self.want, in_flight));
-        if state.holder.is_some() || state.next() != (want > Want::Ordinary).then_some(number) {
+        state.update(number, self.want, in_flight);
+
+        // A suspect must be the next in line. Any other record starts only if no suspect waits.
+        let required_next = (want > Want::Ordinary).then_some(number);
+        if state.holder.is_some() || state.next() != required_next {
             return false;
         }
+
         if want == Want::Ordinary {
             state.relays.entry(number).and_modify(|relay| relay.in_flight += 1);
             state.quiet_at = Some(now + PATIENCE);
             return true;
         }
+
         let is_busy = state.relays.values().any(|relay| relay.in_flight > 0);
         self.starts_at = state.quiet_at.filter(|at| is_busy && now < *at);
         state.holder = self.starts_at.is_none().then_some((number, now));
@@ -201,13 +224,17 @@ impl Participant {
         if !is_isolating {
             state.release(number, None);
         }
-        state.relays.entry(number).and_modify(|relay| (relay.want, relay.in_flight) = (self.want, in_flight));
-        if state.until <= Some(now) && state.holder.is_none() && self.want == Want::Nothing {
+        state.update(number, self.want, in_flight);
+
+        let is_over = state.until <= Some(now) && state.holder.is_none();
+        if is_over && self.want == Want::Nothing {
             state.relays.remove(&number);
             self.number = None;
         }
+
         let current = self.number.map(|_| (self.want, in_flight, is_isolating));
-        if std::mem::replace(&mut self.reported, current) != current {
+        if self.reported != current {
+            self.reported = current;
             state.wake_others(number);
         }
     }

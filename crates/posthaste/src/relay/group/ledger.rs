@@ -14,7 +14,7 @@ const MAX_TARGETS: usize = 16_384;
 /// While others fail, a target that gets no records is assumed to work for this long.
 const IDLE_TRUST: Duration = Duration::from_mins(1);
 
-/// Targets are identified by the hash of their name.
+/// The evidence and the requested pauses of a publisher's targets, each identified by the hash of its name.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     events: AtomicU64,
@@ -44,8 +44,9 @@ impl Targets {
 /// A target's request to send it nothing for a while.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestedPause {
-    /// The relay that received it, and the number of that event.
+    /// The relay that received it.
     pub(crate) relay: u64,
+    /// The number of the event in which it was received.
     pub(crate) number: u64,
     pub(crate) since: Instant,
     pub(crate) until: Instant,
@@ -81,16 +82,18 @@ impl Ledger {
     /// Whether every target that was tried fails, or none has accepted anything for long since a failure.
     pub(crate) fn is_down(&self, since: Instant, now: Instant) -> bool {
         let targets = self.targets();
-        let works = |it: &Evidence| it.has_accepted() && it.failing_since(now).is_none();
-        targets.accepted_at <= Some(since) && now >= since + IDLE_TRUST
-            || !targets.evidence.values().any(works)
+        let is_silent = targets.accepted_at <= Some(since) && now >= since + IDLE_TRUST;
+        let works = |evidence: &Evidence| evidence.has_accepted() && evidence.failing_since(now).is_none();
+        is_silent || !targets.evidence.values().any(works)
     }
 
     /// Ends a pause that was requested before an attempt `began`.
     pub(crate) fn lift(&self, target: u64, began: u64, now: Instant) {
         let pauses = &mut self.targets().pauses;
-        if pauses.get(&target).is_some_and(|pause| pause.number < began)
-            && pauses.remove(&target).is_some_and(|pause| now < pause.until)
+        let is_outdated = pauses.get(&target).is_some_and(|pause| pause.number < began);
+        if is_outdated
+            && let Some(pause) = pauses.remove(&target)
+            && now < pause.until
         {
             self.lifted.fetch_add(1, Ordering::Relaxed);
         }
@@ -98,7 +101,11 @@ impl Ledger {
 
     pub(crate) fn add_pause(&self, target: u64, pause: RequestedPause) {
         let pauses = &mut self.targets().pauses;
-        if pauses.get(&target).map_or(pauses.len() < MAX_TARGETS, |known| known.until < pause.until) {
+        let should_store = match pauses.get(&target) {
+            Some(known) => known.until < pause.until,
+            None => pauses.len() < MAX_TARGETS,
+        };
+        if should_store {
             pauses.insert(target, pause);
         }
     }

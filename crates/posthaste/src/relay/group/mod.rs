@@ -45,7 +45,8 @@ use crate::fan_out::COPIER;
 ///     println!("{} from {:?}", record.event_type, record.outbox());
 ///     Ok::<_, BoxError>(())
 /// }));
-/// let (group, mut relays) = (RelayGroup::new(), tokio::task::JoinSet::new());
+/// let group = RelayGroup::new();
+/// let mut relays = tokio::task::JoinSet::new();
 /// for tenant in ["north", "south"] {
 ///     let relay = Relay::builder(Arc::new(MemoryStore::new(4)))
 ///         .outbox(tenant)
@@ -78,12 +79,14 @@ struct Registry<K, V>(Mutex<HashMap<K, Weak<V>>>);
 impl<K: Eq + std::hash::Hash, V: Default> Registry<K, V> {
     fn get(&self, key: K) -> Arc<V> {
         let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        values.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let value = Arc::default();
-            values.retain(|_, value| value.strong_count() > 0);
-            values.insert(key, Arc::downgrade(&value));
-            value
-        })
+        if let Some(value) = values.get(&key).and_then(Weak::upgrade) {
+            return value;
+        }
+
+        let value = Arc::default();
+        values.retain(|_, value| value.strong_count() > 0);
+        values.insert(key, Arc::downgrade(&value));
+        value
     }
 }
 

@@ -21,7 +21,7 @@ struct Queue {
     in_flight: usize,
     /// The state of the rate limit, once a publish has started.
     limiter: Option<RateLimiter>,
-    /// Each with its requests in flight.
+    /// The relays that wait, each with its number of requests in flight.
     waiting: BTreeMap<Rank, (usize, Arc<Notify>)>,
     tickets: u64,
 }
@@ -65,6 +65,7 @@ impl Place {
         let before = (self.in_flight, self.rank);
         let is_alone = queue.places == 1;
         self.set(&mut queue, in_flight, !is_alone);
+
         let limiter = queue.limiter.unwrap_or(unused);
         let is_admitted = is_alone || self.admitted(&queue).any(|wake| Arc::ptr_eq(wake, &self.wake));
         self.starts_at = limiter.not_before(now).filter(|_| is_admitted);
@@ -75,6 +76,7 @@ impl Place {
             queue.limiter = Some(limiter);
             self.set(&mut queue, in_flight + 1, false);
         }
+
         if before != (self.in_flight, self.rank) {
             self.wake_others(&queue);
         }
@@ -93,14 +95,20 @@ impl Place {
     fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
         queue.in_flight = queue.in_flight - self.in_flight + in_flight;
         queue.tickets += 1;
-        let ticket = self.rank.map_or(queue.tickets, |rank| {
+        let mut ticket = queue.tickets;
+        if let Some(rank) = self.rank.take() {
+            // A relay that is already waiting keeps its ticket.
             queue.waiting.remove(&rank);
-            rank.1
-        });
-        let rank = waits.then_some((if self.has_rate_limit { 0 } else { in_flight }, ticket));
+            ticket = rank.1;
+        }
+
         self.in_flight = in_flight;
-        self.rank = rank;
-        queue.waiting.extend(rank.map(|rank| (rank, (in_flight, self.wake.clone()))));
+        if waits {
+            let load = if self.has_rate_limit { 0 } else { in_flight };
+            let rank = (load, ticket);
+            self.rank = Some(rank);
+            queue.waiting.insert(rank, (in_flight, self.wake.clone()));
+        }
     }
 
     /// The waiting relays that have a free slot. Under a rate limit, only the first may start.
@@ -118,7 +126,11 @@ impl Place {
     }
 
     fn wake_others(&self, queue: &Queue) {
-        self.admitted(queue).filter(|wake| !Arc::ptr_eq(wake, &self.wake)).for_each(|wake| wake.notify_one());
+        for wake in self.admitted(queue) {
+            if !Arc::ptr_eq(wake, &self.wake) {
+                wake.notify_one();
+            }
+        }
     }
 }
 
