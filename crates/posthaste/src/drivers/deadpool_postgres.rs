@@ -46,6 +46,7 @@ macro_rules! deadpool_postgres_adapter {
                 tx.batch_execute(&step.sql).await?;
                 return Ok(Answer::default());
             }
+
             let (values, types): (Vec<_>, Vec<_>) = params(step).unzip();
             let statement = tx.prepare_typed_cached(&step.sql, &types).await?;
             Ok(answer(step, &tx.query(&statement, &values).await?))

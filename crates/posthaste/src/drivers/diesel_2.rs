@@ -32,8 +32,8 @@ where
     fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error> {
         let dialect = dialect_of::<C::Backend>()?;
         check_transaction(C::TransactionManager::transaction_manager_status_mut(self.0))?;
-        run_script!(work.begin(dialect), |step| run(self.0, &step)
-            .map_err(|error| driver_error(dialect, error)))
+        let classify = |error| driver_error(dialect, error);
+        run_script!(work.begin(dialect), |step| run(self.0, &step).map_err(classify))
     }
 }
 
@@ -49,6 +49,7 @@ where
         connection.batch_execute(&step.sql)?;
         return Ok(Answer::default());
     }
+
     let query = StepQuery::new(step);
     if step.columns.is_empty() {
         RunQueryDsl::execute(query, connection)?;

@@ -52,6 +52,7 @@ where
         connection.batch_execute(&step.sql).await?;
         return Ok(Answer::default());
     }
+
     let query = StepQuery::new(step);
     if step.columns.is_empty() {
         ExecuteDsl::execute(query, connection).await?;

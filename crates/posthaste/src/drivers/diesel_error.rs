@@ -18,6 +18,7 @@ pub(super) fn driver_error(dialect: Dialect, error: DieselError) -> DriverError 
         };
         return DriverError::new(code, error.to_string(), error);
     };
+
     let message = information.message().to_owned();
     let constraint = information.constraint_name().map(str::to_owned);
     let state = || information.sqlstate().map(|state| ErrorCode::SqlState(state.to_string().into()));
@@ -45,6 +46,7 @@ fn code_of_kind(dialect: Dialect, kind: DatabaseErrorKind) -> Option<ErrorCode> 
             _ => None,
         };
     }
+
     let state = match kind {
         Kind::ClosedConnection | Kind::UnableToSendCommand => return Some(ErrorCode::Connection),
         Kind::UniqueViolation => "23505",

@@ -74,6 +74,7 @@ async fn run(connection: &mut impl Queryable, step: &Step<'_>) -> Result<Answer,
         connection.query_drop(&*step.sql).await?;
         return Ok(Answer::default());
     }
+
     let row: Option<Row> = connection.exec_first(&*step.sql, params(step)).await?;
     let read = |row: Row| {
         let column = |name: &&str| row.get_opt::<Option<i64>, _>(*name)?.ok().flatten();

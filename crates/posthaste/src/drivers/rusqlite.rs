@@ -55,6 +55,7 @@ fn run(connection: &Connection, step: &Step<'_>) -> rusqlite::Result<Answer> {
     let mut statement = connection.prepare_cached(&step.sql)?;
     #[cfg(not(feature = "rusqlite"))]
     let mut statement = connection.prepare(&step.sql)?;
+
     let values = step.values.iter().map(|value| match value {
         Value::Text(Some(text)) => ValueRef::Text(text.as_bytes()),
         Value::Bytes(Some(bytes)) => ValueRef::Blob(bytes),
@@ -65,6 +66,7 @@ fn run(connection: &Connection, step: &Step<'_>) -> rusqlite::Result<Answer> {
     if step.columns.is_empty() {
         return statement.execute(values).map(|_| Answer::default());
     }
+
     let mut rows = statement.query(values)?;
     let Some(row) = rows.next()? else { return Ok(Answer { row: None }) };
     let columns = step.columns.iter().map(|name| row.get::<_, Option<i64>>(*name).ok().flatten()).collect();

@@ -66,6 +66,7 @@ macro_rules! sea_orm_adapter {
                 tx.execute_unprepared(&step.sql).await?;
                 return Ok(Answer::default());
             }
+
             let values = step.values.into_iter().map(|value| match value {
                 Value::Text(text) => text.map(String::from).into(),
                 Value::Bytes(bytes) => bytes.map(Vec::from).into(),
@@ -76,6 +77,7 @@ macro_rules! sea_orm_adapter {
                 tx.$execute(statement).await?;
                 return Ok(Answer::default());
             }
+
             let read = |row: QueryResult| {
                 let column = |name: &&str| row.try_get::<Option<i64>>("", name).ok().flatten();
                 step.columns.iter().map(column).collect()

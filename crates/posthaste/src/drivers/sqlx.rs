@@ -54,6 +54,7 @@ macro_rules! sqlx_adapter {
                     connection.execute(sqlx::raw_sql(text(&step.sql))).await?;
                     return Ok(Answer::default());
                 }
+
                 let mut query = sqlx::query::<DB>(text(&step.sql));
                 for value in &step.values {
                     query = match value {
@@ -62,6 +63,7 @@ macro_rules! sqlx_adapter {
                         Value::Integer(integer) => query.bind(*integer),
                     };
                 }
+
                 let rows = connection.fetch_all(query).await?;
                 let read = |row: &DB::Row| {
                     let column = |name: &&str| row.try_get::<Option<i64>, _>(*name).ok().flatten();

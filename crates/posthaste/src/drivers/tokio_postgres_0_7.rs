@@ -174,6 +174,7 @@ async fn run(
     if step.is_plain {
         return client.batch_execute(&step.sql).await.map(|()| Answer::default());
     }
+
     let before = async {
         match &step.before {
             Some(sql) => client.batch_execute(sql).await,
@@ -189,6 +190,7 @@ async fn run(
             None => client.query_typed(&step.sql, &params(step).collect::<Vec<_>>()).await,
         }
     };
+
     // The two statements are pipelined in this order.
     let (saved, rows) = join(before, query).await;
     saved?;
@@ -229,6 +231,7 @@ impl From<tokio_postgres::Error> for DriverError {
                 .with_constraint(constraint)
                 .with_origin(origin, &location);
         }
+
         if error.is_closed() {
             return Self::new(ErrorCode::Connection, "the connection is closed", error);
         }
@@ -247,16 +250,21 @@ fn origin(server: &tokio_postgres::error::DbError) -> (Origin, String) {
         (_, Some(_)) => Origin::Function,
         (_, None) => Origin::Server,
     };
+
     // The rest of the context can quote statements and their parameters.
     let function = server.where_().and_then(|context| {
         let (name, _) = context.lines().next_back()?.strip_prefix("PL/pgSQL function ")?.split_once('(')?;
-        name.chars().all(|it| it.is_alphanumeric() || "_.\"".contains(it)).then_some(name)
+        let is_identifier =
+            name.chars().all(|character| character.is_alphanumeric() || "_.\"".contains(character));
+        is_identifier.then_some(name)
     });
+
     let from_server = |name| Option::filter(name, |_| origin != Origin::Raised);
     let names = [
         ("table", from_server(server.table())),
         ("column", from_server(server.column())),
         ("function", function),
     ];
-    (origin, names.into_iter().filter_map(|(kind, name)| Some(format!(", {kind} {}", name?))).collect())
+    let parts = names.into_iter().filter_map(|(kind, name)| Some(format!(", {kind} {}", name?)));
+    (origin, parts.collect())
 }

@@ -17,8 +17,9 @@ use crate::store::{Outcome, RecordRef, RelayId, SettleRequest, Settlement};
 
 /// An outbox together with its branches.
 ///
-/// It is also an [`Admin`] whose statistics, reports, additions and purges cover all of them. The store's own cover only the messages
-/// that have not been moved to a branch, and list the records of fan-out as destinations whose names begin with `branch:`.
+/// It is also an [`Admin`] whose statistics, reports, additions and purges cover the outbox and its branches. The store's own
+/// [`Admin`] covers only the messages that have not been moved to a branch. It also lists the entries in which fan-out keeps its
+/// state, as destinations whose names begin with `branch:`.
 #[non_exhaustive]
 pub struct Branches {
     tables: Tables,
@@ -68,12 +69,14 @@ impl Branches {
         let outbox = self.support()?;
         // This fails if the outbox does not exist.
         outbox.paused().await?;
+
         let branch = outbox.branch(destination)?;
         let applied = outbox.posthaste_migrate_branch(destination, notes).await?;
         if !applied.is_empty() {
             // The name of a table does not always reveal its destination.
             self.record(Milestone::Created, destination).await?;
         }
+
         for addition in self.missing_indexes(destination).await? {
             branch.admin.apply_addition(&addition).await?;
         }
@@ -83,7 +86,8 @@ impl Branches {
     /// The outbox's indexes that [`create`](Self::create) would apply to a destination's branch.
     #[doc(hidden)]
     pub async fn missing_indexes(&self, destination: &str) -> Result<Vec<String>, Error> {
-        Table::of_branch(self.open(destination)?, false).missing_indexes(self.outbox()).await
+        let table = Table::of_branch(self.open(destination)?, false);
+        table.missing_indexes(self.outbox()).await
     }
 
     /// The destinations whose branch is in use, sorted by name.
@@ -95,13 +99,10 @@ impl Branches {
             // This fails if the outbox does not exist, or its record of the branches cannot be read.
             outbox.paused().await?;
         }
+
         let tables = self.tables.readable().await?;
-        Ok(tables
-            .iter()
-            .filter(|table| table.is_in_use())
-            .filter_map(Table::destination)
-            .map(str::to_owned)
-            .collect())
+        let in_use = tables.iter().filter(|table| table.is_in_use());
+        Ok(in_use.filter_map(Table::destination).map(str::to_owned).collect())
     }
 
     /// The branch of a destination. Its tables need not exist.
@@ -126,6 +127,7 @@ impl Branches {
             if !branch.admin.pending_migrations().await?.is_empty() {
                 return Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"));
             }
+
             let relay = RelayId::random();
             let id = MessageId::generate();
             let record = RecordRef { id, position: Position::from_sequence(0), lane: Lane(0), token: 0 };
@@ -133,6 +135,7 @@ impl Branches {
             branch.store.settle(&SettleRequest { relay, delete_processed: false, settlements }).await?;
             branch.store.paused().await?;
             branch.store.leave(relay).await?;
+
             let copies = [(destination.to_owned(), Vec::new())].into();
             self.support()?.transfer(&Transfer { records: Vec::new(), copies }).await.map(drop)
         };
@@ -147,7 +150,8 @@ impl Branches {
         let mut all = Vec::new();
         for table in self.tables.recent().await?.iter().filter(|table| table.is_in_use()) {
             if let Some(destination) = table.destination() {
-                all.push((destination.to_owned(), table.named(table.admin.stats(cap).await)?));
+                let stats = table.named(table.admin.stats(cap).await)?;
+                all.push((destination.to_owned(), stats));
             }
         }
         Ok(all)
@@ -162,6 +166,7 @@ impl Branches {
         if !self.list().await?.iter().any(|name| name == destination) {
             return Ok(false);
         }
+
         let refuse =
             |why: String| Error::invalid_input(format!("the branch of {destination} stays in use: {why}"));
         let branch = self.open(destination)?;
@@ -169,10 +174,12 @@ impl Branches {
         let is_gone = creates_table(&branch.admin.pending_migrations().await?);
         let relays = self.outbox().stats(Some(0)).await?.relays;
         let stats = if is_gone { Stats::default() } else { branch.admin.stats(Some(1)).await? };
+
         if let Some(relay) = relays.iter().chain(&stats.relays).find(|relay| relay.lease_left.is_some()) {
-            // If it died before the clock stepped back, no other relay may be left to notice that.
+            // If the relay died and the clock then stepped back, its lease is too long, and no other relay may be left to
+            // shorten it.
             self.support()?.posthaste_shorten_leases(Duration::MAX).await?;
-            if let Some(support) = branch.store.fan_out().filter(|_| !is_gone) {
+            if !is_gone && let Some(support) = branch.store.fan_out() {
                 support.store().posthaste_shorten_leases(Duration::MAX).await?;
             }
             return Err(refuse(format!(
@@ -186,12 +193,13 @@ impl Branches {
                  and `posthaste discard --destination {destination}`"
             )));
         }
+
         let was_marked = self.outbox().set_paused(&marker(destination), false).await?;
         self.record(Milestone::Removed, destination).await?;
         Ok(was_marked)
     }
 
-    /// Records a milestone if this user may. Releases up to 0.1.3 record none, so nothing requires one.
+    /// Records a milestone if this user may. Nothing may require one, because releases up to 0.1.3 record none.
     async fn record(&self, milestone: Milestone, destination: &str) -> Result<(), Error> {
         match self.support()?.register(&[milestone.entry(destination)]).await {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
@@ -206,7 +214,8 @@ impl Branches {
         address: Option<&str>,
         name: Option<&str>,
     ) -> Result<Identity, Error> {
-        Directory::new(&self.outbox().stats(Some(0)).await?).identify(address, name)
+        let stats = self.outbox().stats(Some(0)).await?;
+        Directory::new(&stats).identify(address, name)
     }
 
     /// Describes each branch with pending messages that the running relays leave alone.

@@ -32,12 +32,14 @@ pub async fn destinations_of<F: Future<Output = Result<Vec<String>, Error>>>(
     if tables.is_empty() {
         return Ok(destinations);
     }
+
     let known = recorded(registered(outbox.to_owned()).await)?;
     for table in tables {
         let is_match = |name: &String| branch_table(outbox, name) == *table;
         let mut found = known.iter().cloned().chain(spellings(outbox, table)).find(is_match);
         if found.is_none() {
-            found = recorded(registered(table.clone()).await)?.into_iter().find(is_match);
+            let of_branch = recorded(registered(table.clone()).await)?;
+            found = of_branch.into_iter().find(is_match);
         }
         destinations.extend(found);
     }
@@ -59,6 +61,7 @@ fn spellings(outbox: &str, table: &str) -> Vec<String> {
     let middle =
         table.strip_prefix(&format!("{outbox}_to_")).and_then(|rest| rest.strip_suffix(TABLE_SUFFIX));
     let Some(middle) = middle.filter(|middle| !middle.is_empty()) else { return Vec::new() };
+
     let is_hash =
         |text: &str| text.len() == HASH_BYTES - 1 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match middle.rsplit_once('_') {

@@ -15,11 +15,12 @@ pub(crate) async fn diagnose_branches(
     findings: &mut Vec<Finding>,
 ) -> Result<(), Error> {
     for mut table in tables.all().await? {
-        // The checks report why it cannot be read.
+        // An error is ignored here, because the checks below report why the table cannot be read.
         _ = table.inspect().await;
         let Some(branch) = table.branch() else { continue };
         let of_branch =
             |text: &str| format!("the branch of {} ({}): {text}", branch.destination, branch.table);
+
         let mut problems = Vec::new();
         for finding in branch_findings(branch, options).await {
             match finding.check {
@@ -30,14 +31,12 @@ pub(crate) async fn diagnose_branches(
                 _ => {}
             }
         }
+
         problems.retain(|problem| !findings.contains(problem));
         for name in table.missing_indexes(tables.outbox()).await.unwrap_or_default() {
             let message = format!("it lacks {name}, which the outbox has");
-            problems.push(Finding::warning(
-                "indexes",
-                message,
-                format!("run `posthaste migrate --add {name}`"),
-            ));
+            let fix = format!("run `posthaste migrate --add {name}`");
+            problems.push(Finding::warning("indexes", message, fix));
         }
 
         for mut problem in problems {
@@ -55,14 +54,14 @@ pub(crate) async fn diagnose_branches(
 /// The warnings and errors of a branch.
 pub async fn branch_problems(branch: &Branch, options: &DiagnoseOptions) -> Vec<Finding> {
     let mut problems = branch_findings(branch, options).await;
-    problems.retain(|it| it.severity >= Severity::Warning);
+    problems.retain(|finding| finding.severity >= Severity::Warning);
     problems
 }
 
 async fn branch_findings(branch: &Branch, options: &DiagnoseOptions) -> Vec<Finding> {
     let Some(store) = &branch.diagnostics else { return Vec::new() };
     let mut findings = store.diagnose(&DiagnoseOptions { is_further_table: true, ..options.clone() }).await;
-    findings.retain(|it| !NOT_ABOUT_A_BRANCH.contains(&it.check));
+    findings.retain(|finding| !NOT_ABOUT_A_BRANCH.contains(&finding.check));
 
     let print = format!("`posthaste migrate --print --add-branch {}`", branch.destination);
     for fix in findings.iter_mut().filter_map(|finding| finding.fix.as_mut()) {

@@ -44,6 +44,7 @@ impl Directory {
         let matching = self.addresses.iter().filter(|(_, recorded)| Some(*recorded) == hash);
         let matching: BTreeSet<_> = matching.map(|(name, _)| name.clone()).collect();
         let given = given.filter(|name| self.names.contains(*name));
+
         match (given, matching.first()) {
             (Some(given), Some(other)) if !matching.contains(given) => Err(Error::invalid_input(format!(
                 "this relay calls its destination {given}, but has the address of {other}; correct or remove `--to-name` \

@@ -13,8 +13,8 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), BoxError> {
-//! # let (rabbit, audit) =
-//! #     (publish_fn(|_| async { Ok::<_, BoxError>(()) }), publish_fn(|_| async { Ok::<_, BoxError>(()) }));
+//! # let rabbit = publish_fn(|_| async { Ok::<_, BoxError>(()) });
+//! # let audit = publish_fn(|_| async { Ok::<_, BoxError>(()) });
 //! let store = Arc::new(MemoryStore::new(4));
 //! for destination in ["rabbit", "audit"] {
 //!     Branches::new(store.clone()).create(destination).await?;

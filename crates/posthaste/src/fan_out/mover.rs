@@ -1,6 +1,7 @@
 //! The id of a *mover*: a relay without routes that moves every message into its own branch.
 //!
-//! Its lease is otherwise that of a relay with routes. The id ends with 24 bits of a hash of the branch's name, and 32 zero bits.
+//! Only the id distinguishes its lease from that of a relay with routes. The id ends with 24 bits of a hash of the branch's
+//! name, and 32 zero bits.
 
 use uuid::Uuid;
 

@@ -87,10 +87,12 @@ pub fn branch_table(outbox: &str, destination: &str) -> String {
     if plain == destination && stem.len() + TABLE_SUFFIX.len() <= MAX_TABLE_BYTES {
         return stem + TABLE_SUFFIX;
     }
+
     // SQLite ignores the case of a table's name.
-    let tail =
-        format!("_{:08x}{TABLE_SUFFIX}", fnv1a(&format!("{}\0{destination}", outbox.to_ascii_lowercase())));
-    format!("{}{tail}", &stem[..stem.floor_char_boundary(MAX_TABLE_BYTES - tail.len())])
+    let hash = fnv1a(&format!("{}\0{destination}", outbox.to_ascii_lowercase()));
+    let tail = format!("_{hash:08x}{TABLE_SUFFIX}");
+    let head = &stem[..stem.floor_char_boundary(MAX_TABLE_BYTES - tail.len())];
+    format!("{head}{tail}")
 }
 
 /// Whether a table is a branch, and so not an outbox that a pattern should find.

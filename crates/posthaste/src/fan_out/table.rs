@@ -59,10 +59,15 @@ impl Table {
     /// The additions that are applied to the outbox, belong on this table, and are missing from it.
     pub(crate) async fn missing_additions(&self, outbox: &dyn Admin) -> Result<Vec<String>, Error> {
         let of_outbox = outbox.additions().await?;
-        let missing = self.admin.additions().await?.into_iter().filter(|it| !it.applied).map(|it| it.name);
-        Ok(missing
-            .filter(|name| self.takes(name) && of_outbox.contains(&Addition::new(name, true)))
-            .collect())
+        let mut missing = Vec::new();
+        for addition in self.admin.additions().await? {
+            let is_wanted =
+                self.takes(&addition.name) && of_outbox.contains(&Addition::new(&addition.name, true));
+            if is_wanted && !addition.applied {
+                missing.push(addition.name);
+            }
+        }
+        Ok(missing)
     }
 
     /// Returns a message with the headers that its producer gave it.
@@ -71,7 +76,9 @@ impl Table {
     /// The store's error.
     pub async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
         let mut message = self.named(self.admin.show(id).await)?;
-        if let Some(copy) = message.as_mut().filter(|_| self.branch.is_some()) {
+        if self.branch.is_some()
+            && let Some(copy) = &mut message
+        {
             copy.headers.remove(Transfer::POSITION_HEADER);
         }
         Ok(message)
@@ -85,6 +92,7 @@ impl Table {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
+
         let request = ScanRequest { rows: ids.len(), source: Source::Ids(ids), ..ScanRequest::default() };
         let page = self.named(self.admin.scan_messages(&request).await)?;
         Ok(page.rows.into_iter().map(|(_, entry)| entry).collect())

@@ -21,7 +21,7 @@ use crate::support::FanOutSupport;
 pub struct Tables {
     outbox: Arc<dyn Admin>,
     branching: Option<Arc<dyn Branching>>,
-    /// The tables at the last statistics. The calls that usually follow them then need no query of their own.
+    /// The tables that the last call of `stats` found. The calls that usually follow it then need no query of their own.
     recent: Mutex<Option<Vec<Table>>>,
     /// Why the last list of readable tables lacks some.
     omissions: Mutex<Vec<String>>,
@@ -81,7 +81,8 @@ impl Tables {
     /// # Errors
     /// The store's error.
     pub async fn readable(&self) -> Result<Vec<Table>, Error> {
-        Ok(self.inspect(self.all().await?).await)
+        let tables = self.all().await?;
+        Ok(self.inspect(tables).await)
     }
 
     /// A warning for each table that the last list of readable ones omitted, and that may hold messages.
@@ -89,7 +90,7 @@ impl Tables {
         self.omissions.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The [readable](Self::readable) tables at the last statistics, or else now.
+    /// The [readable](Self::readable) tables that the last call of [`stats`](Self::stats) found, or else the current ones.
     ///
     /// # Errors
     /// The store's error.
@@ -108,20 +109,25 @@ impl Tables {
     /// The store's error.
     pub async fn stats(&self, cap: Option<u64>) -> Result<Vec<(Table, Stats)>, Error> {
         let mut own = self.outbox.stats(cap).await?;
-        let records: Vec<_> =
-            own.destinations.extract_if(.., |it| it.name.starts_with(MARKER_PREFIX)).collect();
+        let records: Vec<_> = own
+            .destinations
+            .extract_if(.., |destination| destination.name.starts_with(MARKER_PREFIX))
+            .collect();
+
         // A relay records a branch before it fills it, so the samples of a plain outbox need not search the catalog.
         let is_plain = records.is_empty() && self.was_plain.load(Ordering::Relaxed);
         let existing = if is_plain { BTreeSet::new() } else { self.existing().await? };
         let paused: Vec<_> =
-            records.into_iter().filter(|it| it.paused_for.is_some()).map(|it| it.name).collect();
-        let mut tables = self.inspect(self.open(&marked(&paused), &existing)?).await;
+            records.into_iter().filter(|entry| entry.paused_for.is_some()).map(|entry| entry.name).collect();
+        let opened = self.open(&marked(&paused), &existing)?;
+        let mut tables = self.inspect(opened).await;
         *self.recent.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables.clone());
 
         tables.retain(Table::is_in_use);
         if tables.len() == 1 {
-            own.destinations.retain(|it| it.name != COPIER);
+            own.destinations.retain(|destination| destination.name != COPIER);
         }
+
         let mut all = vec![(tables.remove(0), own)];
         for table in tables {
             let stats = table.named(table.admin.stats(cap).await)?;
@@ -141,6 +147,7 @@ impl Tables {
             Some(tables) => tables,
             None => self.all().await.unwrap_or_default(),
         };
+
         for table in tables.iter().skip(1).filter(|table| table.is_in_use()) {
             for warning in table.admin.warnings().await.unwrap_or_default() {
                 if !warnings.contains(&warning) {
@@ -154,11 +161,15 @@ impl Tables {
     /// Marks each branch again that is in use but has lost its marker, as when an operator has cleared all pauses.
     pub(crate) async fn restore_markers(&self) -> Result<(), Error> {
         let existing = self.existing().await?;
-        let Some(outbox) = self.branching().filter(|_| !existing.is_empty()) else { return Ok(()) };
+        let Some(outbox) = self.branching() else { return Ok(()) };
+        if existing.is_empty() {
+            return Ok(());
+        }
+
         let known = outbox.stats(Some(0)).await?.destinations;
-        let find = |entry: String| known.iter().find(|it| it.name == entry);
+        let find = |entry: String| known.iter().find(|destination| destination.name == entry);
         for name in &existing {
-            let is_marked = find(marker(name)).is_some_and(|it| it.paused_for.is_some());
+            let is_marked = find(marker(name)).is_some_and(|entry| entry.paused_for.is_some());
             let is_removed = find(Milestone::Removed.entry(name)).is_some()
                 && find(Milestone::Reused.entry(name)).is_none();
             match (is_marked, is_removed) {
@@ -179,6 +190,7 @@ impl Tables {
                 Err(error) => omissions.extend(omission(&error)),
             }
         }
+
         *self.omissions.lock().unwrap_or_else(PoisonError::into_inner) = omissions;
         readable
     }
@@ -196,7 +208,8 @@ impl Tables {
             existing
         } else {
             let known = branching.stats(Some(0)).await?.destinations;
-            marked(&known.into_iter().map(|it| it.name).collect::<Vec<_>>())
+            let names: Vec<_> = known.into_iter().map(|destination| destination.name).collect();
+            marked(&names)
         };
         self.was_plain.store(existing.is_empty(), Ordering::Relaxed);
         Ok(existing)
@@ -230,6 +243,7 @@ async fn restore_marker(outbox: &dyn Branching, destination: &str) -> Result<(),
             tracing::warn!("{warning}");
         }
     }
+
     if table.is_in_use() {
         tracing::warn!("the branch of {destination} is in use, but its record was cleared; restoring it");
         record(outbox, destination, &marker(destination), true).await?;

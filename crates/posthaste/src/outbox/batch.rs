@@ -23,11 +23,12 @@ pub(super) fn chunks(messages: &[Message], limits: ChunkLimits) -> Vec<&[Message
     let mut chunks = Vec::new();
     let mut start = 0;
     let mut bytes = 0;
-    for (n, message) in messages.iter().enumerate() {
+    for (index, message) in messages.iter().enumerate() {
         let size = size(message);
-        if n > start && (bytes + size > limits.bytes || n - start == limits.messages) {
-            chunks.push(&messages[start..n]);
-            start = n;
+        let is_full = bytes + size > limits.bytes || index - start == limits.messages;
+        if is_full && index > start {
+            chunks.push(&messages[start..index]);
+            start = index;
             bytes = 0;
         }
         bytes += size;
@@ -45,14 +46,21 @@ pub(super) fn size(message: &Message) -> usize {
 /// Rejects a batch that contains an id or an idempotency key twice, as the table would.
 pub(super) fn check_duplicates(messages: &[Message]) -> Result<(), Error> {
     let mut keys = BTreeSet::new();
-    let mut ids = BTreeSet::new();
-    for (n, message) in messages.iter().enumerate() {
-        if let Some(key) = message.idempotency_key_str().filter(|key| !keys.insert(*key)) {
-            return Err(at(n, duplicate_key(Some(key))));
+    for (index, message) in messages.iter().enumerate() {
+        if let Some(key) = message.idempotency_key_str()
+            && !keys.insert(key)
+        {
+            return Err(at(index, duplicate_key(Some(key))));
         }
     }
-    let repeated = messages.iter().position(|message| !ids.insert(message.id()));
-    repeated.map_or(Ok(()), |n| Err(at(n, duplicate_id(Some(&messages[n])))))
+
+    let mut ids = BTreeSet::new();
+    for (index, message) in messages.iter().enumerate() {
+        if !ids.insert(message.id()) {
+            return Err(at(index, duplicate_id(Some(message))));
+        }
+    }
+    Ok(())
 }
 
 /// Adds the index of the offending message to an error.

@@ -16,7 +16,10 @@ pub(super) fn due_micros(due: Due, latest: Duration) -> (i64, Option<i64>) {
     match due {
         Due::Now => (0, None),
         Due::After(delay) => (micros(delay.min(MAX_DELAY)), None),
-        Due::At(at) => (0, Some(micros(at.duration_since(UNIX_EPOCH).unwrap_or_default().min(latest)))),
+        Due::At(at) => {
+            let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+            (0, Some(micros(since_epoch.min(latest))))
+        }
     }
 }
 

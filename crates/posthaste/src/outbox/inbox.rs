@@ -82,6 +82,7 @@ impl Inbox {
         tx.perform(Work::new(move |dialect, io| {
             Box::pin(async move {
                 check(consumer, &id)?;
+
                 let sql = &self.statements;
                 let trace = TraceContext::default();
                 match dialect {
@@ -90,12 +91,12 @@ impl Inbox {
                     }
                     Dialect::MySql => Call { sql: sql.mysql()?, io, trace }.first_time(consumer, id).await,
                     Dialect::Sqlite => {
-                        Call { sql: sql.sqlite()?, io, trace }
-                            .first_time(consumer, id, self.clock.now())
-                            .await
+                        let call = Call { sql: sql.sqlite()?, io, trace };
+                        call.first_time(consumer, id, self.clock.now()).await
                     }
                     Dialect::Memory => {
-                        Ok(in_memory(&io, Memory::FirstTime(consumer.into(), id)).await?.row.is_some())
+                        let answer = in_memory(&io, Memory::FirstTime(consumer.into(), id)).await?;
+                        Ok(answer.row.is_some())
                     }
                 }
             })

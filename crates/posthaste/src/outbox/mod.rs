@@ -159,6 +159,7 @@ impl Outbox {
         let Some(generate) = self.id_generator.as_deref() else {
             return tx.perform(self.insert(message, trace));
         };
+
         let message = assign_id(message, generate);
         tx.perform(Work::new(move |dialect, io| {
             Box::pin(async move { io.run_nested(self.insert(&message?, trace).begin(dialect)).await })
@@ -169,6 +170,7 @@ impl Outbox {
         Work::new(move |dialect, io| {
             Box::pin(async move {
                 self.rules.check(message)?;
+
                 let sql = &self.statements;
                 match dialect {
                     Dialect::Postgres => Call { sql: sql.postgres()?, io, trace }.enqueue(message).await?,
@@ -201,6 +203,7 @@ impl Outbox {
         let Some(generate) = self.id_generator.as_deref() else {
             return tx.perform(self.insert_all(messages, trace));
         };
+
         let messages: Result<Vec<_>, _> =
             messages.iter().map(|message| assign_id(message, generate)).collect();
         tx.perform(Work::new(move |dialect, io| {
@@ -214,6 +217,7 @@ impl Outbox {
                 for (index, message) in messages.iter().enumerate() {
                     self.rules.check(message).map_err(|error| batch::at(index, error))?;
                 }
+
                 let sql = &self.statements;
                 match dialect {
                     _ if messages.is_empty() => {}
@@ -222,9 +226,8 @@ impl Outbox {
                     }
                     Dialect::MySql => Call { sql: sql.mysql()?, io, trace }.enqueue_all(messages).await?,
                     Dialect::Sqlite => {
-                        Call { sql: sql.sqlite()?, io, trace }
-                            .enqueue_all(messages, self.clock.now())
-                            .await?;
+                        let call = Call { sql: sql.sqlite()?, io, trace };
+                        call.enqueue_all(messages, self.clock.now()).await?;
                     }
                     Dialect::Memory => {
                         let messages = messages.iter().map(|message| trace.added_to(message)).collect();

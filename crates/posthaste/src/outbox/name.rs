@@ -39,6 +39,7 @@ impl NameRules {
                 part.push(character);
             }
         }
+
         if is_quoted {
             return Err(self.invalid(name, &format!("has no closing {}", self.quote_name)));
         }
@@ -49,7 +50,9 @@ impl NameRules {
     }
 
     pub(super) fn quote(&self, name: &str) -> String {
-        format!("{0}{1}{0}", self.quote, name.replace(self.quote, &format!("{0}{0}", self.quote)))
+        let quote = self.quote;
+        let escaped = name.replace(quote, &format!("{quote}{quote}"));
+        format!("{quote}{escaped}{quote}")
     }
 
     pub(super) fn fits(&self, name: &str) -> bool {
@@ -64,8 +67,10 @@ impl NameRules {
         if self.fits(&name) {
             return name;
         }
+
         let tail = format!("_{:08x}{separator}{suffix}", fnv1a(stem));
-        format!("{}{tail}", (self.truncate)(stem, self.max_length - tail.len()))
+        let head = (self.truncate)(stem, self.max_length - tail.len());
+        format!("{head}{tail}")
     }
 
     pub(super) fn invalid(&self, name: &str, problem: &str) -> Error {

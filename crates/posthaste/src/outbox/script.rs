@@ -98,9 +98,11 @@ impl<'a, R> Script<'a, R> {
         reason = "it is not an iterator, because each step needs an answer"
     )]
     pub fn next(&mut self) -> Progress<'a, R> {
-        if let Poll::Ready(result) = self.running.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        let mut context = Context::from_waker(Waker::noop());
+        if let Poll::Ready(result) = self.running.as_mut().poll(&mut context) {
             return Progress::Done(result);
         }
+
         match std::mem::take(&mut *self.io.exchange()) {
             Exchange::Requested(step) => Progress::Run(step),
             Exchange::Idle | Exchange::Answered(_) => {
@@ -184,7 +186,8 @@ pub struct Answer {
 impl Answer {
     /// The value of a column, or 0 if it is NULL or there is no row.
     pub(super) fn integer(&self, column: usize) -> i64 {
-        self.row.as_ref().and_then(|row| *row.get(column)?).unwrap_or_default()
+        let Some(row) = &self.row else { return 0 };
+        row.get(column).copied().flatten().unwrap_or_default()
     }
 
     pub(super) fn count(&self, column: usize) -> usize {

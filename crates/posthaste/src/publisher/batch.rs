@@ -134,6 +134,9 @@ impl From<()> for BatchOutcome {
 
 impl From<Result<(), PublishError>> for BatchOutcome {
     fn from(result: Result<(), PublishError>) -> Self {
-        result.map_or_else(Self::Failed, Self::from)
+        match result {
+            Ok(()) => Self::Accepted,
+            Err(error) => Self::Failed(error),
+        }
     }
 }

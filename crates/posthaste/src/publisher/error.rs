@@ -109,8 +109,16 @@ enum Exemption {
 impl PublishError {
     /// Creates an error. The reason must not contain a payload or a secret.
     pub fn new(class: FailureClass, reason: impl Into<Cow<'static, str>>) -> Self {
-        let (source, exemption, scope, retry_after, is_timeout, details) = Default::default();
-        Self { class, reason: reason.into(), source, exemption, scope, retry_after, is_timeout, details }
+        Self {
+            class,
+            reason: reason.into(),
+            source: None,
+            exemption: None,
+            scope: None,
+            retry_after: None,
+            is_timeout: false,
+            details: None,
+        }
     }
 
     /// The destination is down.
@@ -151,7 +159,11 @@ impl PublishError {
 
     /// The delay before the next try, if this failure is retried under `policy` without counting an attempt.
     pub fn uncounted_retry(&self, policy: &RetryPolicy) -> Option<Duration> {
-        match self.exemption.filter(|_| self.class == FailureClass::Failed)? {
+        if self.class != FailureClass::Failed {
+            return None;
+        }
+
+        match self.exemption? {
             Exemption::Backpressure(delay) => Some(delay),
             Exemption::GracePeriod(delay) => (!policy.has_explicit_limit()).then_some(delay),
         }
@@ -257,9 +269,10 @@ impl PublishError {
         self.class == FailureClass::Failed && self.scope.is_none() && self.exemption.is_none()
     }
 
-    /// Applies the user's classification, which replaces the publisher's scope if it differs.
+    /// Applies the user's classification. If it differs from the publisher's, the publisher's scope and details are dropped.
     pub(crate) fn set_class(&mut self, class: FailureClass) {
-        if std::mem::replace(&mut self.class, class) != class {
+        if self.class != class {
+            self.class = class;
             self.scope = None;
             self.details = None;
         }

@@ -72,7 +72,8 @@ where
     E: Into<BoxError>,
 {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        (self.handler)(record).await.map_err(|error| self.outages.apply(handler_error(error.into())))
+        let result = (self.handler)(record).await;
+        result.map_err(|error| self.outages.apply(handler_error(error.into())))
     }
 
     fn timeout_error(&self) -> PublishError {
@@ -99,9 +100,13 @@ impl Outages {
 fn handler_error(error: BoxError) -> PublishError {
     match error.downcast::<PublishError>() {
         Ok(error) => *error,
-        Err(source) => InvalidPayload::find(&*source)
-            .map_or_else(|| PublishError::failed(HANDLER_FAILED), InvalidPayload::rejection)
-            .with_source(source),
+        Err(source) => {
+            let error = match InvalidPayload::find(&*source) {
+                Some(invalid) => invalid.rejection(),
+                None => PublishError::failed(HANDLER_FAILED),
+            };
+            error.with_source(source)
+        }
     }
 }
 
@@ -173,8 +178,10 @@ where
 
     async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
         let result = (self.handler)(records.to_vec()).await;
-        let outcome =
-            result.map_or_else(|error| BatchOutcome::Failed(handler_error(error.into())), Into::into);
+        let outcome: BatchOutcome = match result {
+            Ok(outcome) => outcome.into(),
+            Err(error) => BatchOutcome::Failed(handler_error(error.into())),
+        };
 
         let apply = |error| self.outages.apply(error);
         match outcome {

@@ -14,10 +14,10 @@ fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
     let message = &error.message;
     match &error.code {
         ErrorCode::Connection => (ErrorKind::Unavailable, message.clone()),
-        ErrorCode::MySql(number) if error.origin == Origin::Raised || (1642..=1644).contains(number) => (
-            describe_number(*number, "", "").0,
-            format!("a trigger refused the change (error {number}; {WITHHELD})"),
-        ),
+        ErrorCode::MySql(number) if error.origin == Origin::Raised || (1642..=1644).contains(number) => {
+            let (kind, _) = describe_number(*number, "", "");
+            (kind, format!("a trigger refused the change (error {number}; {WITHHELD})"))
+        }
         ErrorCode::MySql(number) => describe_number(*number, &without_values(*number, message), grants),
         ErrorCode::SqlState(state) => describe_state(state, message),
         _ => (ErrorKind::Database, message.clone()),

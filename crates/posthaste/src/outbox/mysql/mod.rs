@@ -51,6 +51,7 @@ impl Sql {
         let row = table.fill(include_str!("row.sql"));
         let insert_key = table.fill(include_str!("enqueue_key.sql"));
         let binary_row = row.replacen(ROW_PREFIX, "(?, ?, ?, ?, CAST(? AS BINARY), ", 1);
+
         Ok(Self {
             enqueue: rows(&insert, &row, 1),
             enqueue_bytes: rows(&insert, &binary_row, 1),
@@ -69,17 +70,23 @@ impl Sql {
 
 impl<'a> Call<'a, Sql> {
     pub(super) async fn enqueue(&self, message: &'a Message) -> Result<(), Error> {
+        // Only the check of the message's size is needed here.
         self.max_chunk_bytes(std::slice::from_ref(message)).await?;
+
         let key = message.idempotency_key_str();
         if let Some(key) = key {
             let step = Step::new(&self.sql.enqueue_key, vec![Value::bytes(key.as_bytes())], &[]);
             self.io.run(step).await.map_err(|error| self.insert_error(error, || duplicate_key(Some(key))))?;
         }
+
         let mut values = Vec::with_capacity(VALUES);
         push(&mut values, message, &self.trace)?;
         let sql = if is_text(message) { &self.sql.enqueue } else { &self.sql.enqueue_bytes };
         let Err(error) = self.io.run(Step::new(sql, values, &[])).await else { return Ok(()) };
-        if let Some(key) = key.filter(|_| error.is_duplicate()) {
+
+        if error.is_duplicate()
+            && let Some(key) = key
+        {
             // The key was new but the id was not, so release the key.
             let forget = Step::new(&self.sql.forget_key, vec![Value::bytes(key.as_bytes())], &[]);
             self.io.run(forget).await.map_err(|error| self.key_not_deleted(error))?;
@@ -90,6 +97,7 @@ impl<'a> Call<'a, Sql> {
     pub(super) async fn enqueue_all(&self, messages: &'a [Message]) -> Result<(), Error> {
         check_duplicates(messages)?;
         let limits = ChunkLimits { bytes: self.max_chunk_bytes(messages).await?, ..CHUNK };
+
         self.plain(SAVEPOINT).await?;
         for chunk in chunks(messages, limits) {
             if let Err(error) = self.enqueue_chunk(chunk).await {
@@ -112,6 +120,7 @@ impl<'a> Call<'a, Sql> {
             let inserted = self.io.run(Step::new(&sql, keys, &[])).await;
             inserted.map_err(|error| self.insert_error(error, || duplicate_key(None)))?;
         }
+
         // An outbox without a sequence orders the rows of one statement by id, so start a new statement when the id
         // decreases.
         for run in messages.chunk_by(|message, next| message.id() < next.id()) {
@@ -143,6 +152,7 @@ impl<'a> Call<'a, Sql> {
         if messages.iter().map(size).sum::<usize>() <= UNCHECKED_BYTES {
             return Ok(CHUNK.bytes);
         }
+
         let answer = self.io.run(Step::new(&self.sql.max_packet, Vec::new(), &["most"])).await;
         let max_packet = answer.map_err(|error| self.error(error))?.count(0);
         let longest = messages.iter().map(size).max().unwrap_or_default() + STATEMENT_OVERHEAD;
@@ -197,6 +207,9 @@ fn rows(insert: &str, row: &str, count: usize) -> Arc<str> {
 /// Appends a message as the values of `row.sql`.
 fn push<'a>(values: &mut Vec<Value<'a>>, message: &'a Message, trace: &TraceContext) -> Result<(), Error> {
     let (delay, at) = due_micros(message.due(), MYSQL_LATEST);
+    let headers = headers_json(message, trace)?;
+    let headers = if headers == "{}" { None } else { Some(Cow::Owned(headers)) };
+
     values.extend([
         Value::bytes(&message.id_ref().as_uuid().as_bytes()[..]),
         Value::text(message.event_type()),
@@ -205,7 +218,7 @@ fn push<'a>(values: &mut Vec<Value<'a>>, message: &'a Message, trace: &TraceCont
         payload(message),
         Value::Integer(Some(i64::from(message.payload_bytes().is_none()))),
         Value::Text(message.content_type_str().map(Cow::Borrowed)),
-        Value::Text(Some(headers_json(message, trace)?).filter(|headers| headers != "{}").map(Cow::Owned)),
+        Value::Text(headers),
         Value::Integer(Some(delay)),
         Value::Integer(Some(at.unwrap_or(0))),
         Value::Bytes(message.idempotency_key_str().map(|key| Cow::Borrowed(key.as_bytes()))),
@@ -221,7 +234,10 @@ fn is_text(message: &Message) -> bool {
 /// placeholder must be valid JSON too.
 fn payload(message: &Message) -> Value<'_> {
     let Some(payload) = message.payload_bytes() else { return Value::text("null") };
-    std::str::from_utf8(payload).map_or_else(|_| Value::bytes(&payload[..]), Value::text)
+    match std::str::from_utf8(payload) {
+        Ok(text) => Value::text(text),
+        Err(_) => Value::bytes(&payload[..]),
+    }
 }
 
 #[cfg(test)]

@@ -20,9 +20,8 @@ pub(super) fn values<'a>(
     with_keys: bool,
 ) -> Result<Vec<Value<'a>>, Error> {
     let [mut ids, mut delays, mut at, mut starts, mut lengths]: [Array; 5] = Default::default();
-    let mut payloads = Vec::with_capacity(
-        messages.iter().map(|message| message.payload_bytes().map_or(0, bytes::Bytes::len)).sum(),
-    );
+    let payload_bytes = messages.iter().filter_map(Message::payload_bytes).map(bytes::Bytes::len).sum();
+    let mut payloads = Vec::with_capacity(payload_bytes);
     for message in messages {
         let (delay, due_at) = due_micros(message.due(), POSTGRES_LATEST);
         ids.number(message.id());
@@ -30,8 +29,11 @@ pub(super) fn values<'a>(
         at.optional(due_at);
         starts.number(payloads.len() + 1);
         lengths.optional(message.payload_bytes().map(bytes::Bytes::len));
-        payloads.extend_from_slice(message.payload_bytes().map_or(&[], |payload| &payload[..]));
+        if let Some(payload) = message.payload_bytes() {
+            payloads.extend_from_slice(payload);
+        }
     }
+
     let mut values = vec![ids.finish(), Value::bytes(payloads)];
     values.extend([starts, lengths, delays, at].map(Array::finish));
     values.extend(string_column(messages, |message| Some(message.event_type())));
@@ -64,6 +66,7 @@ fn headers<'a>(messages: &[Message], trace: &TraceContext) -> Result<[Value<'a>;
     {
         return Ok([Value::text(headers_json(first, trace)?), Value::Text(None)]);
     }
+
     let mut headers = Array::default();
     for message in messages {
         headers.text(Some(&headers_json(message, trace)?));

@@ -77,13 +77,18 @@ impl<'a> Call<'a, Sql> {
             let inserted = answer.map_err(|error| self.error(error))?.count(0);
             return if inserted == 1 { Ok(()) } else { Err(duplicate_id(Some(message))) };
         };
+
         let answer = self.io.run(Step::new(&self.sql.enqueue_key, values, &["messages", "keys"])).await;
         let answer = answer.map_err(|error| self.error(error))?;
-        match (answer.count(0), answer.count(1)) {
-            (1, _) => return Ok(()),
-            (_, 0) => return Err(duplicate_key(Some(key))),
-            _ => {}
+        let inserted_messages = answer.count(0);
+        let inserted_keys = answer.count(1);
+        if inserted_messages == 1 {
+            return Ok(());
         }
+        if inserted_keys == 0 {
+            return Err(duplicate_key(Some(key)));
+        }
+
         // The key was new but the id was not, so release the key.
         let forget = Step::new(&self.sql.forget_key, vec![Value::text(key)], &[]);
         let grants = || format!("SELECT and DELETE on {}", self.sql.table.qualified("key"));
@@ -94,6 +99,7 @@ impl<'a> Call<'a, Sql> {
 
     pub(super) async fn enqueue_all(&self, messages: &'a [Message]) -> Result<(), Error> {
         check_duplicates(messages)?;
+
         // The savepoint is sent together with the first statement.
         let mut savepoint = Some(SAVEPOINT.into());
         for chunk in chunks(messages, CHUNK) {
@@ -115,7 +121,9 @@ impl<'a> Call<'a, Sql> {
     ) -> Result<Option<Error>, Error> {
         let keys = chunk.iter().filter(|message| message.idempotency_key_str().is_some()).count();
         let sql = if keys > 0 { &self.sql.enqueue_all_keys } else { &self.sql.enqueue_all };
-        let step = Step::new(sql, arrays::values(chunk, &self.trace, keys > 0)?, &["messages", "keys"]);
+        let values = arrays::values(chunk, &self.trace, keys > 0)?;
+        let step = Step::new(sql, values, &["messages", "keys"]);
+
         match self.io.run(Step { before, ..step }).await {
             Ok(answer) if answer.count(0) == chunk.len() => Ok(None),
             Ok(answer) if answer.count(1) < keys => Ok(Some(duplicate_key(None))),

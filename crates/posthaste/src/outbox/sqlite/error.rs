@@ -31,6 +31,7 @@ fn describe(code: i32, message: &str) -> (ErrorKind, String) {
         "unknown function",
     ];
     let is_safe = code & 0xff != ERROR || schema_prefixes.iter().any(|start| message.starts_with(start));
+
     match sqlite_code(code) {
         (kind, _) if code == CONSTRAINT_TRIGGER => {
             (kind, format!("a trigger refused the change (code {code}; {WITHHELD})"))

@@ -67,6 +67,7 @@ impl<'a> Call<'a, Sql> {
         if message.idempotency_key_str().is_none() {
             return self.insert(message, now).await;
         }
+
         self.plain(SAVEPOINT).await?;
         let inserted = self.insert(message, now).await;
         self.end(inserted).await
@@ -75,8 +76,9 @@ impl<'a> Call<'a, Sql> {
     pub(super) async fn enqueue_all(&self, messages: &'a [Message], now: SystemTime) -> Result<(), Error> {
         check_duplicates(messages)?;
         self.plain(SAVEPOINT).await?;
-        for (chunk, first) in messages.chunks(ROWS).zip((0..).step_by(ROWS)) {
-            let inserted = self.insert_chunk(chunk, first, now).await;
+
+        for (index, chunk) in messages.chunks(ROWS).enumerate() {
+            let inserted = self.insert_chunk(chunk, index * ROWS, now).await;
             if inserted.is_err() {
                 return self.end(inserted).await;
             }
@@ -101,6 +103,7 @@ impl<'a> Call<'a, Sql> {
                 Err(error) => return Err(self.explain("enqueueing", error).await),
             }
         }
+
         for (index, message) in messages.iter().enumerate() {
             self.insert(message, now).await.map_err(|error| at(first + index, error))?;
         }
@@ -130,7 +133,9 @@ impl<'a> Call<'a, Sql> {
                 Err(error) => return Err(self.explain("enqueueing", error).await),
             }
         }
-        match self.io.run(Step::new(&self.sql.enqueue, values(message, &self.trace, now)?, &[])).await {
+
+        let step = Step::new(&self.sql.enqueue, values(message, &self.trace, now)?, &[]);
+        match self.io.run(step).await {
             Ok(_) => Ok(()),
             // The violated index could also belong to a table that a user's trigger writes to.
             Err(error) if error.is_duplicate() && self.id_exists(message).await => {
@@ -159,12 +164,14 @@ impl<'a> Call<'a, Sql> {
         if !is_version_mismatch(&error) && !may_be_schema_error(&error) {
             return sqlite_error(operation, error);
         }
+
         match self.version().await {
             Ok(Some(SQLITE_SCHEMA)) => {}
             Ok(Some(_)) => return self.not_migrated("is older than this version needs"),
             Ok(None) => return self.not_migrated("does not exist"),
             Err(reason) => return reason,
         }
+
         match self.name_exists(self.sql.table.as_str()).await {
             Ok(false) => self.not_migrated("does not exist any more, although its side tables do"),
             _ => sqlite_error(operation, error),
@@ -201,8 +208,8 @@ impl<'a> Call<'a, Sql> {
     }
 
     async fn name_exists(&self, name: &str) -> Result<bool, DriverError> {
-        let answer =
-            self.io.run(Step::new(&self.sql.find, vec![Value::text(name.to_owned())], &["found"])).await?;
+        let step = Step::new(&self.sql.find, vec![Value::text(name.to_owned())], &["found"]);
+        let answer = self.io.run(step).await?;
         Ok(answer.row.is_some())
     }
 
@@ -228,6 +235,8 @@ fn foreign(name: &str) -> Error {
 
 fn values<'a>(message: &'a Message, trace: &TraceContext, now: SystemTime) -> Result<Vec<Value<'a>>, Error> {
     let headers = headers_json(message, trace)?;
+    let headers = if headers == "{}" { None } else { Some(Cow::Owned(headers)) };
+
     Ok(vec![
         Value::text(message.id().to_string()),
         Value::text(message.event_type()),
@@ -236,7 +245,7 @@ fn values<'a>(message: &'a Message, trace: &TraceContext, now: SystemTime) -> Re
         Value::Integer(due_at(message.due(), now)),
         Value::Integer(Some(millis(now))),
         Value::Text(message.content_type_str().map(Cow::Borrowed)),
-        Value::Text(Some(headers).filter(|headers| headers != "{}").map(Cow::Owned)),
+        Value::Text(headers),
         Value::Text(message.idempotency_key_str().map(Cow::Borrowed)),
         Value::Bytes(message.payload_bytes().map(|payload| Cow::Borrowed(&payload[..]))),
         Value::Integer(Some(SQLITE_SCHEMA)),
@@ -265,13 +274,17 @@ fn due_at(due: Due, now: SystemTime) -> Option<i64> {
     match due {
         Due::Now => None,
         Due::After(delay) => Some(now.checked_add(delay).map_or(i64::MAX, deadline)),
-        Due::At(at) => Some(deadline(at)).filter(|at| *at > millis(now)),
+        Due::At(at) => {
+            let due_at = deadline(at);
+            (due_at > millis(now)).then_some(due_at)
+        }
     }
 }
 
 /// A time in milliseconds since 1970, rounded down.
 fn millis(at: SystemTime) -> i64 {
-    i64::try_from(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
+    let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// A time in milliseconds since 1970, rounded up so that a message is never due early.
