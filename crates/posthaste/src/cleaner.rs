@@ -296,7 +296,7 @@ impl Cleaner {
         Ok(())
     }
 
-    /// A table that fails does not keep the others from being cleaned. Returns the first error.
+    /// Cleans each table, even if an earlier one fails. Returns the first error.
     async fn clean_tables(
         &self,
         tables: &[Table],

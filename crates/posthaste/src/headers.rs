@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 
-/// The headers that the relay reads or replaces. They are always text.
+/// The prefix of the headers that the relay reads or replaces. Their values are always text.
 const OWN_PREFIX: &str = "x-outbox-";
 
 /// Parses stored headers. A value that is not a string keeps its JSON text. Anything but an object becomes a single header

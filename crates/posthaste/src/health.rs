@@ -34,7 +34,7 @@ pub struct DestinationReport {
     pub targets: Vec<TargetReport>,
     /// Whether this relay can deliver to it.
     pub reach: Reach,
-    /// Whether it has left the destination's lanes to relays that can.
+    /// Whether this relay has left the destination's lanes to relays that can deliver to it.
     pub is_standby: bool,
     /// The number of publishes in flight.
     pub in_flight: usize,

@@ -73,7 +73,8 @@ impl FromStr for MessageId {
 /// use posthaste::{IdGenerator, ManualClock};
 ///
 /// let ids = IdGenerator::new(ManualClock::default(), 42);
-/// let (first, second) = (ids.generate(), ids.generate());
+/// let first = ids.generate();
+/// let second = ids.generate();
 /// assert!(first < second, "although the clock stood still");
 /// ```
 pub struct IdGenerator {

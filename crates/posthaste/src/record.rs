@@ -230,7 +230,8 @@ pub struct Key {
     id_at: usize,
     /// Precomputed, because the relay looks up each record's key about a dozen times.
     hash: u64,
-    /// These two describe the record. They are here because `Record` cannot gain a field. Comparisons ignore them.
+    /// This field and the next describe the record. They are here because a new field in `Record` would break its users.
+    /// Comparisons ignore them.
     row: Option<Arc<RowDetails>>,
     outbox: Option<Arc<Origin>>,
 }

@@ -167,7 +167,8 @@ mod tests {
     proptest! {
         #[test]
         fn delay_never_exceeds_its_bound(attempts in 1_u32.., base in 1_u64..100_000, cap in 1_u64..1_000_000, seed: u64) {
-            let (base, cap) = (Duration::from_millis(base), Duration::from_millis(cap.max(base)));
+            let cap = Duration::from_millis(cap.max(base));
+            let base = Duration::from_millis(base);
             let policy = RetryPolicy::exponential(base, cap);
             let mut random = fastrand::Rng::with_seed(seed);
             let wait = policy.delay(attempts, &mut random);

@@ -135,7 +135,7 @@ pub trait Admin: Send + Sync + 'static {
 
     /// How long the oldest message that waits because of a failure has been overdue, counted from when it was first due.
     ///
-    /// These are the messages that have failed, and those behind a dead letter that parks their key. Other overdue messages may
+    /// These are the messages that have failed, and those after a dead letter that parks their key. Other overdue messages may
     /// be included. A deliberate delay does not count. It examines about `rows` messages, so it can be a lower bound.
     /// Default: `None`.
     async fn oldest_overdue_age(&self, _rows: u32) -> Result<Option<Duration>, Error> {
@@ -209,7 +209,7 @@ pub fn unsupported(operation: &str) -> Error {
 ///
 /// **Audience:** store authors.
 pub fn unknown_destination(name: &str, known: &[String]) -> Error {
-    // A name with a colon is a record of fan-out, and no destination.
+    // A name with a colon is an entry in which fan-out keeps its state, not a destination.
     let known: Vec<_> = known.iter().map(String::as_str).filter(|name| !name.contains(':')).collect();
     Error::invalid_input(match known.as_slice() {
         [] => format!("unknown destination {name:?}; no relay has registered a destination yet"),

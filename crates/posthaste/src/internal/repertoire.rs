@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::internal::truncate::truncate_chars;
 
-/// Bounds the work of asking a server. Further characters are escaped.
+/// The most characters that a server is asked about. Further characters are escaped.
 const MAX_CANDIDATES: usize = 4_096;
 
 /// The distinct characters of these texts that a column may be unable to store.

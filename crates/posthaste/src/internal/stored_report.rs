@@ -165,7 +165,7 @@ pub fn ascii_json(json: &str) -> String {
     })
 }
 
-/// The stored period is rounded down, so this rounds it up.
+/// Reads the lease period of a report. It is stored rounded down, so this rounds it up.
 fn read_period(report: &Value) -> Option<Duration> {
     Some(Duration::from_millis(report["lease_ms"].as_u64()?.saturating_add(1)))
 }
@@ -218,7 +218,7 @@ fn text(json: &Value) -> String {
     json.as_str().unwrap_or_default().to_owned()
 }
 
-/// Limited to a century, so that readers can add it to a time.
+/// Reads a duration in milliseconds. It is limited to a century, so that readers can add it to a time.
 fn millis(json: &Value) -> Duration {
     Duration::from_millis(json.as_u64().unwrap_or_default()).min(Duration::from_hours(100 * 366 * 24))
 }

@@ -12,11 +12,11 @@ use crate::error::Error;
 const PAGE_ROWS: usize = 5_000;
 /// The pages that one step examines at most.
 const PAGES_PER_STEP: usize = 10;
-/// The places at which recent rows are sampled before they are skipped.
+/// The number of positions at which recent rows are sampled before they are skipped.
 const SAMPLES: u128 = 32;
 /// The rows of one sample.
 const SAMPLE_ROWS: usize = 100;
-/// The newest rows are never skipped. They fit into one page, with the rows that arrive meanwhile.
+/// This many of the newest rows are never skipped. They fit into one page, with the rows that arrive meanwhile.
 pub const NEWEST_ROWS: usize = 4_000;
 
 /// A row's primary key as a number. Zero precedes the first row.
@@ -200,7 +200,7 @@ impl Sweeper {
         Ok(deleted)
     }
 
-    /// Locked rows do not count towards the limit.
+    /// Deletes expired rows up to the limit. Locked rows do not count towards it.
     async fn delete(
         &self,
         pass: &mut Pass,

@@ -273,7 +273,8 @@ mod tests {
     #[tokio::test]
     async fn outbox_and_inbox_accept_a_memory_transaction() {
         let store = MemoryStore::new(4);
-        let (outbox, inbox) = (store.outbox("outbox").unwrap(), crate::Inbox::new("outbox").unwrap());
+        let outbox = store.outbox("outbox").unwrap();
+        let inbox = crate::Inbox::new("outbox").unwrap();
         let keyed = || Message::new("keyed").idempotency_key("key");
         let mut tx = store.begin();
         outbox.enqueue(&mut tx, &Message::new("one")).await.unwrap();
@@ -299,7 +300,8 @@ mod tests {
     #[test]
     fn outbox_and_inbox_accept_a_blocking_memory_transaction() {
         let store = MemoryStore::new(4);
-        let (outbox, inbox) = (store.outbox("outbox").unwrap(), crate::Inbox::new("outbox").unwrap());
+        let outbox = store.outbox("outbox").unwrap();
+        let inbox = crate::Inbox::new("outbox").unwrap();
         let mut tx = store.begin();
         let message = Message::new("one").idempotency_key("key");
         outbox.enqueue(tx.blocking(), &message).unwrap();

@@ -43,7 +43,8 @@ struct PageBuilder<'a> {
 
 impl<'a> PageBuilder<'a> {
     fn new(table: &'a Table, request: &'a FetchRequest, now: SystemTime) -> Self {
-        let (mut due, mut blockers) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut due = BTreeMap::new();
+        let mut blockers = BTreeMap::<_, Vec<_>>::new();
         for row in table.rows.values().rev().filter(|row| row.next_attempt_at.is_some()) {
             if row.is_due(now) {
                 due.insert((row.next_attempt_at, row.record.position), row);

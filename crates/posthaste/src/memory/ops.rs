@@ -38,7 +38,7 @@ pub(super) fn scan(table: &Table, request: &ScanRequest, now: SystemTime) -> Sca
     ScanPage::by_sequence(request, rows.iter().map(entry).collect(), edge)
 }
 
-/// Returns whether the action applied.
+/// Applies an action to a message. Returns `false` if it does not apply.
 pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: SystemTime) -> bool {
     let Some(row) = table.ids.get(&id).and_then(|row_key| table.rows.get_mut(row_key)) else {
         return false;

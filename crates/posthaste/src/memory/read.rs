@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
         let bytes = self.bytes + payload_bytes(row);
         let fits = !self.is_full() && (self.rows == 0 || bytes <= self.request.max_bytes);
         if fits {
-            self.rows = self.rows + 1;
+            self.rows += 1;
             self.bytes = bytes;
         }
         fits

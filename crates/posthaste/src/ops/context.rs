@@ -11,7 +11,7 @@ use crate::admin::{Action, Entry};
 use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
 
-/// Without a destination, the relay would consume the backlog by printing it.
+/// The suggested command names a destination, because a relay without one would consume the backlog by printing it.
 const START_RELAY: &str = "relay --to DESTINATION";
 
 pub(super) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
@@ -184,7 +184,7 @@ impl<'a> Context<'a> {
         findings
     }
 
-    /// Without the routes, any destination may be the message's.
+    /// The causes that may apply if the routes are unknown, so that any destination may be the message's.
     fn possible_causes(&self) -> Vec<Finding> {
         const CAVEAT: &str =
             " Whether that affects this message depends on the routes in the relay's configuration file.";
@@ -221,7 +221,7 @@ impl<'a> Context<'a> {
         findings
     }
 
-    /// Whether a destination is paused or has no relay.
+    /// The findings about a destination that is paused or has no relay.
     fn operator_causes(&self, name: &str, caveat: &str) -> Vec<Finding> {
         let destination = self.stats.destinations.iter().find(|destination| destination.name == name);
         let mut findings = Vec::new();

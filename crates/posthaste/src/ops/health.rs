@@ -135,7 +135,7 @@ fn unneeded(stats: &Stats, tables: &[(Table, Stats)]) -> Vec<String> {
     let is_unneeded = |name: &&String| {
         let own =
             tables.iter().find(|(table, _)| table.destination() == Some(name.as_str())).or(tables.first());
-        // No route leads to `default`. Its relays have given way, or publish under the name of their branch.
+        // No route leads to `default`. Its relays have left the outbox to others, or publish under their branch's name.
         own.is_some_and(|(_, own)| own.ready.count == 0 || *name == DEFAULT_DESTINATION)
     };
     possibly_unneeded(stats).filter(is_unneeded).cloned().collect()

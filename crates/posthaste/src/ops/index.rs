@@ -11,7 +11,7 @@ pub(super) enum Index {
 }
 
 impl Index {
-    /// The one that usually selects the fewest rows comes first.
+    /// Every index. The one that usually selects the fewest rows comes first.
     pub(super) const ALL: [Self; 3] = [Self::IdempotencyKey, Self::Aggregate, Self::Time];
 
     pub(super) fn addition(self) -> &'static str {

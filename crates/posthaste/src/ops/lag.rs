@@ -6,9 +6,9 @@ use crate::{Admin, Count, Error, Stats};
 
 /// The threshold of the alert `PosthasteLag`.
 pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
-/// The first query examines about this many messages, which usually settles the lag.
+/// The first query examines about this many messages, which is usually enough to determine the lag.
 const FIRST_ROWS: u32 = 10_000;
-/// No query examines many more, so that the cost does not grow with the backlog.
+/// No query examines many more messages than this, so that the cost does not grow with the backlog.
 const MAX_ROWS: u32 = 200_000;
 
 /// How long the oldest undelivered message has been overdue, counted from when it was first due.
@@ -85,7 +85,7 @@ async fn read(admin: &dyn Admin, stats: &Stats, mut rows: u32) -> Result<Lag, Er
         }
     }
 
-    // A store that does not report what it examined is trusted with as many messages as it was asked for.
+    // A store that does not report what it examined is assumed to have examined as many messages as requested.
     let is_counted = !stats.ready.capped && !stats.waiting.capped;
     let is_trusted = overdue.examined == 0 && is_counted && pending <= u64::from(rows);
     let age = overdue.age.max(stats.oldest_ready_age).unwrap_or_default();

@@ -48,7 +48,7 @@ fn add_branch(total: &mut Stats, name: &str, branch: Stats) {
     add(&mut total.blocked, branch.blocked);
     add(&mut total.dead, branch.dead);
     total.oldest_ready_age = total.oldest_ready_age.max(branch.oldest_ready_age);
-    // The lanes of a branch that is empty and no longer served lack no relay.
+    // A branch that is empty and no longer served needs no relay, so its lanes are not counted.
     if branch.lanes_leased > 0 || branch.ready.count + branch.waiting.count > 0 {
         total.lanes_total += branch.lanes_total;
         total.lanes_leased += branch.lanes_leased;

@@ -309,7 +309,8 @@ impl Plan {
 
     /// Cancels the copies of messages that have moved into branches since they were selected.
     async fn cancel_moved(&self, targets: &[Target]) -> Result<u64, Error> {
-        let (ids, mut changed): (Vec<_>, _) = (targets.iter().map(|target| target.id).collect(), 0);
+        let ids: Vec<_> = targets.iter().map(|target| target.id).collect();
+        let mut changed = 0;
         for branch in self.tables.iter().filter(|table| table.destination().is_some()) {
             let copies = Reader::of(branch, Limits::UNTIMED).lookup(&ids, None).await?;
             let pending: Vec<_> = copies.iter().filter(|entry| entry.is_pending()).map(target).collect();

@@ -191,8 +191,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Prefers a source whose rows fit into one step. A state's own index is replaced only by such a source, because a
-    /// repair with a limit relies on its order across steps.
+    /// Compares the sources, and prefers one whose rows fit into one step. A state's own index is replaced only by such a
+    /// source, because a repair with a limit relies on its order across steps.
     async fn narrowest(self, request: &ScanRequest, applied: &[Index]) -> Result<Option<Index>, Error> {
         let has_state = request.source != Source::All;
         let candidates: Vec<_> = applied.iter().copied().map(Some).chain(has_state.then_some(None)).collect();
@@ -238,7 +238,8 @@ pub(super) struct Scanner<'a> {
 }
 
 impl Scanner<'_> {
-    /// A full step's worth of rows is examined regardless of the time, so that paging advances on a slow connection.
+    /// Whether another step may start. A full step's worth of rows is examined regardless of the time, so that paging
+    /// advances on a slow connection.
     pub(super) fn can_continue(&self) -> bool {
         let Reader { limits, started, .. } = self.reader;
         !self.is_finished && (self.examined < limits.rows || started.elapsed() < limits.time)

@@ -212,7 +212,9 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
     })
 }
 
-/// Returns the matches of one step in publishing order: ids from the same millisecond or from different clocks are not.
+/// Returns the matches of one step, sorted into publishing order. Ids from the same millisecond or from different clocks
+/// do not have that order.
+///
 /// A page that ended within a segment is resumed by reading the same range again.
 async fn sorted_segment(
     scanner: &mut Scanner<'_>,

@@ -39,7 +39,8 @@ fn age(text: &str, now: SystemTime) -> Option<SystemTime> {
     Some(now.checked_sub(age).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH))
 }
 
-/// Numbers of other lengths are more likely a year, a date or an age without its unit.
+/// Parses Unix time in seconds or milliseconds. A number with another count of digits is more likely a year, a date or an
+/// age without its unit.
 fn unix_time(text: &str) -> Option<SystemTime> {
     let number = text.parse().ok()?;
     match text.len() {

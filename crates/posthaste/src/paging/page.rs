@@ -19,7 +19,7 @@ pub struct LoadedRow {
 }
 
 impl LoadedRow {
-    /// `bytes` is the size of the payload. A deferred payload is loaded only if the record fits into the page.
+    /// Describes a row whose payload has `bytes` bytes. A deferred payload is loaded only if the record fits into the page.
     pub fn new(record: Record, bytes: usize, is_deferred: bool) -> Self {
         Self { record, bytes, is_deferred }
     }

@@ -149,7 +149,8 @@ impl<'a, R: Copy> Runs<'a, R> {
 
     /// Batches the lookup that the first goal needs with those that later goals will need.
     fn plan_lookup(&self, goals: &[(Key, Goal<R>)]) -> Vec<KeyRange> {
-        let (mut keys, mut counts) = (Vec::new(), HashMap::<&Key, usize>::new());
+        let mut keys = Vec::new();
+        let mut counts = HashMap::<&Key, usize>::new();
         for (key, goal) in goals.iter().filter(|(key, _)| is_ordered(key)) {
             let is_known = self.by_key.get(key).is_some_and(|run| {
                 let mut ends = run.rest.front().into_iter().chain(run.rest.back());

@@ -32,7 +32,7 @@ impl Privilege {
         }
     }
 
-    /// Nobody enqueues into a branch, or maintains partitions there.
+    /// Whether a branch inherits this privilege. Nobody enqueues into a branch, or maintains partitions there.
     fn applies_to_branch(&self) -> bool {
         match self.name.as_str() {
             "INSERT" => !matches!(self.object, Object::Table("" | "key" | "inbox")),
