@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::relay::capacity::Capacity;
 use crate::relay::engine::buffer::{Allowance, Buffer};
-use crate::relay::engine::health::DestinationHealth;
+use crate::relay::engine::health::HealthTracker;
 use crate::relay::engine::protocol::{Group, TargetId};
 
 /// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
@@ -16,7 +16,7 @@ const CURSOR_IDLE: Duration = Duration::from_secs(30);
 ///
 /// The groups that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
 pub(super) fn allowance(
-    health: &DestinationHealth,
+    health: &HealthTracker,
     buffer: &Buffer,
     dest: usize,
     group: Group,

@@ -12,7 +12,7 @@ use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
 use self::recovery::Recovery;
 use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
-use super::health::DestinationHealth;
+use super::health::HealthTracker;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
 use crate::id::MessageId;
 use crate::record::Record;
@@ -25,7 +25,7 @@ use crate::relay::rate_limit::RateLimiter;
 struct Gate {
     /// Whether an operator paused it. `None` until the store has reported that.
     paused: Option<bool>,
-    health: DestinationHealth,
+    health: HealthTracker,
     cursors: TargetCursors,
     limiter: RateLimiter,
     /// Until when the next batch waits to fill.
@@ -57,7 +57,7 @@ impl Dispatcher {
         let destinations = config.destinations.iter();
         let gates = destinations.clone().enumerate().map(|(dest, destination)| Gate {
             paused: None,
-            health: DestinationHealth::new(dest, &config, now),
+            health: HealthTracker::new(dest, &config, now),
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
             lingers_until: None,
@@ -76,11 +76,11 @@ impl Dispatcher {
         &mut self.recovery
     }
 
-    pub(super) fn health(&self, dest: usize) -> &DestinationHealth {
+    pub(super) fn health(&self, dest: usize) -> &HealthTracker {
         &self.gates[dest].health
     }
 
-    pub(super) fn health_mut(&mut self, dest: usize) -> &mut DestinationHealth {
+    pub(super) fn health_mut(&mut self, dest: usize) -> &mut HealthTracker {
         &mut self.gates[dest].health
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::DestinationHealth;
+use super::HealthTracker;
 use super::breaker::{Basis, Blocks, Breaker, Trip, backoff, requested_delay};
 use super::decision::{
     Charge, Decision, FAILURES_FOR_OUTAGE, MessageFacts, Policy, RetryDelay, Scope, TargetFacts, decide,
@@ -42,7 +42,7 @@ struct Incident<'a> {
     now: Instant,
 }
 
-impl DestinationHealth {
+impl HealthTracker {
     /// Records a failure and returns what it means for the record. `name` is that of the record's target.
     ///
     /// A batch is judged like its first record, but that costs no attempt. It is split, to find out whether one of its

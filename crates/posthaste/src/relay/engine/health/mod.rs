@@ -50,7 +50,7 @@ const OUTAGE_EXPIRY: Duration = Duration::from_mins(2);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct DestinationHealth {
+pub(super) struct HealthTracker {
     dest: usize,
     bounds: Bounds,
     grace_period: Duration,
@@ -81,7 +81,7 @@ pub(super) struct DestinationHealth {
     notices: Vec<Notice>,
 }
 
-impl DestinationHealth {
+impl HealthTracker {
     pub(super) fn new(dest: usize, relay: &Config, now: Instant) -> Self {
         let config = &relay.destinations[dest];
         let ledger = relay.member.ledger(&config.name, config.instance);
