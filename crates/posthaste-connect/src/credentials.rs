@@ -20,13 +20,13 @@ const MAX_LIFETIME: Duration = Duration::from_hours(24);
 /// The pause after a failed request.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Short, because `posthaste resume` cannot end this pause.
+/// The longest pause that a source can ask for. It is short, because `posthaste resume` cannot end this pause.
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// The pause between renewals after a refusal, while they do not help.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A request to the source. It must end by itself.
+/// A request to the source. It needs a timeout of its own, because the cache never cancels it.
 pub type Request<T> = Pin<Box<dyn Future<Output = Result<Grant<T>, Refusal>> + Send>>;
 
 type Outcome<T> = Result<Arc<T>, String>;
@@ -35,7 +35,7 @@ type Outcome<T> = Result<Arc<T>, String>;
 pub struct Grant<T> {
     /// The credentials.
     pub value: T,
-    /// `None` if the source did not state it.
+    /// How long the credentials are valid, or `None` if the source did not state it.
     pub lifetime: Option<Duration>,
     /// When to ask the source again, unless the lifetime requires that earlier.
     pub refresh_after: Option<Duration>,
@@ -64,8 +64,8 @@ impl From<String> for Refusal {
 
 /// Keeps credentials until they expire or are refused, even if their source is down.
 ///
-/// It makes at most one request at a time. That runs in its own task, so callers may be dropped at any time, and a source
-/// may take longer than a publish.
+/// It makes at most one request at a time. The request runs in its own task, so callers may be dropped at any time, and
+/// a source may take longer than a publish.
 pub struct Cache<T> {
     /// The wrapper keeps publishers unwind safe.
     source: AssertUnwindSafe<Box<dyn Fn() -> Request<T> + Send + Sync>>,
@@ -84,14 +84,17 @@ struct State<T> {
     request: Option<watch::Receiver<Option<Outcome<T>>>>,
     /// Why the last request failed.
     failure: Option<String>,
-    retries: Pause,
-    renewals: Pause,
-    doubts: Pause,
+    /// Delays the next request after a failed one.
+    retries: RefreshBackoff,
+    /// Limits how often refused credentials are discarded.
+    renewals: RefreshBackoff,
+    /// Limits how often [`Cache::doubt`] causes an early refresh.
+    doubts: RefreshBackoff,
 }
 
-/// A pause that doubles each time it starts.
+/// Exponential backoff between requests to the source. Its delay doubles each time it starts.
 #[derive(Default)]
-struct Pause {
+struct RefreshBackoff {
     until: Option<Instant>,
     count: u32,
 }
@@ -108,18 +111,19 @@ impl<T: Send + Sync + 'static> Cache<T> {
     /// The destination is unavailable, because there are none and the last request failed.
     pub async fn get(&self) -> Result<Arc<T>, PublishError> {
         let request = {
-            let (mut state, now) = (lock(&self.state), Instant::now());
+            let mut state = lock(&self.state);
+            let now = Instant::now();
             self.refresh(&mut state, now);
             if let Some(entry) = state.valid(now) {
                 return Ok(entry.value.clone());
             }
             state.request.clone().ok_or_else(|| state.failure.clone().unwrap_or_default())
         };
+
         let mut request = request.map_err(PublishError::unavailable)?;
         let outcome = request.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
-        outcome
-            .unwrap_or_else(|| Err("the request for credentials was cancelled".to_owned()))
-            .map_err(PublishError::unavailable)
+        let outcome = outcome.unwrap_or_else(|| Err("the request for credentials was cancelled".to_owned()));
+        outcome.map_err(PublishError::unavailable)
     }
 
     /// Stops using credentials that were refused. Returns `false`, and keeps them, if a recent renewal did not help.
@@ -127,15 +131,16 @@ impl<T: Send + Sync + 'static> Cache<T> {
         lock(&self.state).discard(refused, Instant::now())
     }
 
-    /// Reports that the destination accepted credentials, so that its next refusal is believed at once.
+    /// Reports that the destination accepted the credentials, so that its next refusal discards them at once.
     pub fn accepted(&self) {
-        lock(&self.state).renewals = Pause::default();
+        lock(&self.state).renewals = RefreshBackoff::default();
     }
 
-    /// Asks the source early, but keeps the credentials until it has answered. This is for a failure that others may
-    /// resolve, such as a missing permission.
+    /// Asks the source early, but keeps the credentials until it has answered. This is for a failure that new
+    /// credentials may resolve, such as a missing permission.
     pub fn doubt(&self) {
-        let (mut state, now) = (lock(&self.state), Instant::now());
+        let mut state = lock(&self.state);
+        let now = Instant::now();
         state.doubt(now);
         self.refresh(&mut state, now);
     }
@@ -153,8 +158,10 @@ impl<T: Send + Sync + 'static> Cache<T> {
         if state.request.is_some() || !state.is_request_due(now) {
             return;
         }
-        let (shared, request, (sender, receiver)) =
-            (self.state.clone(), (self.source.0)(), watch::channel(None));
+
+        let shared = self.state.clone();
+        let request = (self.source.0)();
+        let (sender, receiver) = watch::channel(None);
         tokio::spawn(async move {
             let result = request.await;
             sender.send_replace(Some(lock(&shared).complete(result, Instant::now())));
@@ -169,8 +176,14 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl<T> State<T> {
     fn new() -> Self {
-        let (entry, request, failure, retries, renewals, doubts) = Default::default();
-        Self { entry, request, failure, retries, renewals, doubts }
+        Self {
+            entry: None,
+            request: None,
+            failure: None,
+            retries: RefreshBackoff::default(),
+            renewals: RefreshBackoff::default(),
+            doubts: RefreshBackoff::default(),
+        }
     }
 
     fn valid(&self, now: Instant) -> Option<&Entry<T>> {
@@ -185,18 +198,22 @@ impl<T> State<T> {
         self.request = None;
         match result {
             Ok(grant) => {
-                (self.failure, self.retries) = (None, Pause::default());
-                Ok(self.entry.insert(Entry::new(grant, now)).value.clone())
+                self.failure = None;
+                self.retries = RefreshBackoff::default();
+                let entry = self.entry.insert(Entry::new(grant, now));
+                Ok(entry.value.clone())
             }
             Err(Refusal { reason, retry_after }) => {
-                // Otherwise the relay logs the outage.
+                // Without valid credentials, publishes fail and the relay logs the outage itself.
                 if self.failure.is_none() && self.valid(now).is_some() {
                     tracing::warn!("{reason}; using the current credentials while they are valid");
                 }
+
                 self.retries.start(now, MIN_RETRY_DELAY, MAX_RETRY_DELAY);
                 let requested = retry_after.map(|delay| now + delay.min(MAX_RETRY_AFTER));
                 self.retries.until = self.retries.until.max(requested);
-                Err(self.failure.insert(reason).clone())
+                self.failure = Some(reason.clone());
+                Err(reason)
             }
         }
     }
@@ -214,9 +231,13 @@ impl<T> State<T> {
     }
 
     fn doubt(&mut self, now: Instant) {
-        let Some(entry) = self.entry.as_mut().filter(|_| self.doubts.is_over(now)) else { return };
+        let Some(entry) = &mut self.entry else { return };
+        if !self.doubts.is_over(now) {
+            return;
+        }
+
         if self.doubts.until.is_some_and(|until| now > until + MAX_RENEWAL_INTERVAL) {
-            self.doubts = Pause::default();
+            self.doubts = RefreshBackoff::default();
         }
         self.doubts.start(now, MIN_RENEWAL_INTERVAL, MAX_RENEWAL_INTERVAL);
         entry.refresh_at = now;
@@ -229,6 +250,7 @@ impl<T> Entry<T> {
             let lifetime = lifetime?.min(MAX_LIFETIME);
             Some(lifetime.saturating_sub(margin.min(lifetime / fraction)))
         };
+
         let refresh_after = before_end(2, REFRESH_MARGIN).into_iter().chain(refresh_after).min();
         Self {
             value: Arc::new(value),
@@ -238,7 +260,7 @@ impl<T> Entry<T> {
     }
 }
 
-impl Pause {
+impl RefreshBackoff {
     fn start(&mut self, now: Instant, min: Duration, max: Duration) {
         self.until = Some(now + exponential(min, self.count, max));
         self.count = self.count.saturating_add(1);
