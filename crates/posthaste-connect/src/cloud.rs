@@ -139,9 +139,10 @@ impl<C> Session<C> {
     }
 }
 
-/// The relay's headers that become attributes only in places that no other header needs, most important first.
+/// The relay's headers that become attributes only if the other headers leave room for them, most important first.
 ///
-/// Subscription filters see only attributes, so a header that a release adds must not displace one. List it here.
+/// Subscription filters see only attributes, so a new header of the relay must not displace an existing attribute. List
+/// every new header here.
 pub fn spare_attributes(record: &posthaste::Record) -> Vec<&'static str> {
     let outbox = crate::metadata::outbox(record).map(|(name, _)| name);
     outbox.into_iter().chain(["x-outbox-position"]).collect()

@@ -59,7 +59,8 @@ impl Host {
 
     /// `host:port`, with brackets around an IPv6 address.
     pub fn address(&self, default_port: u16) -> String {
-        let (name, port) = (&self.name, self.port.unwrap_or(default_port));
+        let name = &self.name;
+        let port = self.port.unwrap_or(default_port);
         if name.contains(':') { format!("[{name}]:{port}") } else { format!("{name}:{port}") }
     }
 }

@@ -60,7 +60,7 @@ impl Snapshot {
     pub(crate) fn reread(&self) -> Self {
         let reread = |key: &Key, entry: &Entry| match entry {
             Entry { is_stream: true, .. } => entry.clone(),
-            // Opening it could block.
+            // The file has become a pipe or a device, so opening it could block.
             _ if is_stream(&key.0) => {
                 Entry { content: Err("it is not a regular file".into()), is_stream: false }
             }

@@ -45,6 +45,7 @@ impl<C> LazyConnection<C> {
             }
             attempt.clone()
         };
+
         // Boxed, so that the state of a handshake does not enlarge the future of every publish.
         let result = attempt.get_or_init(|| async { Box::pin(connect()).await.map(Arc::new) }).await;
         result.clone().map_err(PublishError::unavailable)
@@ -52,12 +53,16 @@ impl<C> LazyConnection<C> {
 
     /// Makes the next use open a new connection, and returns the current one if there is one.
     pub fn reset(&self) -> Option<Arc<C>> {
-        std::mem::take(self.lock().as_mut()?).get()?.clone().ok()
+        let mut current = self.lock();
+        let attempt = std::mem::take(current.as_mut()?);
+        attempt.get()?.clone().ok()
     }
 
     /// Refuses further use, and returns the connection if there is one.
     pub fn close(&self) -> Option<Arc<C>> {
-        self.lock().take()?.get()?.clone().ok()
+        let mut current = self.lock();
+        let attempt = current.take()?;
+        attempt.get()?.clone().ok()
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Attempt<C>>> {

@@ -65,7 +65,7 @@ impl Overrides {
             let record = Arc::make_mut(&mut record);
             record.idempotency_key.take_if(|key| key.is_empty());
             let mut id = template.render(record)?;
-            // Some brokers take no longer id.
+            // Some brokers refuse a longer id.
             if id.len() > MAX_IDEMPOTENCY_KEY_BYTES {
                 id = record.id.to_string();
             }

@@ -3,10 +3,11 @@
 //! Connections are opened on demand. One returns to the pool only through [`Checkout::release`], so a cancelled or failed
 //! call closes its connection instead of leaving it in an unknown state.
 //!
-//! An outbox makes one call at a time for each [`Purpose`] but [`Purpose::Outcomes`]. In a private pool, each purpose has
-//! its own slot. In a shared pool any free slot serves, within the limits of `admission.rs` and as `affinity.rs` prefers.
+//! An outbox makes one call at a time for each [`Purpose`] except [`Purpose::Outcomes`]. In a private pool, each
+//! purpose has its own slot. In a shared pool a call can use any free slot: `admission.rs` limits the calls, and
+//! `affinity.rs` chooses the slot. A private pool becomes a shared one of the same size when its outbox opens a branch.
+//!
 //! `source.rs` and `password.rs` supply the credentials.
-//! A private pool becomes a shared one of the same size when its outbox opens a branch.
 
 mod admission;
 mod affinity;
@@ -78,8 +79,8 @@ pub enum Purpose {
     Read,
     Settle,
     Other,
-    /// A batch of outcomes. It uses the connection of `Settle`. Further batches at the same time use spare connections, and
-    /// then that of `Other` if it is free.
+    /// A batch of outcomes. It uses the connection of `Settle`. Concurrent batches use spare connections first, and
+    /// then the connection of `Other` if it is free.
     Outcomes,
 }
 
@@ -110,11 +111,13 @@ pub trait Connector: Send + Sync {
 /// One outbox's access to a fixed number of slots, each for one connection.
 pub struct Pool<C: Connector> {
     slots: Arc<Slots<C>>,
-    /// Held during a call. The value is whether the last call stalled.
+    /// The locks that serialize the calls of each purpose. A call holds one gate, whose value is whether the last call
+    /// through it stalled.
     gates: Vec<Arc<tokio::sync::Mutex<bool>>>,
-    /// One for each call for outcomes that may run at a time.
+    /// One lock for each concurrent call for [`Purpose::Outcomes`]. The turn that a call gets selects its gate.
     turns: Vec<Arc<tokio::sync::Mutex<bool>>>,
-    /// Its number in a shared pool. That selects a preferred slot, so that its statements are prepared on few connections.
+    /// The outbox's number in a shared pool. The number selects a preferred slot, so that the outbox's statements are
+    /// prepared on few connections.
     outbox: usize,
 }
 
@@ -127,7 +130,7 @@ struct Slots<C: Connector> {
     /// A slot that is in use is `None`.
     free: Mutex<Vec<Option<Slot<C>>>>,
     freed: Notify,
-    /// It is locked after `free`.
+    /// Where both are needed, `free` must be locked first.
     affinity: Mutex<Affinity>,
     /// The generation and the server of the newest connection. The generation grows when the server may have changed.
     newest: Mutex<(u64, Option<u64>)>,
@@ -197,8 +200,10 @@ impl<C: Connector> Pool<C> {
         lock(&slots.affinity).add_outbox();
         let size = lock(&slots.free).len();
         let is_shared = slots.is_shared();
+
         // Leases and reads keep their connections, and one outbox takes at most a quarter of a shared pool for its settles.
-        let settles = if is_shared { size / 4 } else { size.saturating_sub(2) }.clamp(1, MAX_SETTLES);
+        let slots_for_settles = if is_shared { size / 4 } else { size.saturating_sub(2) };
+        let settles = slots_for_settles.clamp(1, MAX_SETTLES);
         let gates = if is_shared { PURPOSES + settles - 1 } else { size.min(MAX_SETTLES + 2) };
         Self { slots, gates: new_gates(gates), turns: new_gates(settles), outbox }
     }
@@ -234,14 +239,15 @@ impl<C: Connector> Pool<C> {
     }
 
     /// Takes a connection for a purpose, and opens it if necessary. Waiting for it and using it must end within
-    /// `limit`, plus the connector's allowance for connecting. In a shared pool each of the two has that limit, so that
-    /// a long queue does not make a call abandon its connection.
+    /// `limit`, plus the connector's allowance for connecting. In a shared pool the limit starts again after the wait,
+    /// so that a long queue does not make a call abandon its connection.
     ///
     /// # Errors
     /// If connecting fails or the time limit expires.
     pub async fn checkout(&self, purpose: Purpose, limit: Duration) -> Result<Checkout<C>, C::Error> {
         let connector = self.connector();
         let latest = Instant::now() + limit + connector.connect_allowance();
+
         let checkout = tokio::time::timeout_at(latest, async {
             let (turn, number, gate) = self.enter(purpose).await;
             let is_stalled = *gate;
@@ -254,12 +260,15 @@ impl<C: Connector> Pool<C> {
             };
             let preferred = if self.is_shared() { self.outbox } else { number };
             let mut claim = self.claim(class, preferred).await.ok_or_else(C::timed_out)?;
-            (claim.gate, claim.turn) = (Some(gate), turn);
+            claim.gate = Some(gate);
+            claim.turn = turn;
+
             let idle = claim.slot.idle.take().filter(|idle| connector.is_reusable(idle));
             let connection = match idle {
                 Some(connection) => connection,
                 None => claim.slot.connect(claim.index, &self.slots).await?,
             };
+
             let now = Instant::now();
             claim.busy_since = Some(now);
             let deadline = if self.is_shared() { now + limit } else { latest.min(now + limit) };
@@ -270,21 +279,34 @@ impl<C: Connector> Pool<C> {
 
     /// Waits for the gate of a purpose. Returns the turn of a call for outcomes, and the gate with its number.
     async fn enter(&self, purpose: Purpose) -> (Option<OwnedMutexGuard<bool>>, usize, OwnedMutexGuard<bool>) {
-        let (mut usual, mut turn) = (purpose, None);
-        if purpose == Purpose::Outcomes {
-            let mut turns = self.turns.iter().enumerate();
-            let index;
-            (index, turn) =
-                turns.find_map(|(index, it)| Some((index, it.clone().try_lock_owned().ok()?))).unzip();
-            if let Some(number) = index.filter(|index| *index > 0).map(|index| self.gates.len() - index)
-                && let Ok(gate) = self.gates[number].clone().try_lock_owned()
-            {
-                return (turn, number, gate);
+        let mut turn = None;
+        if purpose == Purpose::Outcomes
+            && let Some((index, guard)) = self.try_take_turn()
+        {
+            turn = Some(guard);
+            // The first turn uses the gate of `Settle`. Each further turn tries a spare gate, counted from the last.
+            if index > 0 {
+                let number = self.gates.len() - index;
+                if let Ok(gate) = self.gates[number].clone().try_lock_owned() {
+                    return (turn, number, gate);
+                }
             }
-            usual = Purpose::Settle;
         }
-        let number = usual as usize % self.gates.len();
-        (turn, number, self.gates[number].clone().lock_owned().await)
+
+        let gate_purpose = if purpose == Purpose::Outcomes { Purpose::Settle } else { purpose };
+        let number = gate_purpose as usize % self.gates.len();
+        let gate = self.gates[number].clone().lock_owned().await;
+        (turn, number, gate)
+    }
+
+    /// Takes the first free turn, and returns it with its index.
+    fn try_take_turn(&self) -> Option<(usize, OwnedMutexGuard<bool>)> {
+        for (index, turn) in self.turns.iter().enumerate() {
+            if let Ok(guard) = turn.clone().try_lock_owned() {
+                return Some((index, guard));
+            }
+        }
+        None
     }
 
     /// Makes room for a dedicated connection. It counts towards the size of a pool that was created as a shared one.
@@ -295,6 +317,7 @@ impl<C: Connector> Pool<C> {
         if !self.slots.counts_dedicated {
             return Ok(Reservation(None));
         }
+
         let claim = tokio::time::timeout(limit, self.claim(Class::Dedicated, self.outbox)).await;
         let mut claim = claim.ok().flatten().ok_or_else(C::timed_out)?;
         claim.slot.idle = None;
@@ -312,6 +335,7 @@ impl<C: Connector> Pool<C> {
             let index = self.find_free(&free, class, preferred)?;
             (index, free[index].take()?)
         };
+
         Some(Claim {
             slots: self.slots.clone(),
             index,
@@ -323,7 +347,8 @@ impl<C: Connector> Pool<C> {
         })
     }
 
-    /// Takes the outbox's home, or after a short wait the first free slot. Displaced calls thus share few connections.
+    /// Takes the outbox's home slot (see `affinity.rs`), or after a short wait the first free slot. The calls that
+    /// cannot use their home therefore share few connections.
     async fn take_with_affinity(&self, class: Class) -> Option<(usize, Slot<C>)> {
         let latest = Instant::now() + PATIENCE;
         loop {
@@ -332,11 +357,12 @@ impl<C: Connector> Pool<C> {
                 let mut free = lock(&self.slots.free);
                 let mut affinity = lock(&self.slots.affinity);
                 let now = Instant::now();
-                let home = affinity.home(self.outbox, now).filter(|_| !class.is_slow());
+                let home = if class.is_slow() { None } else { affinity.home(self.outbox, now) };
                 let free_home = home.filter(|home| free[*home].is_some());
                 let until = home.and_then(|home| affinity.wait_until(home, self.outbox)).min(Some(latest));
 
-                if free_home.is_some() || until <= Some(now) {
+                let is_wait_over = until.is_none_or(|until| until <= now);
+                if free_home.is_some() || is_wait_over {
                     let index = free_home.or_else(|| self.find_free(&free, class, 0))?;
                     let is_quiet = free.iter().flatten().count() > free.len() * 2 / 3;
                     let mut slot = free[index].take()?;
@@ -356,11 +382,18 @@ impl<C: Connector> Pool<C> {
     fn find_free(&self, free: &[Option<Slot<C>>], class: Class, start: usize) -> Option<usize> {
         let size = free.len();
         let wants_open = !matches!(class, Class::Dedicated);
-        let candidates =
-            (0..if self.is_shared() { size } else { 1 }).map(|step| (start % size + step) % size);
-        let ranked =
-            candidates.filter_map(|index| Some((index, free[index].as_ref()?.idle.is_some() != wants_open)));
-        ranked.min_by_key(|(_, is_second_choice)| *is_second_choice).map(|(index, _)| index)
+        let candidates = if self.is_shared() { size } else { 1 };
+
+        let mut second_choice = None;
+        for step in 0..candidates {
+            let index = (start % size + step) % size;
+            let Some(slot) = &free[index] else { continue };
+            if slot.idle.is_some() == wants_open {
+                return Some(index);
+            }
+            second_choice.get_or_insert(index);
+        }
+        second_choice
     }
 }
 
@@ -397,6 +430,7 @@ impl<C: Connector> Slot<C> {
         if let Some(retry_at) = self.retry_at {
             tokio::time::sleep_until(retry_at).await;
         }
+
         // The attempt counts as failed until it succeeds, because a timeout drops this future.
         self.failures = self.failures.saturating_add(1);
         self.retry_at = self.failures.checked_sub(2).map(|doublings| {
@@ -404,13 +438,20 @@ impl<C: Connector> Slot<C> {
             Instant::now() + equal_jitter(bound)
         });
         let connection = slots.connector.connect(slots.is_shared()).await?;
-        (self.failures, self.retry_at) = (0, None);
+        self.failures = 0;
+        self.retry_at = None;
         lock(&slots.affinity).connected(index);
+
         // In a shared pool, an outbox that keeps losing connections must not make all others read from the start.
-        let server = C::server_id(&connection).filter(|_| slots.is_shared());
+        let server = if slots.is_shared() { C::server_id(&connection) } else { None };
         let mut newest = lock(&slots.newest);
-        *newest = (newest.0 + u64::from(server.is_none() || server != newest.1), server);
-        self.generation = newest.0;
+        let (mut generation, previous_server) = *newest;
+        let may_have_changed = server.is_none() || server != previous_server;
+        if may_have_changed {
+            generation += 1;
+        }
+        *newest = (generation, server);
+        self.generation = generation;
         Ok(connection)
     }
 }
@@ -451,7 +492,9 @@ impl<C: Connector> Checkout<C> {
         let Self { connection, claim, .. } = self;
         if let Some(mut claim) = claim.filter(|claim| claim.gate.is_some()) {
             claim.slot.idle = Some(connection);
-            claim.busy_since = claim.busy_since.filter(|_| !has_succeeded);
+            if has_succeeded {
+                claim.busy_since = None;
+            }
         }
     }
 }

@@ -39,7 +39,8 @@ pub fn redact_url(url: &str) -> String {
             Some((name, _)) if !is_token(name) => format!("{name}=***"),
             _ => "***".to_owned(),
         });
-    let (location, pairs) = (segments.collect::<Vec<_>>().join("/"), pairs.collect::<Vec<_>>().join("&"));
+    let location = segments.collect::<Vec<_>>().join("/");
+    let pairs = pairs.collect::<Vec<_>>().join("&");
     format!("{scheme}://{location}{}{pairs}", query.get(..1).unwrap_or_default())
 }
 
@@ -61,7 +62,8 @@ fn redact_line(line: &str) -> String {
     let parameters = in_parameters(line, &secrets);
     secrets.extend(parameters);
     secrets.sort_by_key(|secret| secret.start);
-    let (mut redacted, mut done) = (String::new(), 0);
+    let mut redacted = String::new();
+    let mut done = 0;
     for secret in secrets {
         if secret.start > done {
             redacted.extend([&line[done..secret.start], "***"]);
@@ -73,7 +75,8 @@ fn redact_line(line: &str) -> String {
 
 /// `scheme://user:password@host`. A password may contain spaces, so a URL extends to the word that begins the next one.
 fn in_urls(line: &str) -> Vec<Range<usize>> {
-    let (mut urls, mut offset) = (Vec::<Range<usize>>::new(), 0);
+    let mut urls = Vec::<Range<usize>>::new();
+    let mut offset = 0;
     for word in line.split_inclusive(' ') {
         if let Some(at) = word.find("://") {
             if let Some(previous) = urls.last_mut() {
@@ -90,7 +93,7 @@ fn in_urls(line: &str) -> Vec<Range<usize>> {
         let scheme = &line[..range.start - "://".len()];
         let user = url[..end].split(':').next()?;
         if has_suffix(scheme, HTTP_SCHEMES) {
-            // Either half may be the secret, and the path may contain `@`.
+            // Either the user name or the password may be the secret, and the path may contain `@`.
             let authority = url.split(['/', '?']).next()?;
             let end = authority.rfind('@').or_else(|| split_port(authority).is_none().then_some(end))?;
             return Some(range.start..range.start + end);

@@ -81,9 +81,12 @@ impl<P: Publisher> ReloadingPublisher<P> {
     ) -> Result<Self, Error> {
         let (created, files) = files.record(&factory);
         let generations = Arc::new(Generations::new(created?));
-        let watcher =
-            files.can_change().then(|| Watcher::start(files, Arc::new(factory), generations.clone()));
-        Ok(Self { generations, watcher: watcher.transpose()? })
+        let watcher = if files.can_change() {
+            Some(Watcher::start(files, Arc::new(factory), generations.clone())?)
+        } else {
+            None
+        };
+        Ok(Self { generations, watcher })
     }
 
     /// The publishers in use, the preferred one first. There is more than one until new files have been accepted.
@@ -93,7 +96,9 @@ impl<P: Publisher> ReloadingPublisher<P> {
 
     /// Stops watching the files. Returns every publisher that has not been dropped yet, for the caller to close.
     pub fn stop(&self) -> Vec<Arc<P>> {
-        self.watcher.iter().for_each(Watcher::stop);
+        if let Some(watcher) = &self.watcher {
+            watcher.stop();
+        }
         self.generations.all()
     }
 
@@ -105,6 +110,7 @@ impl<P: Publisher> ReloadingPublisher<P> {
                 Request::One(record) => generation.publisher.publish(record.clone()).await.into(),
                 Request::Batch(records) => generation.publisher.publish_batch(records).await,
             };
+
             let Some(watcher) = &self.watcher else { return outcome };
             let Some(error) = total_failure(&mut outcome) else {
                 let newest = failures.iter_mut().max_by_key(|(number, _)| *number);
@@ -112,26 +118,30 @@ impl<P: Publisher> ReloadingPublisher<P> {
                 self.generations.accepted(generation.number, refusal);
                 return outcome;
             };
+
             if failures.is_empty() {
-                // Any other failure can come from credentials: receivers answer a wrong signature with 400, for example.
+                // Every failure but these can come from credentials. For example, receivers answer a wrong signature
+                // with 400.
                 if matches!(error.class(), FailureClass::Rejected | FailureClass::Throttled { .. }) {
                     return outcome;
                 }
                 watcher.check_now().await;
             }
-            // A server that finds fault with a message is working, so the one that it replaces must not get the message.
+
+            // A server that refuses the message itself is working, so the server that it replaces must not get the
+            // message.
             let blames_message = error.class() == FailureClass::Failed && error.scope().is_none();
             failures.push((generation.number, outcome));
+
             let first = match request {
                 Request::One(record) => Some(record),
                 Request::Batch(records) => records.first(),
             };
             let server = |of: &Generation<P>| of.publisher.trace_address(first?).server;
             let untried = self.generations.newest_except(|other| {
-                failures.iter().any(|it| it.0 == other.number)
-                    || blames_message
-                        && other.number < generation.number
-                        && server(other) != server(&generation)
+                let was_tried = failures.iter().any(|(number, _)| *number == other.number);
+                let is_older = other.number < generation.number;
+                was_tried || (blames_message && is_older && server(other) != server(&generation))
             });
             match untried {
                 Some(next) if failures.len() < MAX_TRIES => generation = next,

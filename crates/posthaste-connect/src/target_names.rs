@@ -1,5 +1,5 @@
-//! Names the targets of a template. A target does not include a record's key, so that a path which fails for all its keys
-//! is one failing target.
+//! Names the targets of a template. The name omits the record's key, so that a URL path or a routing key that fails for
+//! all keys counts as one failing target.
 
 use posthaste::{FailureClass, FailureScope, PublishError, Record};
 
@@ -19,7 +19,7 @@ impl TargetNames {
         Self { without_key: template.without_key(), template, escape }
     }
 
-    /// Whether each key has its own part of a target.
+    /// Whether the template uses the key or the id, so that one target covers many addresses.
     pub fn has_key(&self) -> bool {
         self.without_key.is_some()
     }
@@ -30,8 +30,8 @@ impl TargetNames {
         self.template.as_literal().is_none().then(|| template.render_with(record, self.escape).ok())?
     }
 
-    /// Confines an error to the part of the target that the record's key has. A timeout stays with the whole target: it holds
-    /// a slot for too long to try every key.
+    /// Limits an error to the record's own address within its target. A timeout still applies to the whole target,
+    /// because trying each address would occupy the publish slots for too long.
     pub fn confine(&self, error: PublishError, record: &Record) -> PublishError {
         let is_timeout =
             (error.class(), error.scope()) == (FailureClass::Unavailable, Some(FailureScope::Unknown));

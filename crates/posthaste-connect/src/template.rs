@@ -9,7 +9,8 @@ use crate::invalid;
 /// Text with placeholders for the fields of a record.
 ///
 /// The placeholders are `{event_type}`, `{aggregate_type}`, `{aggregate_id}`, `{id}`, `{message_id}` (the idempotency
-/// key, or else the id), `{outbox}` (see [`Record::outbox`]; `outbox` if it has no name) and `{header.NAME}`. Write `{{` and `}}` for literal braces.
+/// key, or else the id), `{outbox}` (see [`Record::outbox`]; `outbox` if it has no name) and `{header.NAME}`. Write
+/// `{{` and `}}` for literal braces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Template {
     setting: &'static str,
@@ -41,7 +42,9 @@ impl Template {
     /// # Errors
     /// A field is unknown or a brace is unmatched.
     pub fn parse(setting: &'static str, template: &str) -> Result<Self, Error> {
-        let (mut parts, mut text, mut rest) = (Vec::new(), String::new(), template);
+        let mut parts = Vec::new();
+        let mut text = String::new();
+        let mut rest = template;
         while let Some(at) = rest.find(['{', '}']) {
             text.push_str(&rest[..at]);
             let brace = &rest[at..=at];
@@ -74,10 +77,12 @@ impl Template {
     /// Parses text in which braces need no escaping. Anything but a placeholder in single braces stays as it is.
     #[doc(hidden)]
     pub fn within_text(setting: &'static str, text: &str) -> Self {
-        let (mut parts, mut taken) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut taken = 0;
         for (at, _) in text.match_indices('{') {
             let Some(length) = text[at + 1..].find(['{', '}']) else { break };
-            let (end, name) = (at + length + 1, &text[at + 1..][..length]);
+            let end = at + length + 1;
+            let name = &text[at + 1..][..length];
             let is_doubled = text[..at].ends_with('{') && text[end..].starts_with("}}");
             if let Some(field) = Part::field(name).filter(|_| text[end..].starts_with('}') && !is_doubled) {
                 parts.extend([Part::Text(text[taken..at].to_owned()), field]);
@@ -220,7 +225,8 @@ impl Template {
     }
 }
 
-/// Whether the text after an opening brace is a name and a closing brace, or a field without one. JSON and GUIDs are neither.
+/// Whether the text after an opening brace looks like a placeholder: any name with a closing brace, or a known field
+/// without one. JSON and GUIDs do not.
 fn resembles_placeholder(text: &str) -> bool {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     let Some((inside, _)) = text.split_once('}') else {

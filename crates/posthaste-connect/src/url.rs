@@ -53,7 +53,7 @@ fn credentials_end(text: &str) -> Option<usize> {
         && !head[last..].contains(['/', ':'])
         && is_host_list(after_credentials(authority))
     {
-        // It is part of the database name.
+        // The last `@` is part of the database name.
         return authority.rfind('@');
     }
     Some(last)
@@ -64,7 +64,8 @@ pub(crate) fn query_start(text: &str) -> usize {
     /// Keeps the search linear. No password has this many question marks.
     const MAX_CANDIDATES: usize = 256;
     let starts_query = |at: &usize| {
-        let (location, query) = (after_credentials(&text[..*at]), &text[at + 1..]);
+        let location = after_credentials(&text[..*at]);
+        let query = &text[at + 1..];
         let has_address = match location.split_once('/') {
             Some((hosts, _)) => is_host_list(hosts),
             None => is_host_list(location) && !contains_address(query),

@@ -29,7 +29,7 @@ impl Class {
 
 pub(super) struct Admission {
     all: Arc<Semaphore>,
-    /// Everything but leases, which have the rest in reserve.
+    /// Limits all calls except leases. The remaining connections are reserved for leases.
     work: Arc<Semaphore>,
     stalled_work: Arc<Semaphore>,
     /// Separate from `stalled_work`, so that a renewal never queues behind reads of locked tables.
@@ -59,6 +59,7 @@ impl Admission {
             Class::Dedicated => [Some(&self.dedicated), Some(&self.work)],
             Class::Private => [None, None],
         };
+
         let mut permits = Vec::new();
         for limit in limits.into_iter().flatten().chain([&self.all]) {
             // The semaphores are never closed.

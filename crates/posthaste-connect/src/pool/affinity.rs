@@ -32,7 +32,7 @@ struct Usage {
     served: HashSet<usize>,
     /// When the slot last began to connect.
     opened_at: Option<Instant>,
-    /// That attempt has failed, or is still running.
+    /// Whether the last attempt to connect has failed or is still running.
     is_unconfirmed: bool,
 }
 
@@ -79,8 +79,10 @@ impl Affinity {
         usage.served.insert(outbox);
     }
 
-    /// Whether a connection has served more than twice its share of the outboxes, and may be replaced now. None is while
-    /// another slot fails to connect, so that expired credentials do not cost the pool its working connections.
+    /// Whether a connection has served more than twice its share of the outboxes, and may be replaced now.
+    ///
+    /// No connection is replaced while a slot fails to connect, so that expired credentials do not cost the pool its
+    /// working connections.
     pub(super) fn is_due_for_replacement(&self, slot: usize, now: Instant) -> bool {
         let usage = &self.slots[slot];
         let share = self.outboxes.div_ceil(self.homes.len().max(1));

@@ -28,7 +28,7 @@ pub struct Login {
 ///
 /// Its result replaces any other password. If it fails, returns an empty password or exceeds its timeout, the operation
 /// that needed the connection fails with [`Unavailable`](ErrorKind::Unavailable), which a relay retries. That error
-/// quotes the callback's, which must therefore contain no secret. Calls may overlap.
+/// quotes the callback's error, which must therefore contain no secret. Calls may overlap.
 ///
 /// A provider is equal to its clones.
 pub struct PasswordProvider {
@@ -48,8 +48,8 @@ impl PasswordProvider {
         Self::per_login(move |_| callback())
     }
 
-    /// As [`new`](Self::new), for a token that is valid for only one server, such as that of Amazon RDS. A listen URL or a
-    /// list of hosts names several.
+    /// As [`new`](Self::new), for a token that is valid for only one server, such as that of Amazon RDS. A store
+    /// connects to several servers if it has a listen URL or a list of hosts.
     pub fn per_login<F, E>(callback: impl Fn(Login) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<String, E>> + Send + 'static,
@@ -103,8 +103,8 @@ impl Clone for PasswordProvider {
 impl PartialEq for PasswordProvider {
     fn eq(&self, other: &Self) -> bool {
         let has_same_identity = self.identity.is_some() && self.identity == other.identity;
-        (has_same_identity || Arc::ptr_eq(&self.callback.0, &other.callback.0))
-            && self.timeout == other.timeout
+        let has_same_callback = Arc::ptr_eq(&self.callback.0, &other.callback.0);
+        (has_same_identity || has_same_callback) && self.timeout == other.timeout
     }
 }
 

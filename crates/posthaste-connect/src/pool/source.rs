@@ -54,8 +54,9 @@ struct State<T> {
     /// The last snapshot with which a connection was opened.
     working: Arc<T>,
     revision: u64,
-    /// The content of the URL file at the last poll, and the time of that poll.
-    polled: (Option<String>, Instant),
+    /// The content of the URL file at the last poll.
+    polled_url: Option<String>,
+    polled_at: Instant,
     /// The last problem with the files that was logged.
     problem: Option<String>,
     has_reported_fallback: bool,
@@ -80,10 +81,12 @@ impl<T: Target> Source<T> {
             fingerprint: fingerprint(url, &*initial),
             working: initial.clone(),
             revision: 0,
-            polled: (Some(url.to_owned()), Instant::now()),
+            polled_url: Some(url.to_owned()),
+            polled_at: Instant::now(),
             problem: None,
             has_reported_fallback: false,
         });
+
         // A pipe can be read only once.
         let url_file = url_file.filter(|path| !path.exists() || path.is_file());
         Ok(Self { label, url_file, password, parse: Box::new(parse), initial, state })
@@ -108,9 +111,13 @@ impl<T: Target> Source<T> {
     /// user may lose its privileges, and a store must not use two servers at once.
     pub fn revision(&self) -> u64 {
         let mut state = self.state();
-        if let Some(path) = self.url_file.as_ref().filter(|_| state.polled.1.elapsed() >= POLL_INTERVAL) {
+        if let Some(path) = &self.url_file
+            && state.polled_at.elapsed() >= POLL_INTERVAL
+        {
             let content = read_url(path).ok();
-            if std::mem::replace(&mut state.polled, (content, Instant::now())).0 != state.polled.0 {
+            state.polled_at = Instant::now();
+            if content != state.polled_url {
+                state.polled_url = content;
                 self.reload(&mut state);
             }
         }
@@ -123,7 +130,8 @@ impl<T: Target> Source<T> {
     /// The provider fails.
     pub async fn password(&self, host: &str, port: u16, user: &str) -> Result<Option<Secret>, Error> {
         let Some(provider) = &self.password else { return Ok(None) };
-        provider.password(Login { host: host.to_owned(), port, user: user.to_owned() }).await.map(Some)
+        let login = Login { host: host.to_owned(), port, user: user.to_owned() };
+        provider.password(login).await.map(Some)
     }
 
     /// Opens a connection with `open`. Also returns the connection's revision.
@@ -139,13 +147,16 @@ impl<T: Target> Source<T> {
             self.reload(&mut state);
             (state.latest.clone(), state.working.clone(), state.revision)
         };
+
         let error = match Box::pin(open(latest.clone())).await {
             Ok(connection) => return Ok((connection, self.accept(&latest).unwrap_or(revision))),
             Err(error) if Arc::ptr_eq(&latest, &working) => return Err(error),
             Err(error) => error,
         };
+
         let Ok(connection) = Box::pin(open(working)).await else { return Err(error) };
-        if !std::mem::replace(&mut self.state().has_reported_fallback, true) {
+        let was_reported = std::mem::replace(&mut self.state().has_reported_fallback, true);
+        if !was_reported {
             tracing::warn!(
                 "{} or a file that it names has changed, but connecting with the new value failed; using the previous one",
                 self.label
@@ -160,11 +171,14 @@ impl<T: Target> Source<T> {
         if !Arc::ptr_eq(target, &state.latest) {
             return None;
         }
+
         if !Arc::ptr_eq(target, &state.working) {
             let is_same = state.working.has_same_login(target);
             let change = if is_same { "new credentials" } else { "another user or server" };
             tracing::info!("{} or a file that it names has changed; connected with {change}", self.label);
-            state.revision += u64::from(!is_same);
+            if !is_same {
+                state.revision += 1;
+            }
             state.working = target.clone();
         }
         Some(state.revision)
@@ -172,16 +186,21 @@ impl<T: Target> Source<T> {
 
     fn reload(&self, state: &mut State<T>) {
         let previous = state.url.clone();
-        let url = self.url_file.as_ref().map_or_else(|| Ok(previous.clone()), |path| read_url(path));
+        let url = match &self.url_file {
+            Some(path) => read_url(path),
+            None => Ok(previous.clone()),
+        };
         let Err(error) = url.and_then(|url| self.load(state, url)) else {
             state.problem = None;
             return;
         };
+
         let problem = error.to_string();
         if state.problem.as_ref() != Some(&problem) {
             tracing::warn!(reason = problem, "cannot reload {}; keeping the previous value", self.label);
             state.problem = Some(problem);
         }
+
         if self.url_file.is_some() {
             // The files of the previous URL may have changed too. The warning above covers a failure.
             let _ = self.load(state, previous);
@@ -190,17 +209,23 @@ impl<T: Target> Source<T> {
 
     /// Takes a new snapshot if anything has changed.
     fn load(&self, state: &mut State<T>, url: String) -> Result<(), Error> {
-        // It precedes parsing, so that a change in between is noticed the next time.
+        // The fingerprint is taken before parsing, so that a change in between is noticed the next time.
         let fingerprint = fingerprint(&url, &*state.latest);
         if fingerprint == state.fingerprint {
             return Ok(());
         }
+
         let target = (self.parse)(&url)?;
         if let Some(reason) = self.initial.refuses(&target) {
             return Err(Error::new(ErrorKind::InvalidInput, format!("{reason}, which requires a restart")));
         }
-        state.revision += u64::from(!state.latest.has_same_login(&target));
-        (state.url, state.latest, state.fingerprint) = (url, Arc::new(target), fingerprint);
+
+        if !state.latest.has_same_login(&target) {
+            state.revision += 1;
+        }
+        state.url = url;
+        state.latest = Arc::new(target);
+        state.fingerprint = fingerprint;
         state.has_reported_fallback = false;
         Ok(())
     }

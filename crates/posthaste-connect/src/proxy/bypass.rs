@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use crate::url::split_port;
 
-/// A proxy would reach its own metadata service instead of ours. The last one has those of AWS on IPv6.
+/// The networks of cloud metadata services, including that of AWS on IPv6. Through a proxy, a request would reach the
+/// metadata service of the proxy's host.
 const LINK_LOCAL: &str = "169.254.0.0/16,fe80::/10,fd00:ec2::/32";
 
 /// Link-local addresses, and the entries of `NO_PROXY`.
@@ -22,7 +23,7 @@ enum Hosts {
     All,
     /// An address and the length of its prefix.
     Network(IpAddr, u32),
-    /// With its subdomains.
+    /// A domain and its subdomains.
     Domain(String),
 }
 

@@ -116,7 +116,8 @@ impl<P> Generations<P> {
         if state.in_use.len() > MAX_GENERATIONS {
             state.retired.push(state.in_use.remove(1));
         }
-        (state.changed_files, state.next_trial) = (changed_files, None);
+        state.changed_files = changed_files;
+        state.next_trial = None;
     }
 
     /// The publisher that a publish tries first.

@@ -15,7 +15,7 @@ use crate::invalid;
 
 /// The time between comparisons, and for which new contents must stay the same to count as completely written.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// That time when a failed publish is waiting.
+/// How long new contents must stay the same while a failed publish is waiting for them.
 const URGENT_INTERVAL: Duration = Duration::from_millis(100);
 /// Files that keep changing are left to the next comparison after this many reads.
 const MAX_REREADS: usize = 3;
@@ -113,7 +113,8 @@ impl<P: Publisher> Task<P> {
             return;
         }
         self.seen = now.clone();
-        let (factory, loaded) = (self.factory.clone(), self.loaded.clone());
+        let factory = self.factory.clone();
+        let loaded = self.loaded.clone();
         let create = move || {
             let (result, read) = now.record(&*factory);
             // The factory itself does not notice the loss of a file that only a client library reads.
@@ -127,7 +128,8 @@ impl<P: Publisher> Task<P> {
         match spawn_blocking(create).await.unwrap_or_else(panicked) {
             (Ok(created), read) => {
                 self.generations.add(created, files.clone());
-                (self.loaded, self.seen) = (read.clone(), read);
+                self.loaded = read.clone();
+                self.seen = read;
                 tracing::info!(%files, "reloaded the destination's files");
             }
             (Err(error), read) => {

@@ -64,7 +64,7 @@ fn root_store(roots: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
     Arc::new(store)
 }
 
-/// A process can have a destination for each tenant, so they share the parsed roots.
+/// The system's root certificates, parsed once. A process can have a destination for each tenant, and all share them.
 fn system_store() -> Result<Arc<RootCertStore>, posthaste::Error> {
     static STORE: OnceLock<Arc<RootCertStore>> = OnceLock::new();
     if let Some(store) = STORE.get() {
