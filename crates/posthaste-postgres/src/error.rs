@@ -55,7 +55,7 @@ impl Failure {
     pub(crate) fn explain_refusal(self, operation: &str, table: &PostgresTable) -> Self {
         let Self::Driver(error) = self else { return self };
         let text = match error.as_db_error().map(|server| (server.routine(), server)) {
-            // An error with a context comes from a trigger, which changes another table than ours.
+            // An error with a context comes from a trigger, so it concerns a table other than the outbox.
             Some((Some("CheckCmdReplicaIdentity"), server)) if server.where_().is_some() => format!(
                 "{operation}: in a trigger, {}; give that table a primary key, or drop the publication; if the table is \
                  adopted, run `posthaste adopt` again",

@@ -34,9 +34,9 @@ pub struct PostgresOptions {
     pub table: String,
     /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,
-    /// Maximum pool size, at least 1. Under a backlog, all but two can settle at a time, up to eight. `LISTEN` uses one
-    /// additional connection. The outbox's branches share them all. A store in a [`PostgresPool`](crate::PostgresPool)
-    /// ignores it. Default: 4.
+    /// Maximum pool size, at least 1. Under a backlog, all but two of the connections can settle at a time, up to
+    /// eight. `LISTEN` uses one additional connection. The outbox's branches share the pool. A store in a
+    /// [`PostgresPool`](crate::PostgresPool) ignores this setting. Default: 4.
     pub connections: usize,
     /// Connection timeout for each host. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,

@@ -57,21 +57,25 @@ impl PostgresPool {
 
     fn create(options: PostgresOptions, shared_size: Option<usize>) -> Result<Self, Error> {
         check(&options)?;
-        let (connect, statement) = (options.connect_timeout, options.statement_timeout);
+
+        let connect_timeout = options.connect_timeout;
+        let statement_timeout = options.statement_timeout;
         let source = |label, url: &str, file| {
-            let parse = move |url: &str| Target::parse(label, url, connect, statement);
+            let parse = move |url: &str| Target::parse(label, url, connect_timeout, statement_timeout);
             Source::new(label, url, file, options.password.clone(), parse).map(Arc::new)
         };
+
         let database = source(DATABASE_URL, &options.url, options.url_file.clone())?;
         let listen = match &options.listen_url {
             Some(url) => source("the listen URL", url, options.listen_url_file.clone())?,
             None => database.clone(),
         };
+
         let connections = Arc::new(match shared_size {
-            Some(size) => Connections::shared(database, size, statement),
-            None => Connections::private(database, options.connections, statement),
+            Some(size) => Connections::shared(database, size, statement_timeout),
+            None => Connections::private(database, options.connections, statement_timeout),
         });
-        let listener = Arc::new(Listener::new(listen, connections.clone(), connect));
+        let listener = Arc::new(Listener::new(listen, connections.clone(), connect_timeout));
         Ok(Self(Arc::new(Shared { options, connections, listener })))
     }
 
@@ -92,15 +96,19 @@ impl PostgresPool {
 
     /// The target of a store, if it connects as this pool does.
     fn target_of(&self, options: &PostgresOptions) -> Result<Option<Arc<Target>>, Error> {
-        let (own, initial) = (&self.0.options, self.0.connections.source().initial());
-        if (&own.url_file, &own.listen_url, &own.listen_url_file, &own.password)
-            != (&options.url_file, &options.listen_url, &options.listen_url_file, &options.password)
-        {
+        let own = &self.0.options;
+        let initial = self.0.connections.source().initial();
+        let has_same_sources = own.url_file == options.url_file
+            && own.listen_url == options.listen_url
+            && own.listen_url_file == options.listen_url_file
+            && own.password == options.password;
+        if !has_same_sources {
             return Ok(None);
         }
         if own.url == options.url {
             return Ok(Some(initial.clone()));
         }
+
         let target = Target::parse(DATABASE_URL, &options.url, own.connect_timeout, own.statement_timeout)?;
         Ok(initial.connects_like(&target).then(|| Arc::new(target)))
     }
@@ -135,6 +143,7 @@ impl PostgresPools {
                 return Ok(pool);
             }
         }
+
         let pool = PostgresPool::new(options.clone(), max_connections)?;
         pools.push(Arc::downgrade(&pool.0));
         Ok(pool)

@@ -77,7 +77,8 @@ impl Connector for PostgresConnector {
 
     fn connect_allowance(&self) -> Duration {
         let target = self.source.current();
-        target.extra_time + target.servers.iter().map(|_| self.source.password_time()).sum::<Duration>()
+        let password_time: Duration = target.servers.iter().map(|_| self.source.password_time()).sum();
+        target.extra_time + password_time
     }
 
     fn is_reusable(&self, connection: &Connection) -> bool {
@@ -89,6 +90,7 @@ impl Connector for PostgresConnector {
         let is_pooled = self.is_pooled.clone();
         let mut connection =
             Connection { client, prepared: None, is_pooled, is_shared, server_id: None, revision, task };
+
         let setup = tokio::time::timeout(self.source.current().connect_timeout, async {
             if !self.is_pooled.load(Ordering::Relaxed) && is_direct_to_primary(&connection.client).await? {
                 connection.prepared = Some(Mutex::new(StatementCache::new()));
@@ -104,12 +106,14 @@ impl Connector for PostgresConnector {
     }
 }
 
-/// Identifies a server until it restarts. Recovery after the crash of a backend can lose commits too. It keeps the start
-/// time, but resets the statistics.
+/// Identifies a server until it restarts or recovers from the crash of a backend. Both can lose commits. A restart
+/// changes the server's start time, and a recovery resets its statistics.
 async fn server_id(client: &Client) -> Option<u64> {
     let sql = "SELECT (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) || ' ' \
                || extract(epoch FROM pg_catalog.pg_stat_get_bgwriter_stat_reset_time()))";
-    let identity: String = client.query_typed(sql, &[]).await.ok()?.first()?.try_get(0).ok()?;
+    let rows = client.query_typed(sql, &[]).await.ok()?;
+    let identity: String = rows.first()?.try_get(0).ok()?;
+
     let mut hasher = DefaultHasher::new();
     identity.hash(&mut hasher);
     Some(hasher.finish())

@@ -40,10 +40,11 @@ const VARIABLES: &[(&str, &str)] = &[
     ("PGREQUIREPEER", "requirepeer"),
 ];
 
-/// Returns the service file that was used, if any.
+/// Adds the defaults to `parameters`. Returns the service file that was used, if any.
 pub(super) fn apply(parameters: &mut Parameters) -> Result<Option<PathBuf>, Error> {
     let service = parameters.take("service").or_else(|| variable("PGSERVICE"));
     let service_file = service.map(|service| apply_service(parameters, &service)).transpose()?;
+
     for (name, parameter) in VARIABLES {
         if let Some(value) = variable(name) {
             parameters.set_default(parameter, value);
@@ -59,6 +60,7 @@ fn apply_service(parameters: &mut Parameters, service: &str) -> Result<PathBuf, 
     let user = variable("PGSERVICEFILE").map(PathBuf::from).or_else(|| in_home(".pg_service.conf"));
     let system = variable("PGSYSCONFDIR").map(|directory| Path::new(&directory).join("pg_service.conf"));
     let header = format!("[{service}]");
+
     for path in user.into_iter().chain(system).filter(|path| path.exists()) {
         let unusable = |reason: &str| invalid(format!("the service file {} {reason}", path.display()));
         let text = read(&path).map_err(|error| unusable(&format!("cannot be read: {error}")))?;
@@ -75,7 +77,8 @@ fn apply_service(parameters: &mut Parameters, service: &str) -> Result<PathBuf, 
 }
 
 fn variable(name: &str) -> Option<String> {
-    std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
+    let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
 }
 
 pub(super) fn in_home(name: &str) -> Option<PathBuf> {
@@ -85,7 +88,8 @@ pub(super) fn in_home(name: &str) -> Option<PathBuf> {
 /// Reads a service or password file.
 pub(super) fn read(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+    let length = File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if length as u64 > MAX_FILE_BYTES {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }
     Ok(String::from_utf8_lossy(posthaste_connect::without_bom(&bytes)?).into_owned())

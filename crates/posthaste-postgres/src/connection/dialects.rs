@@ -30,10 +30,12 @@ pub(super) fn to_libpq(url: ConnectionString) -> Result<Parameters, Error> {
     ] {
         parameters.alias(alias, name);
     }
+
     hosts(&mut parameters, &url.hosts);
     if let Some(schema) = parameters.take("currentSchema").and_then(|path| first_schema(&path)) {
         parameters.set_default("schema", schema);
     }
+
     let server_types = [
         ("any", "any"),
         ("primary", "read-write"),
@@ -45,13 +47,15 @@ pub(super) fn to_libpq(url: ConnectionString) -> Result<Parameters, Error> {
     if let Some(attrs) = parameters.take_choice("targetServerType", &server_types)? {
         parameters.set_default("target_session_attrs", attrs);
     }
+
     ssl(&mut parameters, url.is_jdbc)?;
     Ok(parameters)
 }
 
 /// Produces the `host` and `port` lists. Parameters override the URL's authority, and repeated ones add up.
 fn hosts(parameters: &mut Parameters, authority: &[Host]) {
-    let (mut names, mut ports) = (parameters.take_all("host"), parameters.take_all("port"));
+    let mut names = parameters.take_all("host");
+    let mut ports = parameters.take_all("port");
     for name in &mut names {
         // SQLAlchemy writes `host=name:port`.
         if let Some((host, port)) = name.split_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()) {
@@ -59,12 +63,14 @@ fn hosts(parameters: &mut Parameters, authority: &[Host]) {
             name.truncate(host.len());
         }
     }
+
     if names.is_empty() {
         names.extend(authority.iter().map(|host| host.name.clone()));
     }
     if ports.is_empty() {
         ports.extend(authority.iter().map(|host| host.port.map(|port| port.to_string()).unwrap_or_default()));
     }
+
     for (name, list) in [("host", names), ("port", ports), ("hostaddr", parameters.take_all("hostaddr"))] {
         let list = list.join(",");
         if !list.is_empty() {
@@ -82,7 +88,10 @@ pub(crate) fn first_schema(path: &str) -> Option<String> {
     });
     let mut names = entries.map(str::trim).map(|entry| {
         let inner = entry.strip_prefix('"').and_then(|entry| entry.strip_suffix('"'));
-        inner.map_or_else(|| entry.to_ascii_lowercase(), |name| name.replace("\"\"", "\""))
+        match inner {
+            Some(name) => name.replace("\"\"", "\""),
+            None => entry.to_ascii_lowercase(),
+        }
     });
     names.find(|name| name != "$user")
 }
@@ -107,13 +116,14 @@ fn ssl(parameters: &mut Parameters, is_jdbc: bool) -> Result<(), Error> {
         }
         parameters.set_default("sslmode", mode);
     }
+
     if parameters.take_bool("requiressl")? == Some(true) {
         parameters.set_default("sslmode", "require");
     }
-    // Prisma, for which `sslcert` is the CA file.
-    if let Some(strict) =
-        parameters.take_choice("sslaccept", &[("strict", true), ("accept_invalid_certs", false)])?
-    {
+
+    // Only Prisma has `sslaccept`. In its URLs, `sslcert` is the CA file.
+    let choices = [("strict", true), ("accept_invalid_certs", false)];
+    if let Some(strict) = parameters.take_choice("sslaccept", &choices)? {
         if parameters.get("sslkey").is_none() {
             parameters.alias("sslcert", "sslrootcert");
         }

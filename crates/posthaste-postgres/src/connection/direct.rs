@@ -19,6 +19,7 @@ pub(crate) async fn is_direct_to_primary(client: &Client) -> Result<bool, tokio_
     let sql = "SELECT pg_backend_pid() WHERE NOT pg_is_in_recovery()";
     let rows = client.query_typed(sql, &[]).await?;
     let backend = rows.first().map(|row| row.get::<_, i32>(0));
+
     let mut recorder = Recorder::default();
     client.cancel_token().cancel_query_raw(&mut recorder, PassThrough).await?;
     Ok(backend.is_some() && recorder.process_id() == backend)

@@ -29,22 +29,27 @@ impl Server {
         if ports.len() > 1 && ports.len() != count {
             return Err(invalid("port must have one entry, or one for each host"));
         }
+
         let server = |n: usize| {
-            let port = ports.get(n).or(ports.first());
-            Self::parse(hosts.get(n).unwrap_or(&""), addresses.get(n).unwrap_or(&""), port.unwrap_or(&""))
+            let host = hosts.get(n).unwrap_or(&"");
+            let address = addresses.get(n).unwrap_or(&"");
+            let port = ports.get(n).or(ports.first()).unwrap_or(&"");
+            Self::parse(host, address, port)
         };
         (0..count).map(server).collect()
     }
 
     fn parse(host: &str, address: &str, port: &str) -> Result<Self, Error> {
         let has_address = !address.is_empty();
-        let host = if host.is_empty() || (has_address && host.starts_with('/')) { address } else { host };
+        let uses_address = host.is_empty() || (has_address && host.starts_with('/'));
+        let host = if uses_address { address } else { host };
         if host.is_empty() {
             return Err(invalid(
                 "it names no host; write postgres://user@host/database, add ?host=/var/run/postgresql for a Unix \
                  socket, or set PGHOST",
             ));
         }
+
         let address = has_address.then(|| address.parse()).transpose();
         let address = address.map_err(|_| invalid("hostaddr must be an IP address"))?;
         let port =

@@ -39,7 +39,7 @@ use crate::error::Failure;
 pub(crate) struct Connections {
     pool: Pool<PostgresConnector>,
     statement_timeout: Duration,
-    /// Each for a private pool and for a shared one.
+    /// In both arrays, the first element is for a private pool and the second for a shared pool.
     begin_read: [Begin; 2],
     begin_write: [Begin; 2],
 }
@@ -126,7 +126,8 @@ impl Connections {
 
     /// Opens a connection outside the pool, without the store's session settings.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
-        Ok(open::open_client(self.source()).await?.0)
+        let (client, _, _) = open::open_client(self.source()).await?;
+        Ok(client)
     }
 }
 

@@ -49,21 +49,28 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
     if target.shuffle {
         fastrand::shuffle(&mut servers);
     }
-    let (mut failures, mut second_choice) = (Vec::new(), None);
+
+    let mut failures = Vec::new();
+    let mut second_choice = None;
     for server in servers {
-        let addresses = resolve(target, server).await.unwrap_or_else(|failure| {
-            failures.push(failure);
-            Vec::new()
-        });
+        let addresses = match resolve(target, server).await {
+            Ok(addresses) => addresses,
+            Err(failure) => {
+                failures.push(failure);
+                continue;
+            }
+        };
         if addresses.is_empty() {
             continue;
         }
+
         let user = target.config.get_user().unwrap_or_default();
         let password = source.password(&server.host, server.port, user).await?;
         for address in addresses {
             let attempt = Box::pin(async {
                 let mut connected = log_in(target, password.as_ref(), server, address).await?;
-                Ok((is_suitable(&mut connected, target.session_attrs.query).await?, connected))
+                let is_match = is_suitable(&mut connected, target.session_attrs.query).await?;
+                Ok((is_match, connected))
             });
             match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
                 Ok((true, connected)) => return Ok(connected),
@@ -77,6 +84,7 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
             }
         }
     }
+
     let failure = failures.into_iter().max_by_key(progress).unwrap_or(Failure::TimedOut);
     second_choice.map(|connected| *connected).ok_or(failure)
 }
@@ -99,6 +107,7 @@ async fn resolve(target: &Target, server: &Server) -> Result<Vec<Option<IpAddr>>
     if server.is_socket() || server.address.is_some() {
         return Ok(vec![server.address]);
     }
+
     let lookup = tokio::net::lookup_host((server.host.as_str(), server.port));
     let found = timeout(target.connect_timeout, lookup).await.map_err(|_elapsed| Failure::TimedOut)?;
     let found = found.map_err(|error| unavailable(&format!("the server cannot be reached ({error})")))?;
@@ -119,21 +128,25 @@ async fn log_in(
     config.host(&server.host).port(server.port);
     if let Some(password) = password {
         config.password(password.expose());
-    } else if let Some(password) = target.password_file.as_ref().and_then(|file| file.lookup(server, &config))
+    } else if let Some(file) = &target.password_file
+        && let Some(password) = file.lookup(server, &config)
     {
         config.password(password);
     }
+
     // PostgreSQL has no TLS on Unix sockets.
     let mut mode = SslMode::Disable;
     if let Some(address) = address {
         config.hostaddr(address);
         mode = target.mode;
     }
+
     let tls = target.tls_connector.clone();
     let first = match config.ssl_mode(mode.to_driver()).connect(tls.clone()).await {
         Ok(connected) => return Ok(connected),
         Err(error) => error,
     };
+
     let fallback = match mode {
         SslMode::Allow if is_rejection(&first) => DriverMode::Prefer,
         SslMode::Prefer if is_rejection(&first) || is_tls_failure(&first) => DriverMode::Disable,
@@ -168,7 +181,7 @@ fn is_tls_failure(error: &tokio_postgres::Error) -> bool {
 /// Adds advice to a missing password, for which the driver has no error code.
 fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
     if config.get_password().is_none()
-        && error.source().is_some_and(|it| it.to_string() == "password missing")
+        && error.source().is_some_and(|cause| cause.to_string() == "password missing")
     {
         let text = "connecting: the server refused the user (password missing); set the password in the URL, PGPASSWORD or \
          ~/.pgpass";
@@ -181,8 +194,13 @@ async fn is_suitable((client, connection): &mut Connected, query: Option<&str>) 
     let Some(query) = query else { return Ok(true) };
     tokio::select! {
         result = client.simple_query(query) => {
-            Ok(result?.iter().any(|it| matches!(it, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))))
+            let messages = result?;
+            Ok(messages.iter().any(is_true_row))
         }
         ended = connection => Err(ended.map_or_else(Failure::from, |()| unavailable("the connection is closed"))),
     }
+}
+
+fn is_true_row(message: &SimpleQueryMessage) -> bool {
+    matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))
 }

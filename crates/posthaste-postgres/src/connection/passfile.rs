@@ -11,7 +11,8 @@ use super::hosts::Server;
 /// The usual default socket directories, which `localhost` also matches.
 const DEFAULT_SOCKETS: [&str; 3] = ["/var/run/postgresql", "/run/postgresql", "/tmp"];
 
-/// A password file as it was at its first use. A change results in a new target, and this one remains as the fallback.
+/// A password file as it was at its first use. A change to the file results in a new target. The previous target keeps
+/// the previous contents, as a fallback.
 pub(super) struct PasswordFile {
     pub(super) path: PathBuf,
     text: OnceLock<Option<String>>,
@@ -24,10 +25,17 @@ impl PasswordFile {
 
     pub(super) fn lookup(&self, server: &Server, config: &Config) -> Option<String> {
         let text = self.text.get_or_init(|| self.read()).as_ref()?;
-        let (user, port) = (config.get_user()?, server.port.to_string());
-        let for_host = |host: &str| find(text, [host, &port, config.get_dbname().unwrap_or(user), user]);
-        let by_default_name = DEFAULT_SOCKETS.contains(&server.host.as_str()).then(|| for_host("localhost"));
-        by_default_name.flatten().or_else(|| for_host(&server.host))
+        let user = config.get_user()?;
+        let port = server.port.to_string();
+        let database = config.get_dbname().unwrap_or(user);
+        let for_host = |host: &str| find(text, [host, &port, database, user]);
+
+        if DEFAULT_SOCKETS.contains(&server.host.as_str())
+            && let Some(password) = for_host("localhost")
+        {
+            return Some(password);
+        }
+        for_host(&server.host)
     }
 
     fn read(&self) -> Option<String> {
@@ -47,7 +55,11 @@ fn find(text: &str, wanted: [&str; 4]) -> Option<String> {
     text.lines().filter(|line| !line.starts_with('#')).find_map(|mut line| {
         for value in wanted {
             let (field, rest) = split_field(line);
-            line = rest.filter(|_| field == value || line.starts_with("*:"))?;
+            let is_match = field == value || line.starts_with("*:");
+            if !is_match {
+                return None;
+            }
+            line = rest?;
         }
         Some(split_field(line).0)
     })
@@ -55,7 +67,8 @@ fn find(text: &str, wanted: [&str; 4]) -> Option<String> {
 
 /// Returns the first field, unescaped, and what follows its colon.
 fn split_field(line: &str) -> (String, Option<&str>) {
-    let (mut field, mut chars) = (String::new(), line.chars());
+    let mut field = String::new();
+    let mut chars = line.chars();
     while let Some(c) = chars.next() {
         match c {
             ':' => return (field, Some(chars.as_str())),

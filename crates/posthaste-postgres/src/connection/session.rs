@@ -77,6 +77,7 @@ impl Session {
             let client = self.client();
             let is_direct = self.checkout.connection.prepared.is_some();
             let begin = if is_direct { begin.direct(queries.len()) } else { Some(&*begin.with_settings) };
+
             let (started, results, count, committed) = tokio::join!(
                 biased;
                 execute(client, begin),
@@ -84,6 +85,7 @@ impl Session {
                 for_each_row(client, prepared.last(), last, on_row),
                 execute(client, begin.map(|_| "COMMIT")),
             );
+
             started?;
             let results = results?;
             let count = count?;
@@ -103,6 +105,7 @@ impl Session {
     ) -> Result<Vec<Vec<Row>>, tokio_postgres::Error> {
         let prepared = if should_prepare { self.prepare(queries).await? } else { Vec::new() };
         let sql = if prepared.is_empty() { &begin.with_settings } else { &begin.plain };
+
         let client = self.client();
         let (started, results) =
             tokio::join!(biased; client.batch_execute(sql), all_rows(client, &prepared, queries));
@@ -112,21 +115,26 @@ impl Session {
 
     /// The prepared form of each statement, or none if they are not cached or the connection is not direct.
     async fn prepare(&self, queries: &[Query<'_>]) -> Result<Vec<Statement>, tokio_postgres::Error> {
-        let Some(cache) = self.checkout.connection.prepared.as_ref().filter(|_| self.should_cache) else {
+        if !self.should_cache {
+            return Ok(Vec::new());
+        }
+        let Some(cache) = &self.checkout.connection.prepared else {
             return Ok(Vec::new());
         };
+
         let cache = || cache.lock().unwrap_or_else(PoisonError::into_inner);
         let mut prepared = Vec::with_capacity(queries.len());
         for (sql, params) in queries {
             let cached = cache().get(sql);
-            prepared.push(if let Some(statement) = cached {
-                statement
-            } else {
-                let types: Vec<_> = params.iter().map(|(_, ty)| ty.clone()).collect();
-                let statement = self.client().prepare_typed(sql, &types).await?;
-                cache().insert(sql, statement.clone());
-                statement
-            });
+            if let Some(statement) = cached {
+                prepared.push(statement);
+                continue;
+            }
+
+            let types: Vec<_> = params.iter().map(|(_, ty)| ty.clone()).collect();
+            let statement = self.client().prepare_typed(sql, &types).await?;
+            cache().insert(sql, statement.clone());
+            prepared.push(statement);
         }
         Ok(prepared)
     }
@@ -136,6 +144,7 @@ impl Session {
         if result.as_ref().is_err_and(Failure::is_missing_statement) {
             self.checkout.connection.is_pooled.store(true, Ordering::Relaxed);
         }
+
         if !result.as_ref().is_err_and(Failure::is_fatal) {
             self.checkout.release(result.is_ok());
         }
@@ -146,6 +155,7 @@ impl Session {
     pub(crate) async fn finish_transaction<T>(self, result: Result<T, Failure>) -> Result<T, Failure> {
         let needs_rollback = result.as_ref().is_err_and(|failure| !failure.is_fatal());
         if needs_rollback && self.within(self.client().batch_execute("ROLLBACK")).await.is_err() {
+            // Dropping the session closes the connection, whose transaction may still be open.
             return result;
         }
         self.finish(result)

@@ -18,7 +18,8 @@ pub(crate) struct Timeouts {
 
 impl Timeouts {
     pub(crate) fn new(statement: Duration, is_shared: bool) -> Self {
-        Self { statement, lock: if is_shared { SHARED_LOCK_TIMEOUT.min(statement) } else { statement } }
+        let lock = if is_shared { SHARED_LOCK_TIMEOUT.min(statement) } else { statement };
+        Self { statement, lock }
     }
 }
 
@@ -44,13 +45,16 @@ impl Begin {
 
     fn new(mode: &str, timeouts: Timeouts) -> Self {
         let plain = format!("BEGIN ISOLATION LEVEL READ COMMITTED{mode}");
-        let settings: Vec<_> = settings(timeouts).into_iter().map(|it| format!("; SET LOCAL {it}")).collect();
-        Self { with_settings: plain.clone() + &settings.concat() + &raw_text(true), plain, is_read: false }
+        let settings: Vec<_> =
+            settings(timeouts).into_iter().map(|setting| format!("; SET LOCAL {setting}")).collect();
+        let with_settings = plain.clone() + &settings.concat() + &raw_text(true);
+        Self { with_settings, plain, is_read: false }
     }
 
     /// The command for a direct connection, or `None` if the statements need no explicit transaction.
     pub(super) fn direct(&self, statements: usize) -> Option<&str> {
-        (statements > 1 && !self.is_read).then_some(self.plain.as_str())
+        let needs_transaction = statements > 1 && !self.is_read;
+        needs_transaction.then_some(self.plain.as_str())
     }
 }
 
@@ -58,7 +62,8 @@ impl Begin {
 pub(super) fn session_settings(timeouts: Timeouts) -> String {
     let extra = ["default_transaction_isolation = 'read committed'", "plan_cache_mode = force_generic_plan"];
     let all = settings(timeouts).into_iter().chain(extra.map(str::to_owned));
-    all.map(|it| format!("SET {it}")).collect::<Vec<_>>().join("; ") + &raw_text(false)
+    let commands: Vec<_> = all.map(|setting| format!("SET {setting}")).collect();
+    commands.join("; ") + &raw_text(false)
 }
 
 /// Makes an `SQL_ASCII` database send text unchecked. Otherwise one value that is not UTF-8 fails the whole statement.
@@ -76,7 +81,7 @@ fn settings(timeouts: Timeouts) -> Vec<String> {
     ]
     .map(|(name, timeout)| format!("{name} = {}", timeout.as_millis().max(1)));
     let planner = ["enable_seqscan", "enable_bitmapscan", "enable_hashjoin", "enable_mergejoin", "jit"]
-        .map(|it| format!("{it} = off"));
+        .map(|name| format!("{name} = off"));
     let parallel = ["max_parallel_workers_per_gather = 0".to_owned()];
     timeouts.into_iter().chain(planner).chain(parallel).collect()
 }

@@ -28,7 +28,7 @@ const MODES: &[(&str, SslMode)] = &[
     ("require", SslMode::Require),
     ("verify-ca", SslMode::VerifyCa),
     ("verify-full", SslMode::VerifyFull),
-    // node-postgres.
+    // The name that node-postgres uses.
     ("no-verify", SslMode::Require),
 ];
 
@@ -66,6 +66,7 @@ pub(super) fn configure(
         None if !expects_tls && servers.iter().all(Server::is_local) => SslMode::Allow,
         None => SslMode::Prefer,
     };
+
     let negotiations = [("postgres", SslNegotiation::Postgres), ("direct", SslNegotiation::Direct)];
     let negotiation =
         parameters.take_choice("sslnegotiation", &negotiations)?.unwrap_or(SslNegotiation::Postgres);
@@ -106,23 +107,29 @@ fn options(parameters: &mut Parameters) -> Result<TlsOptions, Error> {
     let sends_certificate = parameters.take_choice("sslcertmode", &[("allow", true), ("disable", false)])?;
     let mut file = |name: &str, default: &str, has_default: bool| {
         let default = in_home(".postgresql").map(|directory| directory.join(default));
-        parameters.take(name).map(PathBuf::from).or(default.filter(|path| has_default && path.exists()))
+        let default = default.filter(|path| has_default && path.exists());
+        parameters.take(name).map(PathBuf::from).or(default)
     };
+
     let mut options = TlsOptions::default();
     options.ca_file = file("sslrootcert", "root.crt", true);
     options.crl_file = file("sslcrl", "root.crl", options.ca_file.is_some());
     options.cert_file = file("sslcert", "postgresql.crt", true);
     options.key_file = file("sslkey", "postgresql.key", options.cert_file.is_some());
     if sends_certificate == Some(false) {
-        (options.cert_file, options.key_file) = (None, None);
+        options.cert_file = None;
+        options.key_file = None;
     }
-    // It matters only for an encrypted key, which is refused when it is loaded.
+
+    // `sslpassword` is ignored. It matters only for an encrypted key, which is refused when it is loaded.
     parameters.take("sslpassword");
     options.disable_sni = parameters.take_bool("sslsni")? == Some(false);
     options.alpn = vec![b"postgresql".to_vec()];
+
     let versions = [("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];
     let min = parameters.take_choice("ssl_min_protocol_version", &versions)?;
-    options.only_version = match (min, parameters.take_choice("ssl_max_protocol_version", &versions[2..])?) {
+    let max = parameters.take_choice("ssl_max_protocol_version", &versions[2..])?;
+    options.only_version = match (min, max) {
         (Some(3), Some(2)) => {
             return Err(invalid("ssl_min_protocol_version is above ssl_max_protocol_version"));
         }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 /// Each statement costs memory in the server, and the outboxes of a shared pool come and go. An idle outbox repeats
-/// five statements, so the default pool has room for those of about 750.
+/// five statements, so the default pool has room for the statements of about 750 outboxes.
 const CAPACITY: usize = 256;
 
 /// A cache by SQL text that evicts the least recently used statement. Dropping a statement deallocates it.

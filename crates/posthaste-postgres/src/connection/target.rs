@@ -52,6 +52,7 @@ impl Target {
         let mut parameters = dialects::to_libpq(ConnectionString::parse(url, Engine::Postgres)?)?;
         let service_file = defaults::apply(&mut parameters)?;
         let servers = Server::list(&mut parameters)?;
+
         let mut config = startup(&mut parameters);
         config.tcp_user_timeout(io_timeout).keepalives_retries(3);
         config.keepalives(parameters.take_integer::<i32>("keepalives")? != Some(0));
@@ -59,6 +60,7 @@ impl Target {
         let second = Duration::from_secs(1);
         config.keepalives_idle(io_timeout.max(second)).keepalives_interval((io_timeout / 3).max(second));
         let (mode, tls) = ssl::configure(&mut parameters, &mut config, &servers)?;
+
         // Zero or less means "not set".
         let seconds = parameters.take_integer::<i32>("connect_timeout")?.filter(|seconds| *seconds > 0);
         let requested = seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
@@ -67,6 +69,7 @@ impl Target {
             (None, 1) => Duration::ZERO,
             _ => servers.iter().map(|_| connect_timeout).sum(),
         };
+
         let orders = [("disable", false), ("random", true), ("false", false), ("true", true)];
         let password_file =
             parameters.take("passfile").map(Into::into).or_else(|| defaults::in_home(".pgpass"));
@@ -91,15 +94,13 @@ impl Target {
     /// Whether the connections of both are interchangeable.
     pub(crate) fn connects_like(&self, other: &Self) -> bool {
         use pool::Target as _;
-        (&self.config, &self.servers, self.session_attrs, self.mode, self.tls.options(), self.files())
-            == (
-                &other.config,
-                &other.servers,
-                other.session_attrs,
-                other.mode,
-                other.tls.options(),
-                other.files(),
-            )
+
+        self.config == other.config
+            && self.servers == other.servers
+            && self.session_attrs == other.session_attrs
+            && self.mode == other.mode
+            && self.tls.options() == other.tls.options()
+            && self.files() == other.files()
     }
 
     fn database(&self) -> Option<&str> {
@@ -126,9 +127,9 @@ impl pool::Target for Target {
         files.into_iter().flatten().chain(password_file).map(PathBuf::as_path).collect()
     }
 
-    /// A URL that is cut short can be valid, and would then lose its last parameters.
+    /// Guards against a partly written URL file: a truncated URL can be valid, but lacks its last parameters.
     fn refuses(&self, new: &Self) -> Option<&'static str> {
-        if (self.database(), &self.schema) != (new.database(), &new.schema) {
+        if self.database() != new.database() || self.schema != new.schema {
             return Some("it names another database or schema");
         }
         let is_weaker = self.guarantees().into_iter().zip(new.guarantees()).any(|(old, new)| old && !new);
@@ -136,7 +137,7 @@ impl pool::Target for Target {
     }
 
     fn has_same_login(&self, other: &Self) -> bool {
-        (self.config.get_user(), &self.servers) == (other.config.get_user(), &other.servers)
+        self.config.get_user() == other.config.get_user() && self.servers == other.servers
     }
 }
 

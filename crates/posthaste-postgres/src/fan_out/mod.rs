@@ -38,7 +38,8 @@ async fn names(table: &Table, sql: &str, params: Params<'_>) -> Result<Vec<Strin
 }
 
 pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize, Error> {
-    let (mut sql, mut calls) = (fill(table.name(), include_str!("take.sql"), &[]), String::new());
+    let mut sql = fill(table.name(), include_str!("take.sql"), &[]);
+    let mut calls = String::new();
     let mut branches = Vec::new();
     for (number, destination) in (5..).zip(transfer.copies.keys()) {
         let branch = table_of(table.name(), destination)?;
@@ -63,15 +64,17 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
     Ok(count(table.query_one(Purpose::Settle, &operation, &sql, &params).await?.get(0)))
 }
 
-/// An `SQL_ASCII` database can hold headers that are not UTF-8. They are read as one repaired header, which would swallow
-/// the position. Returns the id and that header's value.
+/// The id and the repaired text of a record whose stored headers are not UTF-8, as an `SQL_ASCII` database allows.
+///
+/// Such headers are read as one repaired header. If they were copied unchanged, the position that the transfer adds
+/// would become part of that header's text.
 fn repaired_headers(record: &Record) -> Option<(Uuid, &str)> {
     let text = record.headers.get("headers")?;
     let is_repaired = record.headers.len() == 1 && text.contains(char::REPLACEMENT_CHARACTER);
     is_repaired.then_some((*record.id.as_uuid(), text))
 }
 
-/// In ascending order, so that concurrent transfers lock rows in the same order.
+/// The records' ids in ascending order, so that concurrent transfers lock rows in the same order.
 fn ids(records: &[Arc<Record>]) -> Vec<Uuid> {
     let mut ids: Vec<_> = records.iter().map(|record| *record.id.as_uuid()).collect();
     ids.sort_unstable();

@@ -1,6 +1,7 @@
 //! Gives a new branch the owner, the grants and the row-level security of its outbox.
 //!
-//! It runs in the transaction that creates the branch. No branch therefore exists without them, and later changes stay.
+//! It runs only in the transaction that creates the branch. No branch therefore exists without these rules, and an
+//! operator's later changes to them are kept.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ use crate::error::Failure;
 /// The SQLSTATE classes of deadlocks, lock timeouts and cancellations.
 const TRANSIENT_CLASSES: [&str; 3] = ["40", "55", "57"];
 
-/// Returns a note about each thing that it could not give.
+/// Copies the outbox's access rules to a branch. Returns a note about each rule that it could not copy.
 pub(crate) async fn apply(
     client: &Client,
     outbox: &PostgresTable,

@@ -49,7 +49,7 @@ pub(crate) const ROLES: Roles = Roles(&[
     (Cleaner, Both, Table("destination"), &["SELECT"]),
     (Cleaner, Both, Table("wake"), &["SELECT"]),
     (Cleaner, Both, Table("migrations"), &["SELECT"]),
-    // It also owns the outbox's table. On a branch it works as a cleaner.
+    // The partitioner also owns the outbox's table. On a branch it works as a cleaner.
     (Partitioner, Outbox, Schema, &["CREATE", "USAGE"]),
     (Partitioner, Branch, Table(""), &["SELECT", "UPDATE (last_error)", "DELETE"]),
     (Partitioner, Both, Table("lane"), &["SELECT", "UPDATE (revision)"]),

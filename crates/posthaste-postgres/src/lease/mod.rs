@@ -77,15 +77,17 @@ impl Leaser {
             session.finish_transaction(leases).await
         };
         let (leases, overlong) = leases.await.map_err(|failure| self.table.error(OPERATION, failure))?;
+
         self.shorten(overlong).await;
         Ok(leases)
     }
 
-    /// Shortens the leases that a step of the clock has extended, without renewing one.
+    /// Shortens the leases that a step of the clock has extended. It renews no lease.
     pub(crate) async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
         let rows = self.table.query(Purpose::Lease, SHORTENING, &self.sql.live_relays, &[]).await?;
         let live: Vec<_> = rows.iter().map(to_live_relay).collect();
-        self.shorten(self.watch.check(&live, own_period)).await;
+        let overlong = self.watch.check(&live, own_period);
+        self.shorten(overlong).await;
         Ok(())
     }
 
@@ -114,12 +116,14 @@ impl Leaser {
         self.table.run(Purpose::Lease, "releasing lanes", &queries).await.map(drop)
     }
 
-    /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
+    /// Adds the destinations that are not registered yet.
     pub(crate) async fn register(&self, names: &[String]) -> Result<(), Error> {
-        let (sql, operation) = (&self.sql.register_destinations, "registering a destination");
-        self.table.query(Purpose::Other, operation, sql, &[(&names, Type::TEXT_ARRAY)]).await.map(drop)
+        let sql = &self.sql.register_destinations;
+        let params: Params<'_> = &[(&names, Type::TEXT_ARRAY)];
+        self.table.query(Purpose::Other, "registering a destination", sql, params).await.map(drop)
     }
 
+    /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let sql = &self.sql.paused_destinations;
         let rows = self.table.query(Purpose::Lease, "reading paused destinations", sql, &[]).await?;
@@ -151,10 +155,12 @@ impl Leaser {
             }
             renewed => renewed?,
         };
+
         let first = rows.first().ok_or_else(|| Failure::no_row(OPERATION))?;
         self.check_tables(client, first).await?;
         let total = count(first.get("total"));
-        let shares = shares(request, report.filter(|_| has_reports), total, &live);
+        let stored_report = if has_reports { report } else { None };
+        let shares = shares(request, stored_report, total, &live);
 
         let held: Vec<_> = rows.iter().enumerate().flat_map(|(index, row)| held_lanes(index, row)).collect();
         let is_kept = |lease: &LaneLease| {
@@ -163,14 +169,18 @@ impl Leaser {
         let kept = |index| held.iter().filter(|lease| lease.destination == index && is_kept(lease)).count();
         let wanted: Vec<_> =
             shares.iter().enumerate().map(|(index, share)| share.saturating_sub(kept(index))).collect();
-        let mut lanes = if request.give_back.is_empty() && wanted.iter().all(|wanted| *wanted == 0) {
+
+        let is_balanced = request.give_back.is_empty() && wanted.iter().all(|wanted| *wanted == 0);
+        let mut lanes = if is_balanced {
             client.batch_execute("COMMIT").await?;
             held
         } else {
             self.rebalance_and_commit(client, request, &wanted).await?
         };
+
         lanes.sort_unstable_by_key(|lease| (lease.lane, lease.destination));
-        Ok((Leases { lanes, shares, total }, self.watch.check(&live, request.duration)))
+        let overlong = self.watch.check(&live, request.duration);
+        Ok((Leases { lanes, shares, total }, overlong))
     }
 
     /// Renews the lease and locks the relay's lanes. Returns a row for each of its destinations, and the live relays.
@@ -181,11 +191,13 @@ impl Leaser {
         has_reports: bool,
         report: Option<&str>,
     ) -> Result<(Vec<Row>, Vec<LiveRelay>), Failure> {
-        let (relay, destinations) = (request.relay.0, &request.destinations);
+        let relay = request.relay.0;
+        let destinations = &request.destinations;
         let duration = micros(request.duration);
         let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
         let mut name = request.name.clone();
         self.table.fit(session, vec![&mut name], MAX_NAME_CHARS).await?;
+
         let renew: Params<'_> = &[
             (&relay, Type::UUID),
             (&name, Type::TEXT),
@@ -199,14 +211,19 @@ impl Leaser {
         let lock: Params<'_> = &[(&relay, Type::UUID), (destinations, Type::TEXT_ARRAY)];
         let queries =
             [(sql.as_str(), renew), (&self.sql.lock_held_lanes, lock), (&self.sql.live_relays, &[])];
+
         // With many idle outboxes, planning these statements would be most of the server's work.
         let connections = self.table.connections();
-        let mut results = session.begin(connections.begin_write(), &queries, connections.is_shared()).await?;
-        let (live, held) = (results.pop().unwrap_or_default(), results.pop().unwrap_or_default());
+        let should_prepare = connections.is_shared();
+        let mut results = session.begin(connections.begin_write(), &queries, should_prepare).await?;
+        let live = results.pop().unwrap_or_default();
+        let held = results.pop().unwrap_or_default();
+
         if let Some(row) = live.first() {
             self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
         }
-        if !held.iter().all(|row| row.get("is_registered")) {
+        let are_registered = held.iter().all(|row| row.get("is_registered"));
+        if !are_registered {
             session.client().execute_typed(&self.sql.register_destinations, &lock[1..]).await?;
         }
         Ok((held, live.iter().map(to_live_relay).collect()))
@@ -218,9 +235,14 @@ impl Leaser {
             self.row_security.check(client, &["", "lane"], &["SELECT", "UPDATE"]).await?;
             self.row_security.check(client, &["migrations"], &["SELECT"]).await?;
         }
+
         let missing = || missing_rows(&self.table.name().to_string());
-        check_version(Some(row.get::<_, Option<i64>>("version").ok_or_else(missing)?))?;
-        if row.get("lanes_missing") { Err(missing().into()) } else { Ok(()) }
+        let version = row.get::<_, Option<i64>>("version").ok_or_else(missing)?;
+        check_version(Some(version))?;
+        if row.get("lanes_missing") {
+            return Err(missing().into());
+        }
+        Ok(())
     }
 
     /// Releases and acquires lanes, and commits. Returns the lanes that the relay then holds.
@@ -230,13 +252,20 @@ impl Leaser {
         request: &LeaseRequest,
         wanted: &[usize],
     ) -> Result<Vec<LaneLease>, Failure> {
-        let (relay, released) = (request.relay.0, lanes_to_release(request));
-        if !released.0.is_empty() {
-            let params: Params<'_> =
-                &[(&relay, Type::UUID), (&released.0, Type::INT2_ARRAY), (&released.1, Type::TEXT_ARRAY)];
+        let relay = request.relay.0;
+        let released = lanes_to_release(request);
+        let (released_lanes, released_destinations) = &released;
+        if !released_lanes.is_empty() {
+            let params: Params<'_> = &[
+                (&relay, Type::UUID),
+                (released_lanes, Type::INT2_ARRAY),
+                (released_destinations, Type::TEXT_ARRAY),
+            ];
             client.execute_typed(&self.sql.release_lanes, params).await?;
         }
+
         let from_expired = self.acquire(client, request, &released, wanted).await?;
+
         let params: Params<'_> = &[(&relay, Type::UUID)];
         let (lanes, committed) = tokio::join!(
             biased;
@@ -245,6 +274,7 @@ impl Leaser {
         );
         let lanes = lanes?;
         committed?;
+
         let lease = |row: &Row| {
             let hold @ Hold { lane, destination } = to_hold(request, row)?;
             let from_expired = from_expired.contains(&hold);
@@ -262,22 +292,26 @@ impl Leaser {
         released: &LaneKeys,
         wanted: &[usize],
     ) -> Result<BTreeSet<Hold>, Failure> {
-        let (relay, destinations) = (request.relay.0, &request.destinations);
+        let relay = request.relay.0;
+        let destinations = &request.destinations;
+        let (released_lanes, released_destinations) = released;
         if wanted.iter().all(|wanted| *wanted == 0) {
             return Ok(BTreeSet::new());
         }
+
         let wanted: Vec<_> = wanted.iter().copied().map(limit).collect();
         let params: Params<'_> = &[
             (&relay, Type::UUID),
             (destinations, Type::TEXT_ARRAY),
             (&wanted, Type::INT8_ARRAY),
-            (&released.0, Type::INT2_ARRAY),
-            (&released.1, Type::TEXT_ARRAY),
+            (released_lanes, Type::INT2_ARRAY),
+            (released_destinations, Type::TEXT_ARRAY),
         ];
         let locked = client.query_typed(&self.sql.lock_free_lanes, params).await?;
         if locked.is_empty() {
             return Ok(BTreeSet::new());
         }
+
         let (lanes, names): LaneKeys =
             locked.iter().map(|row| (row.get::<_, i16>(0), row.get::<_, String>(1))).unzip();
         let params: Params<'_> = &[
@@ -302,7 +336,8 @@ fn held_lanes(destination: usize, row: &Row) -> impl Iterator<Item = LaneLease> 
 fn lanes_to_release(request: &LeaseRequest) -> LaneKeys {
     let key = |hold: &Hold| {
         let name = request.destinations.get(hold.destination)?;
-        Some((i16::try_from(hold.lane.0).ok()?, name.clone()))
+        let lane = i16::try_from(hold.lane.0).ok()?;
+        Some((lane, name.clone()))
     };
     request.give_back.iter().filter_map(key).unzip()
 }

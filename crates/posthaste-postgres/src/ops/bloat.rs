@@ -25,7 +25,8 @@ pub(super) enum Scanned {
 
 /// Runs the statement for an index scan, then if necessary the one for a bitmap scan, within the store's timeout.
 pub(super) async fn query(table: &Table, operation: &str, queries: [Query<'_>; 2]) -> Result<Scanned, Error> {
-    let ([by_index, by_bitmap], begin) = (queries, table.connections().begin_write());
+    let [by_index, by_bitmap] = queries;
+    let begin = table.connections().begin_write();
     let session = table.session(Purpose::Other, operation).await?;
     let scanned = match session.run(begin, &[(SHORT_TIMEOUT, &[]), by_index]).await {
         Err(Failure::Driver(error)) if error.code() == Some(&SqlState::QUERY_CANCELED) => {

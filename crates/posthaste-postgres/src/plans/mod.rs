@@ -79,7 +79,7 @@ async fn a_million_pending_rows_are_read_by_index() {
 async fn ten_pending_rows_after_many_processed_ones_are_read_by_index() {
     let fixture = Fixture::new(None).await;
     let relay = fixture.lease_all().await;
-    // Ten million take minutes.
+    // The default is small, because ten million rows take minutes.
     let rows = std::env::var("POSTHASTE_TEST_PROCESSED_ROWS").map_or(100_000, |rows| rows.parse().unwrap());
     fixture.insert(rows).await;
     fixture.execute("UPDATE {}outbox SET status = 1, processed_at = now()").await;
@@ -180,12 +180,14 @@ async fn one_scheduled_row_does_not_cause_a_probe_for_each_key() {
 #[tokio::test]
 async fn a_batch_is_settled_by_ctid_in_its_own_partition() {
     let fixture = days_with_a_backlog().await;
-    let (jobs, relay) = (fixture.store.jobs().await.unwrap(), fixture.lease_all().await);
+    let jobs = fixture.store.jobs().await.unwrap();
+    let relay = fixture.lease_all().await;
     let position = fixture.store.read(&all_lanes()).await.unwrap().records[0].position.major;
     let version = "SELECT current_setting('server_version_num')::integer >= 140000";
     let prunes: bool = fixture.client.query_one(version, &[]).await.unwrap().get(0);
     assert_eq!(jobs.reader.ctids().take(&[position]).is_some(), prunes);
-    let (ids, ctids) = (pending::<Uuid>(&fixture, "id").await, pending::<Ctid>(&fixture, "ctid").await);
+    let ids = pending::<Uuid>(&fixture, "id").await;
+    let ctids = pending::<Ctid>(&fixture, "ctid").await;
     let params: Values<'_> = &[&relay, &lanes(), &vec![1_i64; 64], &ids, &ctids];
     for sql in [&fixture.sql["mark_by_ctid"], &fixture.sql["delete_by_ctid"]].into_iter().filter(|_| prunes) {
         let plan = fixture.explain_generic(&fixture.begin, sql, params).await;

@@ -67,7 +67,10 @@ impl CtidCache {
     pub(crate) fn take(&self, positions: &[i64]) -> Option<Vec<Ctid>> {
         let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Generations { young, old } = &mut *generations;
-        let ctids: Vec<_> = positions.iter().filter_map(|it| young.remove(it).or(old.remove(it))).collect();
+
+        // Both generations can have an entry for a position, and both entries must be removed.
+        let remove = |position: &i64| young.remove(position).or(old.remove(position));
+        let ctids: Vec<_> = positions.iter().filter_map(remove).collect();
         (ctids.len() == positions.len()).then_some(ctids)
     }
 }

@@ -61,8 +61,9 @@ pub(super) struct Decoder<'a> {
     pub(super) needs_search: bool,
     /// Whether skipped rows used up the statement's limit and left the page mostly empty.
     pub(super) is_short: bool,
-    /// The number and the highest position of all rows, in the page or not.
+    /// The number of records that the statement returned, whether or not they are in the page.
     pub(super) rows: usize,
+    /// The highest position among those records.
     pub(super) last_read: Option<i64>,
     pub(super) evidence: Evidence,
     /// The visibility watermark and the epoch, which the caller derives from the rest.
@@ -137,17 +138,23 @@ impl<'a> Decoder<'a> {
     }
 
     fn ready(&mut self, row: &Row, is_complete: bool) -> Result<(), Error> {
-        let (number, seq) = (ordinal(row.get(column::SCAN), self.counts.len())?, self.observe(row));
-        if self.last.replace((number, seq)) > self.last {
+        let number = ordinal(row.get(column::SCAN), self.counts.len())?;
+        let seq = self.observe(row);
+        let previous = self.last.replace((number, seq));
+        if previous > self.last {
             return Err(out_of_order());
         }
         self.counts[number] += 1;
-        let (scan, position) = (self.selection.read.scans[number], Position::from_sequence(seq));
+
+        let scan = self.selection.read.scans[number];
+        let position = Position::from_sequence(seq);
         let page = &mut self.page;
         // Rows before the start of the scan only serve to detect rewinds.
-        if !page.is_open(number) || Some(seq) <= scan.after.map(sequence) {
+        let is_before_start = scan.after.is_some_and(|after| seq <= sequence(after));
+        if !page.is_open(number) || is_before_start {
             return Ok(());
         }
+
         if !is_complete && self.selection.is_in_hand(position) {
             // The relay may hold another message with the same position.
             let id = MessageId::from_stored(row.get(column::ID));
@@ -156,6 +163,7 @@ impl<'a> Decoder<'a> {
             }
             return Ok(());
         }
+
         let key = key_of(row);
         if page.visit(number, position, &key) && is_complete {
             let loaded = self.load(row, scan.lane, key);
@@ -166,11 +174,14 @@ impl<'a> Decoder<'a> {
 
     fn load(&mut self, row: &Row, lane: Lane, key: Key) -> LoadedRow {
         let record = to_record(row, lane, key);
-        let ctid = row.get::<_, Option<Ctid>>(column::CTID);
-        self.ctids.extend(ctid.map(|ctid| (sequence(record.position), ctid)));
+        if let Some(ctid) = row.get::<_, Option<Ctid>>(column::CTID) {
+            self.ctids.push((sequence(record.position), ctid));
+        }
+
         let sent = record.payload.as_ref().map(Bytes::len);
         let size = row.get::<_, Option<i32>>(column::SIZE).and_then(|size| usize::try_from(size).ok());
-        LoadedRow::new(record, sent.or(size).unwrap_or(0), sent.is_none() && size.is_some())
+        let is_payload_deferred = sent.is_none() && size.is_some();
+        LoadedRow::new(record, sent.or(size).unwrap_or(0), is_payload_deferred)
     }
 
     /// Ends the scans that neither of the statement's limits cut short.
@@ -178,11 +189,18 @@ impl<'a> Decoder<'a> {
         if let Some(error) = self.failed {
             return Err(error);
         }
+
         let is_truncated = self.counts.iter().sum::<usize>() >= total_limit;
-        let complete = self.last.filter(|_| is_truncated).map_or(self.counts.len(), |(scan, _)| scan);
-        for scan in (0..complete).filter(|scan| self.counts[*scan] < ranges[*scan].limit) {
-            self.page.end(scan);
+        let complete_scans = match self.last {
+            Some((last_scan, _)) if is_truncated => last_scan,
+            _ => self.counts.len(),
+        };
+        for (scan, range) in ranges.iter().enumerate().take(complete_scans) {
+            if self.counts[scan] < range.limit {
+                self.page.end(scan);
+            }
         }
+
         self.is_short = is_truncated && self.page.is_short();
         Ok(self)
     }
@@ -222,6 +240,8 @@ fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
         enqueued_at: time(row.get(column::CREATED_AT)),
         held_back: false,
     };
-    record.set_stored_headers(row.get::<_, Option<Text<'_>>>(column::HEADERS).map_or(b"{}", |json| json.0));
+
+    let headers = row.get::<_, Option<Text<'_>>>(column::HEADERS);
+    record.set_stored_headers(headers.map_or(b"{}", |json| json.0));
     record
 }

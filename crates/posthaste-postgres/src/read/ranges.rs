@@ -29,6 +29,7 @@ pub(super) fn ranges(request: &ReadRequest, watermark: Option<Watermark>) -> Vec
     let range = |scan: &Scan| {
         let start = start(scan);
         let after = watermark.map_or(start, |watermark| watermark.overlap(start));
+
         // From the watermark on, the relay repeats a scan instead of resuming it, so that scan needs its full limit.
         let is_resumable = scan.until.is_none() && watermark.is_some_and(|mark| start < mark.overlap_start());
         let is_ahead = slowest.is_some_and(|slowest| start.saturating_sub(slowest) > MAX_LEAD);
@@ -39,6 +40,7 @@ pub(super) fn ranges(request: &ReadRequest, watermark: Option<Watermark>) -> Vec
         } else {
             request.max_scanned
         };
+
         // One more row shows whether the scan has reached its end.
         Range { after, limit: rows.saturating_add(1) }
     };

@@ -84,6 +84,7 @@ impl Reader {
         if request.scans.is_empty() {
             return Ok(Fetched::new(Page::default()));
         }
+
         let mut plan = Plan {
             selection,
             search: DueSearch::new(selection),
@@ -94,6 +95,7 @@ impl Reader {
         if !plan.has_searched && self.expects_due.load(Ordering::Relaxed) {
             self.search(&mut plan).await?;
         }
+
         let largest_scan = request.max_scanned.saturating_add(1 + usize::from(OVERLAP));
         let all_scans = largest_scan.saturating_mul(request.scans.len());
         let decoded = loop {
@@ -109,6 +111,7 @@ impl Reader {
                 break decoded;
             }
         };
+
         let (mut fetched, deferred) = plan.search.finish(decoded.page);
         for progress in &mut fetched.page.reached {
             progress.firm = decoded.watermark.map(Position::from_sequence);
@@ -117,6 +120,7 @@ impl Reader {
         if !deferred.is_empty() {
             self.load_payloads(&mut fetched.page, &deferred).await?;
         }
+
         self.ctids.insert(decoded.ctids);
         self.check_duplicate_positions(&fetched.page);
         Ok(fetched)
@@ -137,8 +141,10 @@ impl Reader {
         let begin = self.table.connections().begin_read();
         let mut schedule = Schedule::new(&self.schedule_sql, begin, &session, plan.selection);
         let result = plan.search.run(&mut schedule).await;
+
         self.expects_due.store(schedule.saw_rows, Ordering::Relaxed);
-        (plan.has_searched, plan.expects_scheduled) = (true, true);
+        plan.has_searched = true;
+        plan.expects_scheduled = true;
         self.table.finish(session, OPERATION, result)
     }
 
@@ -147,24 +153,31 @@ impl Reader {
         let ranges = ranges(request, lock(&self.rewinds).watermark);
         let (after, scan_limits): (Vec<_>, Vec<_>) =
             ranges.iter().map(|range| (range.after, limit(range.limit))).unzip();
-        let (mut lanes, mut until, mut due_since) = (Vec::new(), Vec::new(), Vec::new());
+
+        let mut lanes = Vec::new();
+        let mut until = Vec::new();
+        let mut due_since = Vec::new();
         for (number, scan) in request.scans.iter().enumerate() {
             let since = plan.search.start(number).map_or(Timestamp::NEGATIVE_INFINITY, |cursor| cursor.time);
             lanes.push(stored_lane(scan.lane));
             until.push(scan.until.map_or(i64::MAX, sequence));
-            due_since.push((!plan.has_searched && scan.due != DueRecords::Skip).then_some(since));
+            let checks_for_due = !plan.has_searched && scan.due != DueRecords::Skip;
+            due_since.push(checks_for_due.then_some(since));
         }
+
         let (chosen, mut unblocking): (Vec<_>, Vec<_>) =
             plan.search.chosen().map(|(id, position, _)| (id, sequence(position))).collect();
         unblocking.extend(sequences(plan.selection.admitted));
         let excluded = sequences(&request.in_hand);
+
         let (Keys::Only(keys) | Keys::Except(keys)) = &request.keys;
         let only = matches!(request.keys, Keys::Only(_));
         // The filter only saves payloads, and must not drop rows whose stored key differs from its decoded form.
-        let (only, keys) =
-            if only && keys.iter().any(may_be_encoded) { (false, &[][..]) } else { (only, &keys[..]) };
+        let skips_filter = only && keys.iter().any(may_be_encoded);
+        let (only, keys) = if skips_filter { (false, &[][..]) } else { (only, &keys[..]) };
         let types: Vec<_> = keys.iter().map(Key::aggregate_type).collect();
         let ids: Vec<_> = keys.iter().map(Key::aggregate_id).collect();
+
         let max_payload = i32::try_from(request.max_bytes / plan.total_limit).unwrap_or(i32::MAX);
         let total_limit = limit(plan.total_limit);
         let params: Params<'_> = &[
@@ -196,24 +209,30 @@ impl Reader {
         let session = self.read_session().await?;
         let now = Instant::now();
         let mut decoder = Decoder::new(&self.rewinds, plan.selection, plan.search.page());
+
         let table = self.table.name().qualified("");
         let params: Params<'_> = &[(&table, Type::TEXT)];
         // The watermark depends on this order: the sequence, then the lock holders, then the page.
         let snapshot_queries = [(self.sequence.last_issued_sql(), params), (&self.sql.lock_holders, params)];
         let takes_snapshot = lock(&self.rewinds).tracker.is_snapshot_due(now);
         let before = if takes_snapshot { &snapshot_queries[..] } else { &[] };
+
         let begin = self.table.connections().begin_read();
         let result = session.stream(begin, before, query, |row| decoder.add(&row)).await;
+
         // The session still excludes other reads, so lock snapshots are recorded in the order in which they were taken.
         let result = result.and_then(|(results, _)| {
             let mut read = decoder.finish(ranges, plan.total_limit)?;
-            let (snapshot, mut rewinds) = (LockSnapshot::from_results(&results), lock(&self.rewinds));
+            let snapshot = LockSnapshot::from_results(&results);
+
+            let mut rewinds = lock(&self.rewinds);
             read.evidence.check_sequence(snapshot.last_issued);
             let is_rewound = rewinds.detect(&read.evidence);
             if takes_snapshot && !is_rewound {
                 rewinds.tracker.record_snapshot(&snapshot, read.last_read, now);
             }
             rewinds.tracker.count_rows(read.rows);
+
             // Read the watermark now: a later one would come from a lock snapshot that is newer than this page.
             read.watermark = rewinds.tracker.position;
             rewinds.set_watermark(read.watermark, &read.evidence);
@@ -230,8 +249,12 @@ impl Reader {
         for record in &page.records {
             rewinds.returned.insert(record.position.major, record.id);
         }
-        let duplicate = page.records.iter().find(|it| rewinds.returned.conflicts(it.position.major, it.id));
-        if let Some(record) = duplicate.filter(|_| rewinds.may_warn(Instant::now())) {
+
+        let duplicate =
+            page.records.iter().find(|record| rewinds.returned.conflicts(record.position.major, record.id));
+        if let Some(record) = duplicate
+            && rewinds.may_warn(Instant::now())
+        {
             let evidence = format!("two pending messages have seq {}", record.position.major);
             tracing::warn!("{}", self.sequence.lag_warning(&evidence));
         }
@@ -242,6 +265,7 @@ impl Reader {
         let ids: Vec<_> = deferred.iter().map(|id| *id.as_uuid()).collect();
         let params: Params<'_> = &[(&ids, Type::UUID_ARRAY)];
         let rows = self.table.query(Purpose::Read, OPERATION, &self.sql.payloads, params).await?;
+
         let rows: HashMap<_, _> = rows.iter().map(|row| (MessageId::from_stored(row.get(0)), row)).collect();
         fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, 1));
         Ok(())

@@ -55,14 +55,16 @@ impl Evidence {
     /// Checks whether a row at or below the watermark was inserted after the watermark was set.
     pub(super) fn check_row(&mut self, seq: i64, created_at: SystemTime) {
         if let (Some(watermark), Some((_, now))) = (self.watermark, self.server) {
-            self.contradicted |=
-                seq <= watermark.position && watermark.since < created_at && created_at <= now;
+            let is_inserted_later = watermark.since < created_at && created_at <= now;
+            self.contradicted |= seq <= watermark.position && is_inserted_later;
         }
     }
 
     /// Checks whether the sequence is below the watermark.
     pub(super) fn check_sequence(&mut self, issued: Option<i64>) {
-        self.contradicted |= self.watermark.zip(issued).is_some_and(|(mark, issued)| issued < mark.position);
+        if let (Some(watermark), Some(issued)) = (self.watermark, issued) {
+            self.contradicted |= issued < watermark.position;
+        }
     }
 }
 
@@ -84,14 +86,18 @@ pub(super) struct Rewinds {
 impl Rewinds {
     /// Discards the watermark, and starts a new epoch unless nothing was read in this one.
     pub(super) fn restart(&mut self) {
-        self.epoch = self.epoch.wrapping_add(self.identity.take().is_some().into());
-        (self.watermark, self.tracker) = (None, WatermarkTracker::default());
+        if self.identity.take().is_some() {
+            self.epoch = self.epoch.wrapping_add(1);
+        }
+        self.watermark = None;
+        self.tracker = WatermarkTracker::default();
     }
 
     /// Returns whether positions may have moved backwards, and if so starts a new epoch.
     pub(super) fn detect(&mut self, evidence: &Evidence) -> bool {
         let identity = evidence.server.map(|(identity, _)| identity);
-        let rewound = evidence.contradicted || (self.identity.is_some() && self.identity != identity);
+        let has_identity_changed = self.identity.is_some() && self.identity != identity;
+        let rewound = evidence.contradicted || has_identity_changed;
         if rewound {
             self.restart();
         }
@@ -102,8 +108,10 @@ impl Rewinds {
     /// Records the watermark that a read reports.
     pub(super) fn set_watermark(&mut self, position: Option<i64>, evidence: &Evidence) {
         if position != self.watermark.map(|mark| mark.position) {
-            self.watermark =
-                position.zip(evidence.server).map(|(position, (_, since))| Watermark { position, since });
+            self.watermark = match (position, evidence.server) {
+                (Some(position), Some((_, since))) => Some(Watermark { position, since }),
+                _ => None,
+            };
         }
     }
 

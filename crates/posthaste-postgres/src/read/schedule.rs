@@ -20,7 +20,7 @@ use crate::table::{Timestamp, statements};
 
 statements! { due_by_time, scheduled_by_key }
 
-/// The number of entries that the first pass skips in a row before the second takes over.
+/// The number of consecutive entries that the first pass may skip before the second pass takes over.
 const MAX_SKIPPED: usize = 4_096;
 
 /// How the rows with the cursor's time are read.
@@ -32,7 +32,7 @@ enum Pass {
     Grouped,
 }
 
-/// All earlier times are done, and this pass is done up to the position `after`.
+/// The progress of a scan by due time. All earlier times are done, and `pass` is done up to the position `after`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cursor {
     pub(super) time: Timestamp,
@@ -81,7 +81,8 @@ impl<'a> Schedule<'a> {
     async fn query(&self, sql: &str, params: Params<'_>, ranges: usize) -> Result<Vec<Vec<Row>>, Failure> {
         let mut found = vec![Vec::new(); ranges];
         for row in self.session.run(self.begin, &[(sql, params)]).await? {
-            found[ordinal(row.get(0), ranges)?].push(row);
+            let index = ordinal(row.get(0), ranges)?;
+            found[index].push(row);
         }
         Ok(found)
     }
@@ -93,7 +94,9 @@ impl<'a> Schedule<'a> {
         self.saw_rows |= !rows.is_empty();
         rows.retain(|row| pass == Pass::Single || time(row) == start);
         rows.sort_by_cached_key(|row| (time(row), row.get::<_, i64>(2)));
-        let (has_more, last) = (rows.len() > range.limit, rows.last().map(time));
+
+        let has_more = rows.len() > range.limit;
+        let last = rows.last().map(time);
         let next = match (pass, has_more) {
             (Pass::Single, false) => last.map(|last| Cursor::at(last.successor(), Pass::Single)),
             (Pass::Single, true) if rows.first().map(time) == last => {
@@ -109,19 +112,26 @@ impl<'a> Schedule<'a> {
             (Pass::Grouped, false) => Some(Cursor::at(start.successor(), Pass::Single)),
             (Pass::IndexOrder | Pass::Grouped, true) => None,
         };
+
         let entry = |row: &Row| {
             let cursor = Cursor { time: time(row), after: row.get(2), pass };
             let id = row.get::<_, Option<Uuid>>(4).unwrap_or_default();
             let first = ScheduledRow::new(id, range.lane, Position::from_sequence(cursor.after), true);
             let key = self.decode([row.get(5), row.get(6)]);
-            DueEntry::new(first, key, cursor.time.0, cursor).through(Position::from_sequence(row.get(3)))
+            let last_position = Position::from_sequence(row.get(3));
+            DueEntry::new(first, key, cursor.time.0, cursor).through(last_position)
         };
-        DueBatch::new(rows.iter().map(entry).collect(), pass == Pass::Single && !has_more).resume_at(next)
+        let entries = rows.iter().map(entry).collect();
+        let is_last_batch = pass == Pass::Single && !has_more;
+        DueBatch::new(entries, is_last_batch).resume_at(next)
     }
 
     fn decode(&mut self, parts: [Text<'_>; 2]) -> Key {
-        let key = Key::new(&parts[0].identifier(), &parts[1].identifier());
-        if key.aggregate_type().as_bytes() != parts[0].0 || key.aggregate_id().as_bytes() != parts[1].0 {
+        let [stored_type, stored_id] = parts;
+        let key = Key::new(&stored_type.identifier(), &stored_id.identifier());
+        let is_verbatim =
+            key.aggregate_type().as_bytes() == stored_type.0 && key.aggregate_id().as_bytes() == stored_id.0;
+        if !is_verbatim {
             self.undecodable.insert(key.clone(), parts.map(|part| part.0.to_vec()));
         }
         key
@@ -141,11 +151,11 @@ impl ScheduleIndex for Schedule<'_> {
     type Error = Failure;
 
     async fn by_time(&mut self, ranges: &[DueRange<Cursor>]) -> Result<Vec<DueBatch<Cursor, Uuid>>, Failure> {
-        let (lanes, limits): (Vec<_>, Vec<_>) =
-            ranges.iter().map(|range| (stored_lane(range.lane), limit(range.limit) + 1)).collect();
+        let lanes: Vec<_> = ranges.iter().map(|range| stored_lane(range.lane)).collect();
+        let limits: Vec<_> = ranges.iter().map(|range| limit(range.limit) + 1).collect();
         let starts = ranges.iter().map(Cursor::start_of);
         let (times, after, grouped): (Vec<_>, Vec<_>, Vec<_>) =
-            starts.map(|it| (it.time, it.after, it.pass == Pass::Grouped)).collect();
+            starts.map(|cursor| (cursor.time, cursor.after, cursor.pass == Pass::Grouped)).collect();
         let excluded = sequences(&self.selection.read.in_hand);
         let params: Params<'_> = &[
             (&lanes, Type::INT2_ARRAY),
@@ -155,14 +165,15 @@ impl ScheduleIndex for Schedule<'_> {
             (&grouped, Type::BOOL_ARRAY),
             (&excluded, Type::INT8_ARRAY),
         ];
+
         let found = self.query(&self.sql.due_by_time, params, ranges.len()).await?;
         Ok(ranges.iter().zip(found).map(|(range, rows)| self.batch(range, rows)).collect())
     }
 
     async fn by_key(&mut self, ranges: &[KeyRange]) -> Result<Vec<Vec<ScheduledRow<Uuid>>>, Failure> {
         let (types, ids): (Vec<_>, Vec<_>) = ranges.iter().map(|range| self.encode(&range.key)).collect();
-        let (after, limits): (Vec<_>, Vec<_>) =
-            ranges.iter().map(|range| (range.after.map_or(i64::MIN, sequence), limit(range.limit))).collect();
+        let after: Vec<_> = ranges.iter().map(|range| range.after.map_or(i64::MIN, sequence)).collect();
+        let limits: Vec<_> = ranges.iter().map(|range| limit(range.limit)).collect();
         let admitted = sequences(self.selection.admitted);
         let params: Params<'_> = &[
             (&types, Type::TEXT_ARRAY),
@@ -171,6 +182,7 @@ impl ScheduleIndex for Schedule<'_> {
             (&limits, Type::INT8_ARRAY),
             (&admitted, Type::INT8_ARRAY),
         ];
+
         let found = self.query(&self.sql.scheduled_by_key, params, ranges.len()).await?;
         self.saw_rows |= found.iter().any(|rows| !rows.is_empty());
         let decode = |row: &Row| {

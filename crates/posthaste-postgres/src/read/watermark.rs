@@ -17,7 +17,8 @@ use tokio_postgres::Row;
 /// The interval between lock snapshots while reads return many rows, and while they return few.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_INTERVAL: Duration = Duration::from_millis(250);
-/// Reads return the rows after the watermark again until they are settled. This many cost as much as a lock snapshot.
+/// The number of rows that cost as much to read as one lock snapshot. Reads return the rows after the watermark again
+/// until they are settled.
 const ROWS_PER_SNAPSHOT: usize = 100;
 const MAX_CANDIDATES: usize = 16;
 
@@ -74,21 +75,27 @@ impl WatermarkTracker {
     /// Records a lock snapshot that was taken just before a read. `last_read` is the highest position that the read
     /// returned, which is the candidate if the sequence's value is unknown.
     pub(super) fn record_snapshot(&mut self, snapshot: &LockSnapshot, last_read: Option<i64>, now: Instant) {
-        (self.last_snapshot_at, self.rows) = (Some(now), 0);
+        self.last_snapshot_at = Some(now);
+        self.rows = 0;
         if let Some(position) = snapshot.last_issued {
             self.add_candidate(position, Some(snapshot.holders.clone()));
         }
+
         for candidate in &mut self.candidates {
             // The position was issued before this snapshot, so only these holders can still commit a row up to it.
             let holders = candidate.holders.get_or_insert_with(|| snapshot.holders.clone());
             holders.retain(|holder| snapshot.holders.contains(holder));
         }
+
         let is_final = |candidate: &Candidate| candidate.holders.as_ref().is_some_and(BTreeSet::is_empty);
         while self.candidates.front().is_some_and(is_final) {
             let first = self.candidates.pop_front();
             self.position = self.position.max(first.map(|first| first.position));
         }
-        if let Some(position) = last_read.filter(|_| snapshot.last_issued.is_none()) {
+
+        if snapshot.last_issued.is_none()
+            && let Some(position) = last_read
+        {
             // This position may have been issued after the snapshot, so its holders must come from the next one.
             self.add_candidate(position, None);
         }
@@ -96,7 +103,8 @@ impl WatermarkTracker {
 
     fn add_candidate(&mut self, position: i64, holders: Option<BTreeSet<String>>) {
         let last = self.candidates.back().map(|last| last.position).max(self.position);
-        if last.is_none_or(|last| position > last) && self.candidates.len() < MAX_CANDIDATES {
+        let is_highest = last.is_none_or(|last| position > last);
+        if is_highest && self.candidates.len() < MAX_CANDIDATES {
             self.candidates.push_back(Candidate { position, holders });
         }
     }

@@ -31,7 +31,8 @@ impl MigrationLock {
 
     /// Begins a transaction and acquires the lock.
     pub(super) async fn begin(self, client: &Client) -> Result<(), Failure> {
-        let (millis, key) = (self.timeout_millis(), self.key);
+        let millis = self.timeout_millis();
+        let key = self.key;
         let begin = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {millis}; \
              SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = {millis}; \

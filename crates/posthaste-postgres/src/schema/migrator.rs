@@ -68,7 +68,8 @@ impl Schema {
         self.migrate_inheriting(versions, None, &mut Vec::new()).await
     }
 
-    /// Like [`migrate`](Self::migrate). New tables get the access rules of `origin`, and `notes` gets the exceptions.
+    /// Like [`migrate`](Self::migrate). New tables get the access rules of `origin`. Each rule that cannot be copied
+    /// adds a line to `notes`.
     pub(crate) async fn migrate_inheriting(
         &self,
         versions: &[i64],
@@ -89,12 +90,13 @@ impl Schema {
         let session = self.table.session(Purpose::Other, CHECKING).await?;
         let pending = session.within(self.find_pending(session.client())).await;
         session.finish_transaction(pending).await.map_err(|failure| {
-            let (schema, history) = (self.quoted_schema(), self.table.name().qualified("migrations"));
+            let schema = self.quoted_schema();
+            let history = self.table.name().qualified("migrations");
             failure.into_error(CHECKING, &format!("USAGE on the schema {schema} and SELECT on {history}"))
         })
     }
 
-    /// Predicts the refusal that creating the outbox would meet. The inbox and the history may exist without it.
+    /// Fails if a relation has a name that a new outbox needs. The inbox and the migration history may exist already.
     pub(crate) async fn check_names_are_free(&self) -> Result<(), Error> {
         let names = ["lane", "relay", "key", "wake", "destination"].map(|it| self.table.name().qualified(it));
         let sql = "SELECT bool_or(to_regclass(name) IS NOT NULL) FROM unnest($1) name";
@@ -160,7 +162,8 @@ impl Schema {
 
     async fn catalog(&self, client: &Client) -> Result<Catalog, Failure> {
         let [table, history, inbox] = ["", "migrations", "inbox"].map(|it| self.table.name().qualified(it));
-        let (schema, trigger) = (self.quoted_schema(), self.table.name().derived("call"));
+        let schema = self.quoted_schema();
+        let trigger = self.table.name().derived("call");
         let params = [&table, &history, &inbox, &schema, &trigger].map(|name| (name as _, Type::TEXT));
         let rows = client.query_typed(&self.sql.schema_state, &params).await?;
         let row = rows.first().ok_or_else(|| Failure::no_row(MIGRATING))?;

@@ -32,9 +32,11 @@ pub(super) async fn migration(
     unrecorded: &[Migration],
     scope: Scope,
 ) -> Result<Option<Migration>, Failure> {
-    let (sql, history) = (Sql::new(table.name()), table.name().qualified("migrations"));
+    let sql = Sql::new(table.name());
+    let history = table.name().qualified("migrations");
     let record = |migration: &Migration| {
-        let (version, name) = (migration.version, literal(&migration.name));
+        let version = migration.version;
+        let name = literal(&migration.name);
         format!("INSERT INTO {history} (version, name) VALUES ({version}, {name});")
     };
     let mut statements: Vec<_> = unrecorded.iter().map(record).collect();

@@ -3,8 +3,8 @@
 use posthaste::dialect::checks::Routine;
 use tokio_postgres::Row;
 
-/// Classifies a function by its body. `marker` occurs in versions that follow a rename, and `target` if it was
-/// installed for this outbox.
+/// Classifies a function by its body. The body contains `marker` if the function keeps working after the outbox is
+/// renamed, and `target` if the function was installed for this outbox.
 pub(super) fn routine_state(row: &Row, marker: &str, target: &str) -> Routine {
     let body: &str = row.get("body");
     match (body.contains(marker), body.contains(target)) {

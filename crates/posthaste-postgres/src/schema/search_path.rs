@@ -19,7 +19,8 @@ pub(crate) const PUBLIC: &str = "public";
 /// Returns the outbox's qualified name, and a warning if the choice may surprise the user.
 pub(crate) async fn resolve(assumed: &Table) -> Result<(PostgresTable, Option<String>), Error> {
     let session = assumed.session(Purpose::Other, OPERATION).await?;
-    let (sql, history) = (include_str!("search_path.sql"), assumed.name().derived("migrations"));
+    let sql = include_str!("search_path.sql");
+    let history = assumed.name().derived("migrations");
     let row = session.within(async {
         let mut rows = session.client().query_typed(sql, &[(&history, Type::TEXT)]).await?;
         rows.pop().ok_or_else(|| Failure::no_row(OPERATION))
@@ -74,7 +75,9 @@ fn choose_schema(assumed: &PostgresTable, row: &Row) -> (String, Option<String>)
 
 /// The search path that libpq's `options` parameter sets.
 fn search_path_option(options: &str) -> Option<String> {
-    let (mut words, mut word, mut characters) = (Vec::new(), String::new(), options.chars());
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut characters = options.chars();
     while let Some(character) = characters.next() {
         match character {
             '\\' => word.extend(characters.next()),

@@ -31,7 +31,8 @@ impl Sequence {
         let operation = "checking the sequence";
         let rows = self.table.query(Purpose::Other, operation, &self.sql.sequence_lag, &[]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
-        let (name, highest): (&str, i64) = (row.get("name"), row.get("highest"));
+        let name: &str = row.get("name");
+        let highest: i64 = row.get("highest");
         // Only the sequence itself shows its value between a restart and its first use.
         let sql = format!("SELECT last_value - (NOT is_called)::integer FROM {name}");
         let issued: i64 = self.table.query_one(Purpose::Other, operation, &sql, &[]).await?.get(0);

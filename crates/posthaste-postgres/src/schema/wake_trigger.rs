@@ -16,7 +16,7 @@ pub(crate) struct WakeFunction {
     pub(crate) state: Routine,
 }
 
-/// The released script, with the current function in place of its own.
+/// The script that installs the trigger: the function of `wake_function.sql`, and the trigger of `wake_trigger.sql`.
 pub(super) fn sql(table: &PostgresTable) -> String {
     let trigger = include_str!("../migrations/wake_trigger.sql").lines().next_back().unwrap_or_default();
     format!("{}{}\n", function_sql(table, &table.qualified("call")), table.fill_names(trigger, 0))

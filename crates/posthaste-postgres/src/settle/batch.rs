@@ -25,6 +25,7 @@ impl Batch {
     pub(super) fn new(settlements: &[Settlement]) -> Self {
         let mut sorted: Vec<_> = settlements.iter().collect();
         sorted.sort_unstable_by_key(|settlement| settlement.record.id);
+
         let mut batch = Self::default();
         for Settlement { record, outcome } in sorted {
             let (code, attempts, delay, error) = encode(outcome);
@@ -37,8 +38,11 @@ impl Batch {
             batch.attempts.push(attempts.unwrap_or(0));
             batch.errors.push(error.map(str::to_owned));
         }
-        (batch.fence_lanes, batch.fence_tokens) =
-            tokens(settlements).into_iter().map(|(lane, token)| (stored_lane(lane), token)).unzip();
+
+        for (lane, token) in tokens(settlements) {
+            batch.fence_lanes.push(stored_lane(lane));
+            batch.fence_tokens.push(token);
+        }
         batch
     }
 }

@@ -40,12 +40,16 @@ impl Settler {
         if request.settlements.is_empty() {
             return Ok(SettleReport::default());
         }
+
         let mut batch = Batch::new(&request.settlements);
         self.fit_errors(&mut batch).await?;
-        let (all, found) = (batch.ids.len(), self.settle_by_ctid(request, &batch).await?);
+
+        let all = batch.ids.len();
+        let found = self.settle_by_ctid(request, &batch).await?;
         if found == all {
             return Ok(SettleReport { applied: all, ..SettleReport::default() });
         }
+
         // This reports the rows that are already settled as gone, or as stale if their lane was lost meanwhile.
         let rest = self.settle_by_id(request, &batch).await?;
         let applied = found.saturating_add(rest.applied).min(all);
@@ -58,9 +62,11 @@ impl Settler {
 
     async fn fit_errors(&self, batch: &mut Batch) -> Result<(), Error> {
         let errors: Vec<_> = batch.errors.iter_mut().flatten().collect();
-        if errors.iter().all(|error| error.is_ascii() && !error.contains('\0')) {
+        let fit_any_encoding = errors.iter().all(|error| error.is_ascii() && !error.contains('\0'));
+        if fit_any_encoding {
             return Ok(());
         }
+
         let session = self.table.session(Purpose::Outcomes, OPERATION).await?;
         let fitted = self.table.fit(&session, errors, MAX_ERROR_CHARS).await;
         self.table.finish(session, OPERATION, fitted)
@@ -74,9 +80,12 @@ impl Settler {
             (&batch.lanes, Type::INT2_ARRAY),
             (&batch.outcomes, Type::INT2_ARRAY),
         ];
-        if self.table.query(Purpose::Outcomes, OPERATION, &self.sql.still_pending, params).await?.is_empty() {
+        let still_pending =
+            self.table.query(Purpose::Outcomes, OPERATION, &self.sql.still_pending, params).await?;
+        if still_pending.is_empty() {
             return Ok(());
         }
+
         let text = format!(
             "{OPERATION}: published messages stay pending because a trigger or a row-level security policy on {} skips \
              the relay's UPDATE or DELETE; exempt the relay's role from it",
@@ -87,8 +96,12 @@ impl Settler {
 
     /// Settles the records by `ctid`, if all were processed and all are cached. Returns the number found.
     async fn settle_by_ctid(&self, request: &SettleRequest, batch: &Batch) -> Result<usize, Error> {
-        let ctids = self.ctids.take(&batch.positions);
-        let Some(ctids) = ctids.filter(|_| all_processed(request)) else { return Ok(0) };
+        // The entries leave the cache even if this batch cannot use them.
+        let Some(ctids) = self.ctids.take(&batch.positions) else { return Ok(0) };
+        if !all_processed(request) {
+            return Ok(0);
+        }
+
         let params: Params<'_> = &[
             (&request.relay.0, Type::UUID),
             (&batch.fence_lanes, Type::INT2_ARRAY),
@@ -114,12 +127,14 @@ impl Settler {
             (&batch.attempts, Type::INT4_ARRAY),
             (&batch.errors, Type::TEXT_ARRAY),
         ];
+
         let (sql, params) = match (request.delete_processed, all_processed(request)) {
             (true, _) => (&self.sql.settle_delete, params),
             (false, true) => (&self.sql.settle_processed, &params[..7]),
             (false, false) => (&self.sql.settle, params),
         };
         let row = self.table.query_one(Purpose::Outcomes, OPERATION, sql, params).await?;
+
         let lanes: Vec<i16> = row.get::<_, Option<_>>("lanes").unwrap_or_default();
         let tokens: Vec<i64> = row.get::<_, Option<_>>("tokens").unwrap_or_default();
         let held = lanes.into_iter().map(lane).zip(tokens).collect();
@@ -128,8 +143,10 @@ impl Settler {
 
     pub(crate) async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
         let RecordRef { id, position, lane, token } = attempt.record;
-        let (lane, position) = (stored_lane(lane), sequence(position));
+        let lane = stored_lane(lane);
+        let position = sequence(position);
         let attempts = stored_attempts(attempt.attempts);
+
         let params: Params<'_> = &[
             (&attempt.relay.0, Type::UUID),
             (&lane, Type::INT2),
@@ -139,12 +156,15 @@ impl Settler {
             (&attempts, Type::INT4),
         ];
         let sql = &self.sql.begin_attempt;
-        Ok(!self.table.query(Purpose::Settle, "recording an attempt", sql, params).await?.is_empty())
+        let rows = self.table.query(Purpose::Settle, "recording an attempt", sql, params).await?;
+        Ok(!rows.is_empty())
     }
 
     pub(crate) async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
-        let (sql, params): (_, Params<'_>) = (&self.sql.is_pending, &[(record.id.as_uuid(), Type::UUID)]);
-        Ok(!self.table.query(Purpose::Settle, "checking a message", sql, params).await?.is_empty())
+        let sql = &self.sql.is_pending;
+        let params: Params<'_> = &[(record.id.as_uuid(), Type::UUID)];
+        let rows = self.table.query(Purpose::Settle, "checking a message", sql, params).await?;
+        Ok(!rows.is_empty())
     }
 }
 

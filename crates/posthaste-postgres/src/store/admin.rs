@@ -26,7 +26,9 @@ impl Admin for PostgresStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         let jobs = self.jobs().await?;
         let applied = jobs.schema.migrate(&ALL_VERSIONS).await?;
-        if let Some(every) = self.options().partition.filter(|_| !applied.is_empty()) {
+        if !applied.is_empty()
+            && let Some(every) = self.options().partition
+        {
             self.maintain_partitions(&PartitionPlan::new(every).retention(None)).await?;
         }
         additions::apply_defaults(&jobs.table, jobs.lock).await?;
@@ -93,6 +95,7 @@ impl Admin for PostgresStore {
         let Purge { older_than, limit, .. } = expiry.to_purge()?;
         let jobs = self.jobs().await?;
         let age = dead_letters::Age { older_than, keep_parked: true };
+
         if expiry.is_probe {
             let has_more = if expiry.dead {
                 dead_letters::has_expired(&jobs.table, self.waker(), age).await?
@@ -101,11 +104,13 @@ impl Admin for PostgresStore {
             };
             return Ok(Some(PurgeReport::of_probe(has_more)));
         }
+
         let deleted = if expiry.dead {
             dead_letters::purge(&jobs.table, self.waker(), age, limit).await?
         } else {
             jobs.maintenance.processed.purge(older_than, limit).await?
         };
+
         let rows = deleted.rows as u64;
         let (processed, dead) = if expiry.dead { (0, rows) } else { (rows, 0) };
         Ok(Some(PurgeReport::new(Purged { processed, dead }, deleted.locked as u64)))
@@ -163,9 +168,9 @@ impl Diagnose for PostgresStore {
         match self.jobs().await {
             Ok(Jobs { table, row_security, sequence, notifier, warnings, maintenance, .. }) => {
                 let processed = &maintenance.processed;
-                Diagnostics { table, row_security, sequence, notifier, warnings, processed }
-                    .run(self, options)
-                    .await
+                let diagnostics =
+                    Diagnostics { table, row_security, sequence, notifier, warnings, processed };
+                diagnostics.run(self, options).await
             }
             Err(error) => vec![checks::failed("connection", &error)],
         }

@@ -8,8 +8,10 @@ use crate::connection::{Params, Purpose};
 use crate::table::value::text;
 
 impl PostgresStore {
-    /// Lists the schemas, each with `None`, and their tables, whose names match two regular expressions. The store's
-    /// own schema always matches, and is returned first. System schemas and partitions are omitted.
+    /// Returns the store's own schema, and the schemas and tables whose names match the two regular expressions.
+    ///
+    /// A schema is listed as `(schema, None)`, and a table as `(schema, Some(table))`. The store's own schema always
+    /// matches. System schemas and partitions are omitted.
     #[doc(hidden)]
     pub async fn list_tables(
         &self,
@@ -25,7 +27,8 @@ impl PostgresStore {
         Ok((own.to_owned(), names.collect()))
     }
 
-    /// Identifies the running server with the database, whichever address leads to it, and returns the store's schema.
+    /// Returns an identifier of the running server and the database, and the store's schema. The identifier does not
+    /// depend on the address through which the server is reached.
     #[doc(hidden)]
     pub async fn locate(&self) -> Result<(String, String), Error> {
         let table = self.table().await?;

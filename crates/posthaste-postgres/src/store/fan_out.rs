@@ -33,7 +33,9 @@ impl Branching for PostgresStore {
         notes: &mut Vec<String>,
     ) -> Result<Vec<Migration>, Error> {
         let outbox = self.table().await?.name();
-        let branch = self.open_branch(&fan_out::table_of(outbox, destination)?.to_string())?;
+        let branch_table = fan_out::table_of(outbox, destination)?.to_string();
+        let branch = self.open_branch(&branch_table)?;
+
         let jobs = branch.jobs().await?;
         let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(outbox), notes).await?;
         additions::apply_defaults(&jobs.table, jobs.lock).await?;

@@ -42,7 +42,7 @@ struct Shared {
     configured: Table,
     /// Unset until the outbox's schema is known.
     jobs: OnceLock<Jobs>,
-    /// By table.
+    /// The stores of the branches, by table name.
     branches: OpenBranches<PostgresStore>,
 }
 
@@ -70,6 +70,7 @@ impl PostgresStore {
         let name = PostgresTable::parse_in(&options.table, schema.as_deref().unwrap_or(search_path::PUBLIC))?;
         // A name that is the same under two default schemas is qualified.
         let has_schema = schema.is_some() || name == PostgresTable::parse_in(&options.table, "other")?;
+
         let waker = Waker::default();
         let outbox = Outbox::new(&name.to_string())?.with_rules(options.rules.clone());
         let store = Self(Arc::new(Shared {
@@ -82,6 +83,7 @@ impl PostgresStore {
             jobs: OnceLock::new(),
             branches: OpenBranches::default(),
         }));
+
         if has_schema {
             store.0.jobs.get_or_init(|| store.build_jobs(name, None));
         }
@@ -101,6 +103,7 @@ impl PostgresStore {
         let session = table.session(Purpose::Other, "connecting").await?;
         let result = session.within(session.client().batch_execute("SELECT 1")).await;
         table.finish(session, "connecting", result)?;
+
         store.jobs().await?;
         Ok(store)
     }
@@ -247,13 +250,14 @@ impl PostgresStore {
         plan: &PartitionPlan,
         stopping: &AtomicBool,
     ) -> Result<(PartitionReport, ExpiredCopies), Error> {
-        let report =
-            partitions::maintain(self.table().await?, plan, self.options().migration_timeout, stopping)
-                .await?;
+        let table = self.table().await?;
+        let report = partitions::maintain(table, plan, self.options().migration_timeout, stopping).await?;
         let Some(retention) = plan.retention else { return Ok((report, ExpiredCopies::default())) };
+
         // A plan accepts a retention of zero, and a cleaner does not.
         let cleaner = Cleaner::new(Arc::new(self.clone()), retention.max(Duration::from_millis(1)));
-        Ok((report, cleaner.include_dead(plan.include_dead).expire_copies(stopping).await))
+        let copies = cleaner.include_dead(plan.include_dead).expire_copies(stopping).await;
+        Ok((report, copies))
     }
 
     /// Runs [`maintain_partitions`](Self::maintain_partitions) now and every
@@ -342,8 +346,10 @@ impl PostgresStore {
         if let Some(jobs) = self.0.jobs.get() {
             return Ok(jobs);
         }
+
         let (name, warning) = Box::pin(search_path::resolve(&self.0.configured)).await?;
-        let (outbox, inbox) = (Outbox::new(&name.to_string())?, Inbox::new(&name.to_string())?);
+        let outbox = Outbox::new(&name.to_string())?;
+        let inbox = Inbox::new(&name.to_string())?;
         Ok(self.0.jobs.get_or_init(|| {
             if name != *self.0.configured.name() {
                 self.0.outbox.redirect_to(&outbox);

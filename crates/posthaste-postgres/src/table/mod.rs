@@ -91,11 +91,13 @@ impl Table {
         };
         let retry_until =
             self.connections.is_shared().then(|| Instant::now() + self.connections.time_limit());
+        let may_retry = || retry_until.is_some_and(|deadline| Instant::now() < deadline);
+
         loop {
             let session = self.session(purpose, operation).await?;
             let rows = session.run(begin, queries).await;
             match session.finish(rows) {
-                Err(failure) if failure.is_lock_timeout() && retry_until > Some(Instant::now()) => {}
+                Err(failure) if failure.is_lock_timeout() && may_retry() => {}
                 rows => return rows.map_err(|failure| self.error(operation, failure)),
             }
         }

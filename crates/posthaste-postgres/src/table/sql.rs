@@ -47,7 +47,8 @@ const SHARED_FRAGMENTS: &[(&str, &str)] = &[
 
 /// Expands the fragments, removes the comments and substitutes the table's names.
 pub(crate) fn fill(table: &PostgresTable, template: &str, fragments: &[(&str, &str)]) -> String {
-    table.fill_names(&expand(template, &[fragments, SHARED_FRAGMENTS].concat()), 0)
+    let all_fragments = [fragments, SHARED_FRAGMENTS].concat();
+    table.fill_names(&expand(template, &all_fragments), 0)
 }
 
 /// A dollar-quoting delimiter that does not occur in `text`.

@@ -38,7 +38,10 @@ impl ToSql for Text<'_> {
 impl<'a> Text<'a> {
     /// Decodes so that different values stay different.
     pub(crate) fn identifier(self) -> Cow<'a, str> {
-        str::from_utf8(self.0).map_or_else(|_| key_from_bytes(self.0.to_vec()).into(), Cow::Borrowed)
+        match str::from_utf8(self.0) {
+            Ok(text) => Cow::Borrowed(text),
+            Err(_) => key_from_bytes(self.0.to_vec()).into(),
+        }
     }
 }
 

@@ -96,8 +96,11 @@ impl Listener {
         if state.status != Status::Listening {
             status.send_replace(state.status.clone());
         }
-        state.channels.entry(channel.clone()).or_default().push(Subscriber { waker, status: status.clone() });
-        if state.task.is_empty() || state.task.try_join_next().is_some() {
+        let subscriber = Subscriber { waker, status: status.clone() };
+        state.channels.entry(channel.clone()).or_default().push(subscriber);
+
+        let needs_task = state.task.is_empty() || state.task.try_join_next().is_some();
+        if needs_task {
             state.task.spawn(self.clone().run());
         }
         self.channels_changed.notify_one();
@@ -112,21 +115,28 @@ impl Listener {
     fn report(&self, status: &Status, is_affected: impl Fn(&String) -> bool) {
         let mut state = self.state();
         state.status = status.clone();
-        for subscriber in state.channels.iter().filter(|(name, _)| is_affected(name)).flat_map(|(_, all)| all)
-        {
-            subscriber.status.send_if_modified(|own| std::mem::replace(own, status.clone()) != *status);
+
+        let affected = state.channels.iter().filter(|(name, _)| is_affected(name));
+        for subscriber in affected.flat_map(|(_, subscribers)| subscribers) {
+            subscriber.status.send_if_modified(|current| {
+                let previous = std::mem::replace(current, status.clone());
+                previous != *status
+            });
         }
     }
 
     /// Listens and reconnects until the task is aborted.
     async fn run(self: Arc<Self>) {
-        let (mut failures, mut lost_tests) = (0_u32, 0_u32);
+        let mut failures = 0_u32;
+        let mut lost_tests = 0_u32;
         loop {
             let ended = self.listen().await;
             if self.state().status == Status::Listening {
-                (failures, lost_tests) = (0, 0);
+                failures = 0;
+                lost_tests = 0;
             }
             failures = failures.saturating_add(1);
+
             let (status, delay) = match ended {
                 Ok(Ended::Outdated) => (Status::Unknown, Duration::ZERO),
                 Ok(Ended::NotDelivered) => {
@@ -149,6 +159,7 @@ impl Listener {
                     (Status::Failed(error.kind(), error.to_string()), delay)
                 }
             };
+
             self.report(&status, |_| true);
             tokio::time::sleep(delay).await;
         }
@@ -158,7 +169,9 @@ impl Listener {
     async fn listen(&self) -> Result<Ended, Failure> {
         let ((client, mut connection), revision) = open(&self.source).await?;
         // A unique payload identifies the test notification, which producers' notifications may follow immediately.
-        let (test_payload, test_received) = (RelayId::random().to_string(), Notify::new());
+        let test_payload = RelayId::random().to_string();
+        let test_received = Notify::new();
+
         let receive = async {
             let mut messages = futures_util::stream::poll_fn(|cx| connection.poll_message(cx));
             while let Some(message) = messages.next().await {
@@ -171,6 +184,7 @@ impl Listener {
             }
             Err(Error::new(ErrorKind::Unavailable, "listening: the connection is closed").into())
         };
+
         let serve = async {
             let mut channels = BTreeSet::new();
             self.update_channels(&client, &mut channels).await?;
@@ -180,6 +194,7 @@ impl Listener {
             if tokio::time::timeout(TEST_TIMEOUT, test_received.notified()).await.is_err() {
                 return Ok(Ended::NotDelivered);
             }
+
             tracing::debug!("listening for producers");
             while revision == self.source.revision() {
                 self.report(&Status::Listening, |channel| channels.contains(channel));
@@ -191,6 +206,7 @@ impl Listener {
             }
             Ok(Ended::Outdated)
         };
+
         tokio::select! {
             ended = receive => ended,
             ended = serve => ended,

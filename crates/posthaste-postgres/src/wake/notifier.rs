@@ -39,7 +39,8 @@ impl Notifier {
         listener: Arc<Listener>,
         waker: Waker,
     ) -> Self {
-        let (status, idle_relays) = (watch::Sender::default(), Mutex::default());
+        let status = watch::Sender::default();
+        let idle_relays = Mutex::default();
         let shared = Arc::new(Shared { channel, flag, listener, waker, status, idle_relays });
         Self { is_enabled, shared, task: Mutex::default() }
     }
@@ -57,6 +58,7 @@ impl Notifier {
         if !self.is_enabled {
             return Ok(());
         }
+
         let needs_clearing = if idle {
             self.shared.idle_relays().insert(relay);
             let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
@@ -67,6 +69,7 @@ impl Notifier {
         } else {
             self.shared.idle_relays().remove(&relay)
         };
+
         // Notifications are useless until the listener is ready. The task then sets the flag for all idle relays.
         if self.is_listening() || needs_clearing {
             self.shared.flag.set(relay, idle).await?;
@@ -112,7 +115,8 @@ impl Shared {
             while self.is_listening()
                 && let Err(error) = self.set_flag().await
             {
-                if !std::mem::replace(&mut has_warned, true) {
+                if !has_warned {
+                    has_warned = true;
                     let error = &error as &dyn std::error::Error;
                     tracing::warn!(
                         error,

@@ -18,7 +18,7 @@ use crate::table::Table;
 pub(super) const OPERATION: &str = "maintaining partitions";
 /// How long a change may wait for its lock, and so how long other sessions may queue after it.
 const LOCK_TIMEOUT_MILLIS: u32 = 300;
-/// The same for an optional lock.
+/// How long a change waits for a lock that it can do without.
 const OPTIONAL_LOCK_TIMEOUT_MILLIS: u32 = 50;
 /// How often a maintainer checks whether another one has finished its change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -113,7 +113,8 @@ impl Ddl<'_> {
         lower: Uuid,
         upper: Uuid,
     ) -> Result<Outcome, Failure> {
-        let (partition, outbox) = (self.qualified(name), self.table.name().qualified(""));
+        let partition = self.qualified(name);
+        let outbox = self.table.name().qualified("");
         if exists(client, &partition).await? {
             return Ok(Outcome::NotNeeded);
         }
@@ -156,7 +157,8 @@ impl Ddl<'_> {
         name: &str,
         include_dead: bool,
     ) -> Result<Outcome, Failure> {
-        let (partition, outbox) = (self.qualified(name), self.table.name().qualified(""));
+        let partition = self.qualified(name);
+        let outbox = self.table.name().qualified("");
         if !exists(client, &partition).await? {
             return Ok(Outcome::NotNeeded);
         }

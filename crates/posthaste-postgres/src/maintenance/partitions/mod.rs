@@ -46,7 +46,8 @@ pub(crate) async fn maintain(
     };
     let upcoming = upcoming_periods(table, unit, plan.lookahead).await?;
     // Rows that were inserted while no maintainer ran are in the default partition, and may be of any age.
-    let (mut from, until) = (Uuid::nil(), upcoming.first().map_or(Uuid::max(), |first| first.lower));
+    let mut from = Uuid::nil();
+    let until = upcoming.first().map_or(Uuid::max(), |first| first.lower);
     while let Some(missed) = missed_period(table, unit, from, until).await? {
         cover(&ddl, &missed, &mut layout, &mut report).await?;
         from = missed.upper;
@@ -84,7 +85,8 @@ pub(crate) async fn time_covered(table: &Table) -> Result<Option<Duration>, Erro
 }
 
 async fn load_layout(table: &Table) -> Result<Layout, Error> {
-    let (name, sql) = (table.name(), Sql::new(table.name()).list_partitions);
+    let name = table.name();
+    let sql = Sql::new(table.name()).list_partitions;
     let rows = inspect(table, &sql, &[(&name.qualified(""), Type::TEXT)]).await?;
     let Some(first) = rows.first() else {
         let text = format!("{OPERATION}: {name} is missing; run `posthaste migrate`");

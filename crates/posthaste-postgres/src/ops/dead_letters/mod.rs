@@ -31,7 +31,8 @@ pub(crate) struct Age {
 
 /// Deletes up to `max_rows` expired dead letters. Skips locked rows.
 pub(crate) async fn purge(table: &Table, waker: &Waker, age: Age, max_rows: usize) -> Result<Deleted, Error> {
-    let (mode, age) = (Mode::UpTo(max_rows as u64), Some(age));
+    let mode = Mode::UpTo(max_rows as u64);
+    let age = Some(age);
     let pager =
         change_matching(table, waker, "purging", Action::Discard, &DeadSelection::All, mode, age).await?;
     Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
@@ -66,13 +67,15 @@ async fn change_matching(
     mode: Mode,
     age: Option<Age>,
 ) -> Result<DeadLetterPager<i64>, Error> {
-    let (older_than, keep_parked) = (age.map(|age| age.older_than), age.is_some_and(|age| age.keep_parked));
+    let older_than = age.map(|age| age.older_than);
+    let keep_parked = age.is_some_and(|age| age.keep_parked);
     let (ids, glob): (Option<Vec<_>>, _) = match selection {
         DeadSelection::Ids(ids) => (Some(ids.iter().map(|id| *id.as_uuid()).collect()), None),
         DeadSelection::EventType(glob) => (None, Some(glob)),
         DeadSelection::All => (None, None),
     };
-    let (sql, age) = (Sql::new(table.name()).dead_page, older_than.map(micros));
+    let sql = Sql::new(table.name()).dead_page;
+    let age = older_than.map(micros);
     let mut pager = DeadLetterPager::new(i64::MIN, mode);
     while let Some(after) = pager.after() {
         let size = if glob.is_some() || keep_parked { PAGE_ROWS } else { PAGE_ROWS.min(pager.remaining()) };

@@ -104,7 +104,8 @@ impl Diagnostics<'_> {
     }
 
     async fn relation(&self, suffix: &str, privileges: &[&str]) -> Result<Option<Row>, Error> {
-        let (schema, name) = (self.table.name().schema(), self.table.name().derived(suffix));
+        let schema = self.table.name().schema();
+        let name = self.table.name().derived(suffix);
         let params =
             [(&schema as _, Type::TEXT), (&name as _, Type::TEXT), (&privileges as _, Type::TEXT_ARRAY)];
         Ok(self.rows(include_str!("relation.sql"), &params).await?.pop())
@@ -112,7 +113,9 @@ impl Diagnostics<'_> {
 
     async fn relations(&self, schema: &checks::Schema, role: &str) -> Result<[Finding; 3], Error> {
         let table = self.table.name();
-        let (mut tables, mut indexes, mut privileges) = (Vec::new(), Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut indexes = Vec::new();
+        let mut privileges = Vec::new();
         for (suffix, needed) in ROLES.relay_tables(is_branch_table(&table.derived(""))) {
             let Some(row) = self.relation(suffix, needed).await? else {
                 tables.push(table.derived(suffix));
@@ -124,7 +127,8 @@ impl Diagnostics<'_> {
             let missing: Option<&str> = row.get("missing");
             privileges.extend(missing.map(|missing| format!("{missing} ON {}", table.qualified(suffix))));
         }
-        // A relay runs without this one, but one command should grant everything.
+        // A relay can run without reading the sequence. The privilege is listed only with other missing ones, so that
+        // one command grants everything.
         if let Ok(sequence) = self.sequence_settings().await
             && !privileges.is_empty()
             && !sequence.get::<_, bool>("is_readable")
@@ -160,7 +164,8 @@ impl Diagnostics<'_> {
     }
 
     async fn sequence_settings(&self) -> Result<Row, Error> {
-        let (schema, name) = (self.table.name().schema(), self.table.name().derived(""));
+        let schema = self.table.name().schema();
+        let name = self.table.name().derived("");
         let params = [(&schema as _, Type::TEXT), (&name as _, Type::TEXT)];
         self.table.query_one(Purpose::Other, OPERATION, include_str!("sequence.sql"), &params).await
     }

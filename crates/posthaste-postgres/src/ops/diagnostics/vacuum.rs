@@ -15,7 +15,8 @@ const MAX_TRANSACTIONS: i32 = 10_000;
 /// Checks the result of `vacuum.sql`.
 pub(super) fn autovacuum(tables: &[Row]) -> Finding {
     for table in tables {
-        let (name, dead): (&str, i64) = (table.get("name"), table.get("dead"));
+        let name: &str = table.get("name");
+        let dead: i64 = table.get("dead");
         let (problem, fix) = if !table.get::<_, bool>("table_enabled") {
             let fix = format!("run `ALTER TABLE {name} RESET (autovacuum_enabled)`");
             (format!("autovacuum is disabled for {name}"), fix)

@@ -21,7 +21,8 @@ use crate::table::{Table, Timestamp, statements};
 statements! { head }
 
 const LOCK_HOLDERS: &str = include_str!("../../read/lock_holders.sql");
-/// How many rows a search examines in a region, beyond one for each position that was issued since the first wanted one.
+/// How many extra rows a search examines in a region. It always examines one row for each position that was issued
+/// since the first wanted position.
 const QUICK_MARGIN: u64 = 100;
 const WIDE_MARGIN: u64 = 10_000;
 /// The pause between wide searches, as a multiple of their duration, and its limit.
@@ -45,7 +46,7 @@ struct Head {
 enum Next {
     Quick,
     Wide,
-    /// None, until one of its writers ends.
+    /// No search is needed until one of the span's writers ends.
     Wait,
 }
 
@@ -260,7 +261,8 @@ impl Follower for Cursor {
             self.close_spans();
         }
 
-        // It follows a span's quick search by at least one poll, so the rows that have moved into branches are known.
+        // A span's wide search follows its quick search by at least one poll, so the rows that have moved into branches
+        // are known by then.
         let began = Instant::now();
         if began >= self.next_wide_search {
             self.search(Next::Wide).await?;

@@ -27,10 +27,10 @@ const CLOCK_TOLERANCE: u128 = 1_000;
 pub(super) enum Region {
     /// The ids that were generated last before this time.
     IdsBefore(SystemTime),
-    /// Nearly all random ids lie in the future.
+    /// The end of the primary key. Nearly all random ids sort after those that begin with the current time.
     HighestIds,
     LowestIds,
-    /// It requires the optional time index.
+    /// The rows with the latest enqueue times. This region requires the optional time index.
     LatestTimes,
     Unpublished,
 }
@@ -45,7 +45,7 @@ pub(super) struct Search<'a> {
     table: &'a Table,
     /// Found positions are removed, so that overlapping regions do not return their rows again.
     wanted: Positions,
-    /// How many rows it examines in each region.
+    /// How many rows the search examines in each region.
     depth: u64,
     /// The lowest positions found.
     found: BTreeMap<i64, Found>,
@@ -62,7 +62,7 @@ impl<'a> Search<'a> {
         self.has_read_table || self.wanted.count() == 0
     }
 
-    /// Whether it has left rows for another search.
+    /// Whether the search has reached its limit and left rows for another search.
     pub(super) fn is_full(&self) -> bool {
         self.found.len() == MAX_ROWS
     }
@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// An id begins with 48 bits of milliseconds.
+/// The lowest id that is too new to count as current at `time`. An id begins with 48 bits of milliseconds.
 fn first_id_after(time: SystemTime) -> Uuid {
     let millis = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     Uuid::from_u128((millis + CLOCK_TOLERANCE) << 80)

@@ -34,7 +34,9 @@ pub(super) async fn apply(
     (ids, lanes): &(Vec<Uuid>, Vec<i16>),
     older_than: Option<Duration>,
 ) -> Result<u64, Error> {
-    let (sql, name, age) = (Sql::new(table.name()), action.as_str(), older_than.map(micros));
+    let sql = Sql::new(table.name());
+    let name = action.as_str();
+    let age = older_than.map(micros);
     let purge: Params<'_> = &[(ids, Type::UUID_ARRAY), (lanes, Type::INT2_ARRAY), (&age, Type::INT8)];
     let params: Params<'_> =
         &[purge[0].clone(), purge[1].clone(), (&name, Type::TEXT), (&CANCELLED, Type::TEXT)];

@@ -27,9 +27,10 @@ const OPERATION: &str = "listing";
 const BITMAP_ROWS: usize = 32_000;
 
 pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPage, Error> {
-    let (sql, aggregate) = (&Sql::new(table.name()), request.aggregate.as_ref());
-    let (aggregate_type, aggregate_id) =
-        (aggregate.map(Key::aggregate_type), aggregate.map(Key::aggregate_id));
+    let sql = &Sql::new(table.name());
+    let aggregate = request.aggregate.as_ref();
+    let aggregate_type = aggregate.map(Key::aggregate_type);
+    let aggregate_id = aggregate.map(Key::aggregate_id);
     let scan = Scan { table, sql, request, aggregate_type, aggregate_id };
     match &request.source {
         Source::Pending => scan.pending().await,
@@ -56,7 +57,8 @@ struct Scan<'a> {
 
 impl Scan<'_> {
     async fn pending(&self) -> Result<ScanPage, Error> {
-        let (sql, request) = (self.sql, self.request);
+        let sql = self.sql;
+        let request = self.request;
         let by_index: Params<'_> = &[
             (&request.start_sequence(), Type::INT8),
             (&limit(request.rows), Type::INT8),

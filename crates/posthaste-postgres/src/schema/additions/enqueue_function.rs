@@ -15,7 +15,7 @@ use crate::table::Table;
 use crate::table::sql::dollar_quote;
 
 const FIND_OVERLOADS: &str = include_str!("find_enqueue_function.sql");
-/// A cast to `bytea` would interpret backslashes.
+/// Converts a text payload to bytes. A cast to `bytea` would interpret backslashes.
 const AS_UTF8: &str = "convert_to(payload::text, 'UTF8')";
 const JSON_BY_DEFAULT: &str = "coalesce(content_type, 'application/json')";
 
@@ -31,9 +31,10 @@ const OVERLOADS: [(Type, &str, &str, &str); 4] = [
 /// The states of the two groups of overloads. Each has one overload for each payload type.
 #[derive(Clone, Copy)]
 pub(crate) struct State {
-    /// Those for a text key, which write to the outbox.
+    /// The overloads for a text key, which write to the outbox.
     pub(crate) text_keys: Routine,
-    /// Those for a UUID or an integer key, which call the others. Versions before 0.1.3 lack them.
+    /// The overloads for a UUID or an integer key, which call those for a text key. An older installation may lack
+    /// them.
     pub(crate) typed_keys: Routine,
 }
 
@@ -54,8 +55,8 @@ pub(crate) fn sql(table: &PostgresTable) -> String {
 }
 
 fn script(table: &PostgresTable, groups: &[String]) -> String {
-    let (installation, grants) =
-        (include_str!("enqueue_installation.sql"), include_str!("enqueue_grants.sql"));
+    let installation = include_str!("enqueue_installation.sql");
+    let grants = include_str!("enqueue_grants.sql");
     let template = format!("{}\n{installation}\n{grants}", groups.join("\n"))
         .replace("{installed_schema}", "(parse_ident({text:outbox_enqueue}))[1]")
         .replace("{installed_name}", "(parse_ident({text:outbox_enqueue}))[2]")
@@ -66,7 +67,8 @@ fn script(table: &PostgresTable, groups: &[String]) -> String {
 fn text_key_overloads() -> String {
     // Each overload is complete, because a call from one to another would be resolved by name.
     let overloads = OVERLOADS.map(|(payload_type, default, payload, content_type)| {
-        let (text, any) = (&Type::TEXT, &Type::ANYCOMPATIBLE);
+        let text = &Type::TEXT;
+        let any = &Type::ANYCOMPATIBLE;
         let arguments = [text, &payload_type, text, any, &Type::JSONB, text, text, &Type::INTERVAL];
         let signature = format!("p.proargtypes = '{}'", arguments.map(|it| it.oid().to_string()).join(" "));
         include_str!("enqueue_function.sql")
@@ -167,7 +169,8 @@ pub(crate) async fn state(table: &Table, client: &Client) -> Result<State, Failu
     let group = |key_type: Type| -> Vec<_> {
         rows.iter().filter(|row| row.get::<_, Option<u32>>("key_type") == Some(key_type.oid())).collect()
     };
-    let (text_keys, typed_keys) = (group(Type::TEXT), group(Type::ANYELEMENT));
+    let text_keys = group(Type::TEXT);
+    let typed_keys = group(Type::ANYELEMENT);
     let has_foreign = rows.len() > text_keys.len() + typed_keys.len();
     Ok(State {
         text_keys: group_state(table, &text_keys, has_foreign),
@@ -184,14 +187,14 @@ fn group_state(table: &Table, rows: &[&Row], has_foreign: bool) -> Routine {
         Some(Routine::Broken) => Routine::Broken,
         _ if !is_complete && has_foreign => Routine::Foreign,
         _ if !is_complete => Routine::Missing,
-        // Released overloads call each other, so they are updated together or not at all.
+        // The overloads of an outdated installation may call each other, so they are updated together or not at all.
         Some(Routine::Outdated) if rows.iter().any(|row| row.get("is_customized")) => Routine::Current,
         _ => worst.unwrap_or(Routine::Current),
     }
 }
 
 fn overload_state(table: &Table, row: &Row) -> Routine {
-    // The overloads for typed keys, and three of version 0.1.1, only call another one.
+    // The overloads for typed keys only call another overload. So do three of those that version 0.1.1 installs.
     let call = format!("RETURN {}(", table.name().qualified("enqueue"));
     let is_wrapper = row.get::<_, &str>("body").contains(&call);
     let target = if is_wrapper { call } else { format!("INSERT INTO {} (", table.name()) };

@@ -47,7 +47,8 @@ const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) async fn is_applied(table: &Table, index: &Index) -> Result<bool, Error> {
-    let (outbox, name) = (table.name().to_string(), table.name().qualified(index.suffix));
+    let outbox = table.name().to_string();
+    let name = table.name().qualified(index.suffix);
     let params = [(&outbox as _, Type::TEXT), (&name as _, Type::TEXT)];
     let rows = table.query(Purpose::Other, LISTING, &Sql::new(table.name()).index_state, &params).await?;
     Ok(rows.first().is_some_and(|row| row.get(0)))
@@ -56,8 +57,8 @@ pub(super) async fn is_applied(table: &Table, index: &Index) -> Result<bool, Err
 /// Returns `false` if the index already exists and is valid.
 pub(super) async fn apply(table: &Table, index: &Index) -> Result<bool, Error> {
     let added = tokio::time::timeout(BUILD_TIMEOUT, add_index(table, index)).await;
-    let (operation, grants) =
-        (format!("adding {}", index.addition), format!("ownership of {}", table.name()));
+    let operation = format!("adding {}", index.addition);
+    let grants = format!("ownership of {}", table.name());
     added.unwrap_or(Err(Failure::TimedOut)).map_err(|failure| failure.into_error(&operation, &grants))
 }
 
@@ -126,7 +127,8 @@ async fn build_index(table: &Table, client: &Client, index: &Index) -> Result<()
 
 /// `None` if the index does not exist.
 async fn validity(client: &Client, table: &PostgresTable, index: &Index) -> Result<Option<bool>, Failure> {
-    let (sql, name) = (Sql::new(table).index_state, table.qualified(index.suffix));
+    let sql = Sql::new(table).index_state;
+    let name = table.qualified(index.suffix);
     let rows = client.query_typed(&sql, &[(&table.to_string(), Type::TEXT), (&name, Type::TEXT)]).await?;
     Ok(rows.first().map(|row| row.get(0)))
 }

@@ -41,7 +41,8 @@ impl Encoding {
             return Ok(());
         }
 
-        let encoded: Vec<_> = candidates.chars().map(|it| it.to_string().into_bytes()).collect();
+        let encoded: Vec<_> =
+            candidates.chars().map(|character| character.to_string().into_bytes()).collect();
         let params: Params<'_> = &[(&encoded, Type::BYTEA_ARRAY)];
         let queries = [
             (self.sql.set_candidates.as_str(), params),
@@ -49,6 +50,7 @@ impl Encoding {
             (&self.sql.storable, &[]),
         ];
         let rows = session.run(begin, &queries).await?;
+
         let repertoire = Repertoire::new(rows.first().map_or("", |row| row.get(0)), max_chars);
         for text in texts {
             *text = repertoire.fit(text);
