@@ -83,7 +83,8 @@ impl Failure {
 /// The prefix with which a statement is repeated after [`Failure::is_invalid_stored_json`].
 pub(crate) const WITHOUT_CHECKS: &str = "SET STATEMENT check_constraint_checks = 0 FOR ";
 
-/// A session keeps its `binlog_format`, so only a new connection picks up the fix.
+/// The error about statement-based logging. A session keeps its `binlog_format`, so only a new connection picks up the
+/// fix.
 const STATEMENT_BINLOG: u16 = 1665;
 pub(crate) const DEADLOCK: u16 = 1213;
 /// Maximum number of attempts at a transaction that ends in a deadlock.

@@ -36,8 +36,9 @@ pub struct MySqlOptions {
     pub table: String,
     /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,
-    /// Maximum pool size, at least 1. Under a backlog, all but two can settle at a time, up to eight. The outbox's branches
-    /// share the pool. A store in a [`MySqlPool`](crate::MySqlPool) ignores it. Default: 4.
+    /// Maximum pool size, at least 1. Under a backlog, all but two of the connections can settle at a time, up to
+    /// eight. The outbox's branches share the pool. A store in a [`MySqlPool`](crate::MySqlPool) ignores this setting.
+    /// Default: 4.
     pub connections: usize,
     /// Connection timeout. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,

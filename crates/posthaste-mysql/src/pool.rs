@@ -53,11 +53,13 @@ impl MySqlPool {
 
     fn create(options: MySqlOptions, shared_size: Option<usize>) -> Result<Self, Error> {
         check(&options)?;
-        let (url_file, password) = (options.url_file.clone(), options.password.clone());
+        let url_file = options.url_file.clone();
+        let password = options.password.clone();
         let source = Source::new("the database URL", &options.url, url_file, password, Target::parse)?;
+
+        let connect_timeout = options.connect_timeout;
         // The server times out first, so that the connection can be kept.
-        let (connect_timeout, lock_timeout) =
-            (options.connect_timeout, options.statement_timeout.mul_f64(0.75));
+        let lock_timeout = options.statement_timeout.mul_f64(0.75);
         let connections = match shared_size {
             Some(size) => Connections::shared(source, size, connect_timeout, lock_timeout),
             None => Connections::private(source, options.connections, connect_timeout, lock_timeout),
@@ -78,8 +80,9 @@ impl MySqlPool {
 
     /// The database in a store's URL, if the store connects as this pool does.
     fn database_of(&self, options: &MySqlOptions) -> Result<Option<String>, Error> {
-        let (own, initial) = (&self.0.options, self.0.connections.source().initial());
-        if (&own.url_file, &own.password) != (&options.url_file, &options.password) {
+        let own = &self.0.options;
+        let initial = self.0.connections.source().initial();
+        if own.url_file != options.url_file || own.password != options.password {
             return Ok(None);
         }
         if own.url == options.url {
@@ -119,6 +122,7 @@ impl MySqlPools {
                 return Ok(pool);
             }
         }
+
         let pool = MySqlPool::new(options.clone(), max_connections)?;
         pools.push(Arc::downgrade(&pool.0));
         Ok(pool)

@@ -45,7 +45,8 @@ pub(super) struct Timeouts {
 
 impl Timeouts {
     pub(super) fn new(connect: Duration, lock: Duration) -> Self {
-        Self { connect, lock, idle: Duration::from_secs(lock.mul_f64(2.0).as_secs().max(1) + 1) }
+        let idle_seconds = lock.mul_f64(2.0).as_secs().max(1) + 1;
+        Self { connect, lock, idle: Duration::from_secs(idle_seconds) }
     }
 }
 
@@ -84,17 +85,20 @@ impl Connection {
             revision,
             used_at: Instant::now(),
         };
+
         let set_up = tokio::time::timeout(timeouts.connect, async {
             let sql =
                 "SELECT VERSION(), CONCAT_WS(' ', @@server_id, @@hostname, @@port), @@max_allowed_packet";
             let mut row = connection.query(sql).await?.pop().and_then(|mut result| result.rows.pop());
             let mut text = |column| row.as_mut().and_then(|row| row.take_opt::<String, _>(column)?.ok());
             connection.server = Server::parse(&text(0).unwrap_or_default())?;
+
             let mut hasher = DefaultHasher::new();
             text(1).hash(&mut hasher);
             connection.server_id = hasher.finish();
             connection.max_packet =
                 text(2).and_then(|bytes| bytes.parse().ok()).ok_or_else(missing_result)?;
+
             if let Some(image) = source.current().row_image {
                 connection.set_row_image(image).await?;
             }
@@ -130,11 +134,13 @@ impl Connection {
     /// Sends statements in one round trip, and returns the result of each.
     pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, mysql_async::Error> {
         let conn = self.conn.as_mut().ok_or(mysql_async::DriverError::ConnectionClosed)?;
-        let (mut results, mut result) = (Vec::new(), conn.query_iter(sql).await?);
+        let mut result = conn.query_iter(sql).await?;
+        let mut results = Vec::new();
         loop {
             // A result without rows is already complete. Collecting it advances to the next, and reports that one's
             // error.
-            let (has_rows, is_last) = (!result.columns_ref().is_empty(), result.is_empty());
+            let has_rows = !result.columns_ref().is_empty();
+            let is_last = result.is_empty();
             let affected = if has_rows { 0 } else { result.affected_rows() };
             let rows = result.collect::<Row>().await?;
             results.push(ResultSet { rows: if has_rows { rows } else { Vec::new() }, affected });
@@ -175,7 +181,8 @@ fn session_settings(server: Server, timeouts: Timeouts) -> String {
     // Past this limit the server may answer a list of keys with a scan, which waits for every locked row. Zero removes it.
     let list_limit =
         if server.is_mariadb { "in_predicate_conversion_threshold" } else { "range_optimizer_max_mem_size" };
-    let (seconds, idle_timeout) = (timeouts.lock.as_secs().max(1), timeouts.idle.as_secs());
+    let seconds = timeouts.lock.as_secs().max(1);
+    let idle_timeout = timeouts.idle.as_secs();
     format!(
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET NAMES utf8mb4; \
          SET SESSION time_zone = '+00:00', SESSION autocommit = 1, \
@@ -190,9 +197,11 @@ impl Server {
     /// Parses a version such as `8.4.2` or `10.11.6-MariaDB-1`, and rejects unsupported ones.
     fn parse(version: &str) -> Result<Self, Failure> {
         let is_mariadb = version.contains("MariaDB");
-        let mut numbers =
-            version.split(|it: char| !it.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
-        let server = Self { is_mariadb, version: (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) };
+        let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
+        let major = numbers.next().unwrap_or(0);
+        let minor = numbers.next().unwrap_or(0);
+        let server = Self { is_mariadb, version: (major, minor) };
+
         let (minimum, name) = if is_mariadb { ((10, 6), "MariaDB 10.6") } else { ((8, 0), "MySQL 8.0") };
         if server.version < minimum {
             let text = format!("the server is {version:?}; posthaste works with {name} and later");

@@ -17,7 +17,7 @@ const SHARED_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The settings with which connections are opened.
 pub(super) struct MySqlConnector {
     pub(super) source: Source<Target>,
-    /// The default database. A pool for many outboxes has none, because they may be in any.
+    /// The default database. A pool for many outboxes has none, because they may be in different databases.
     pub(super) database: Option<String>,
     pub(super) timeouts: Timeouts,
     pub(super) failover: Arc<Failover>,
@@ -44,7 +44,8 @@ impl MySqlConnector {
         database: Option<&str>,
         timeouts: Timeouts,
     ) -> Result<Connection, Failure> {
-        Connection::open(&self.source, database, timeouts, self.failover.epoch.load(Ordering::Relaxed)).await
+        let epoch = self.failover.epoch.load(Ordering::Relaxed);
+        Connection::open(&self.source, database, timeouts, epoch).await
     }
 }
 

@@ -42,8 +42,8 @@ impl Connections {
         connect_timeout: Duration,
         lock_timeout: Duration,
     ) -> Self {
-        let (database, timeouts) =
-            (source.initial().database.clone(), Timeouts::new(connect_timeout, lock_timeout));
+        let database = source.initial().database.clone();
+        let timeouts = Timeouts::new(connect_timeout, lock_timeout);
         let connector =
             MySqlConnector { source, database: Some(database.clone()), timeouts, failover: Arc::default() };
         Self { pool: Pool::private(connector, size), database }
@@ -114,7 +114,8 @@ impl Connections {
         limit: Duration,
         lock_timeout: Duration,
     ) -> Result<Session, Failure> {
-        let (connector, reservation) = (self.pool.connector(), self.pool.reserve(limit).await?);
+        let connector = self.pool.connector();
+        let reservation = self.pool.reserve(limit).await?;
         let timeouts = Timeouts::new(connector.timeouts.connect, lock_timeout);
         let connection = connector.open(Some(&self.database), timeouts).await?;
         Ok(Session::new(reservation.hold(connection, limit), connector.failover.clone()))
@@ -122,6 +123,8 @@ impl Connections {
 
     /// Opens a driver connection outside the pool, without the store's session settings.
     pub(crate) async fn client(&self) -> Result<Conn, Failure> {
-        Ok(open::open(self.source(), Some(&self.database), self.pool.connector().timeouts.connect).await?.0)
+        let timeout = self.pool.connector().timeouts.connect;
+        let (conn, _) = open::open(self.source(), Some(&self.database), timeout).await?;
+        Ok(conn)
     }
 }

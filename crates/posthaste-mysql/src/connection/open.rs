@@ -27,15 +27,17 @@ pub(super) async fn open(
 ) -> Result<(Conn, u64), Failure> {
     let attempt = |target: Arc<Target>| async move {
         let mut opts = OptsBuilder::from_opts(target.opts.clone()).db_name(database);
-        let (host, port) =
-            (target.opts.socket().unwrap_or(target.opts.ip_or_hostname()), target.opts.tcp_port());
-        if let Some(password) = source.password(host, port, target.opts.user().unwrap_or_default()).await? {
+        let host = target.opts.socket().unwrap_or(target.opts.ip_or_hostname());
+        let port = target.opts.tcp_port();
+        let user = target.opts.user().unwrap_or_default();
+        if let Some(password) = source.password(host, port, user).await? {
             opts = opts.pass(Some(password.expose()));
         }
-        let (opts, limit) = (Opts::from(opts), target.connect_timeout.unwrap_or(default_timeout));
-        tokio::time::timeout(limit, Box::pin(negotiate(&target, &opts)))
-            .await
-            .unwrap_or(Err(Failure::TimedOut))
+        let opts = Opts::from(opts);
+
+        let limit = target.connect_timeout.unwrap_or(default_timeout);
+        let negotiation = Box::pin(negotiate(&target, &opts));
+        tokio::time::timeout(limit, negotiation).await.unwrap_or(Err(Failure::TimedOut))
     };
     source.connect(attempt).await
 }
@@ -45,9 +47,11 @@ async fn negotiate(target: &Target, opts: &Opts) -> Result<Conn, Failure> {
         SslMode::Disabled => plaintext(opts).await,
         SslMode::OnDemand => match plaintext(opts).await {
             Err(first) if matches!(first.code(), Some(ACCESS_DENIED | SECURE_TRANSPORT_REQUIRED)) => {
-                encrypted(target, opts)
-                    .await
-                    .map_err(|second| if second.code().is_some() { second } else { first })
+                match encrypted(target, opts).await {
+                    // The server's refusal explains more than an error that did not come from the server.
+                    Err(second) if second.code().is_none() => Err(first),
+                    result => result,
+                }
             }
             result => result,
         },
@@ -76,17 +80,23 @@ async fn encrypted(target: &Target, opts: &Opts) -> Result<Conn, Failure> {
     if target.needs_tunnel.load(Relaxed) {
         return Ok(tunnel::connect(target, opts).await?);
     }
+
     let result = with_driver_tls(target, opts).await;
     #[cfg(unix)]
-    if result
-        .as_ref()
-        .is_err_and(|failure| !matches!(failure, Failure::Driver(error) if !is_tls_failure(error)))
-    {
+    if result.as_ref().is_err_and(may_succeed_in_tunnel) {
         let conn = tunnel::connect(target, opts).await?;
         target.needs_tunnel.store(true, Relaxed);
         return Ok(conn);
     }
     result
+}
+
+#[cfg(unix)]
+fn may_succeed_in_tunnel(failure: &Failure) -> bool {
+    match failure {
+        Failure::Driver(error) => is_tls_failure(error),
+        _ => true,
+    }
 }
 
 async fn with_driver_tls(target: &Target, opts: &Opts) -> Result<Conn, Failure> {

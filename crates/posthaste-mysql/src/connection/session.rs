@@ -70,6 +70,7 @@ impl Session {
         if !std::mem::take(&mut self.checks_primary) {
             return self.send(sql).await;
         }
+
         let checked =
             format!("SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine;{sql}");
         let mut results = self.send(&checked).await?.into_iter();
@@ -83,7 +84,9 @@ impl Session {
         if !is_set("server")? {
             return Ok(results.collect());
         }
-        // This fails unless the user is exempt from `read_only`. Then no error will ever reveal a switchover.
+
+        // This fails unless the user is exempt from `read_only`. An exempt user gets no error after a switchover, so
+        // the pool reconnects periodically.
         self.send("START TRANSACTION READ WRITE;COMMIT").await?;
         if self.is_reconnect_due() {
             tracing::warn!("the server has read_only set; reconnecting in case the primary has changed");
@@ -115,7 +118,10 @@ impl Session {
     /// Sends statements, and returns the rows of the one at `index`.
     pub(crate) async fn rows_at(&mut self, sql: &str, index: usize) -> Result<Vec<Row>, Failure> {
         let mut results = self.query(sql).await?;
-        if index < results.len() { Ok(results.swap_remove(index).rows) } else { Err(missing_result()) }
+        if index >= results.len() {
+            return Err(missing_result());
+        }
+        Ok(results.swap_remove(index).rows)
     }
 
     /// Sends one statement, and returns its rows.

@@ -93,6 +93,7 @@ pub(crate) fn configure(parameters: &mut Parameters, is_local: bool) -> Result<(
     if mode == Disabled {
         options = TlsOptions::default();
     }
+
     options.verification = match mode {
         VerifyCa if options.ca_file.is_some() => Verification::Chain,
         // Anyone can get a certificate from a public CA, so the host name must be verified too.
@@ -107,18 +108,20 @@ pub(super) fn for_driver(options: &TlsOptions) -> Result<Option<SslOpts>, Error>
     if options.crl_file.is_some() || options.only_version.is_some() {
         return Ok(None);
     }
+
     let ssl = if options.verification == Verification::None {
         SslOpts::default().with_danger_accept_invalid_certs(true)
     } else {
         let roots = options.roots()?.iter().map(|root| root.to_vec().into()).collect();
         SslOpts::default().with_disable_built_in_roots(true).with_root_certs(roots)
     };
+
     let Some(cert) = &options.cert_file else { return Ok(Some(ssl)) };
     let read = |path: &PathBuf| {
         std::fs::read(path).map_err(|error| invalid(format!("{} cannot be read: {error}", path.display())))
     };
-    let identity =
-        ClientIdentity::new(read(cert)?.into(), read(options.key_file.as_ref().unwrap_or(cert))?.into());
+    let key = options.key_file.as_ref().unwrap_or(cert);
+    let identity = ClientIdentity::new(read(cert)?.into(), read(key)?.into());
     Ok(Some(ssl.with_client_identity(Some(identity))))
 }
 
@@ -131,8 +134,12 @@ fn requested_mode(parameters: &mut Parameters) -> Result<Option<SslMode>, Error>
         mode = mode.max(parameters.take_choice(name, choices)?);
     }
     for (name, if_true, if_false) in BOOLEANS {
-        mode =
-            mode.max(parameters.take_bool(name)?.and_then(|on| if on { Some(*if_true) } else { *if_false }));
+        let requested = match parameters.take_bool(name)? {
+            Some(true) => Some(*if_true),
+            Some(false) => *if_false,
+            None => None,
+        };
+        mode = mode.max(requested);
     }
     Ok(mode)
 }
@@ -153,9 +160,13 @@ fn options(parameters: &mut Parameters) -> Result<TlsOptions, Error> {
     if parameters.get("ssl-ca") == Some("") {
         return Err(invalid("ssl-ca is empty"));
     }
+
     let mut options = TlsOptions::default();
-    [options.ca_file, options.crl_file, options.cert_file, options.key_file] =
-        ["ssl-ca", "ssl-crl", "ssl-cert", "ssl-key"].map(|name| parameters.take(name).map(Into::into));
+    options.ca_file = parameters.take("ssl-ca").map(Into::into);
+    options.crl_file = parameters.take("ssl-crl").map(Into::into);
+    options.cert_file = parameters.take("ssl-cert").map(Into::into);
+    options.key_file = parameters.take("ssl-key").map(Into::into);
+
     if let Some(list) = parameters.take("tls-version") {
         let has = |version: &str| list.split(',').any(|entry| entry.trim().eq_ignore_ascii_case(version));
         options.only_version = match (has("TLSv1.2"), has("TLSv1.3")) {
@@ -168,22 +179,24 @@ fn options(parameters: &mut Parameters) -> Result<TlsOptions, Error> {
     Ok(options)
 }
 
-/// Takes the authentication parameters, and returns whether they enable `mysql_clear_password`. `is_private`: the
-/// connection always uses TLS or a Unix socket.
+/// Takes the authentication parameters, and returns whether they enable `mysql_clear_password`. `is_private` means that
+/// the connection always uses TLS or a Unix socket.
 pub(crate) fn allows_cleartext_password(
     parameters: &mut Parameters,
     is_private: bool,
 ) -> Result<bool, Error> {
-    // The driver always allows the first, and never the others.
+    // The driver always allows native passwords, and never allows old passwords or local files.
     parameters.take_choice("allowNativePasswords", &[("true", ()), ("1", ())])?;
     for name in ["allowOldPasswords", "allowAllFiles", "allowLoadLocalInfile", "local_infile"] {
         parameters.take_bool(name)?;
     }
+
     // Without TLS the driver asks the server for its RSA key, and cannot be told not to.
     parameters.alias("get-server-public-key", "allowPublicKeyRetrieval");
     if parameters.take_bool("allowPublicKeyRetrieval")? == Some(false) && !is_private {
         return Err(invalid("allowPublicKeyRetrieval=false needs ssl-mode=REQUIRED or stronger"));
     }
+
     let mut allowed = false;
     for name in ["allowCleartextPasswords", "enable-cleartext-plugin"] {
         allowed |= parameters.take_bool(name)? == Some(true);

@@ -66,14 +66,16 @@ impl Target {
         }
         let [database] = <[String; 1]>::try_from(parameters.take_all("dbname"))
             .map_err(|_| invalid("it names no database, or several; write mysql://user@host/database"))?;
+
         let address = address(&mut parameters, &hosts)?;
         let host = address.ip_or_hostname();
         let is_socket = address.socket().is_some();
         let is_local =
             is_socket || host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let (mode, tls) = ssl::configure(&mut parameters, is_local)?;
-        let cleartext =
-            ssl::allows_cleartext_password(&mut parameters, is_socket || mode >= SslMode::Required)?;
+        let is_private = is_socket || mode >= SslMode::Required;
+        let cleartext = ssl::allows_cleartext_password(&mut parameters, is_private)?;
+
         let builder = OptsBuilder::from_opts(address)
             .user(parameters.take("user"))
             .pass(parameters.take("password").or_else(|| std::env::var("MYSQL_PWD").ok()))
@@ -86,6 +88,7 @@ impl Target {
             .client_found_rows(true)
             // A stored row can be larger than the server's current limit, which applies only to what it receives.
             .max_allowed_packet(Some(1 << 30));
+
         let connect_timeout = connect_timeout(&mut parameters)?;
         let row_image = row_image(&mut parameters)?;
         parameters.finish(IGNORED)?;
@@ -106,8 +109,10 @@ impl Target {
     pub(crate) fn connects_like(&self, other: &Self) -> bool {
         pool::Target::has_same_login(self, other)
             && self.row_image == other.row_image
-            && (self.opts.pass(), self.opts.enable_cleartext_plugin(), self.mode, self.tls.options())
-                == (other.opts.pass(), other.opts.enable_cleartext_plugin(), other.mode, other.tls.options())
+            && self.opts.pass() == other.opts.pass()
+            && self.opts.enable_cleartext_plugin() == other.opts.enable_cleartext_plugin()
+            && self.mode == other.mode
+            && self.tls.options() == other.tls.options()
     }
 }
 
@@ -121,18 +126,20 @@ impl pool::Target for Target {
             .collect()
     }
 
-    /// A URL that is cut short can be valid, and would then lose its last parameters.
+    /// Guards against a partly written URL file: a truncated URL can be valid, but lacks its last parameters.
     fn refuses(&self, new: &Self) -> Option<&'static str> {
         if self.database != new.database {
             return Some("it names another database");
         }
-        (self.mode >= SslMode::Required && new.mode < self.mode).then_some("it has weaker TLS settings")
+        let is_weaker = self.mode >= SslMode::Required && new.mode < self.mode;
+        is_weaker.then_some("it has weaker TLS settings")
     }
 
     fn has_same_login(&self, other: &Self) -> bool {
-        let (own, other) = (&self.opts, &other.opts);
-        (own.user(), own.ip_or_hostname(), own.tcp_port(), own.socket())
-            == (other.user(), other.ip_or_hostname(), other.tcp_port(), other.socket())
+        self.opts.user() == other.opts.user()
+            && self.opts.ip_or_hostname() == other.opts.ip_or_hostname()
+            && self.opts.tcp_port() == other.opts.tcp_port()
+            && self.opts.socket() == other.opts.socket()
     }
 }
 
@@ -157,11 +164,12 @@ fn address(parameters: &mut Parameters, hosts: &[Host]) -> Result<Opts, Error> {
     Ok(OptsBuilder::default().ip_or_hostname(name).tcp_port(port.unwrap_or(3306)).socket(socket).into())
 }
 
-/// A Go DSN has quotes around the value of a session variable.
+/// Takes `binlog_row_image`. Its value may be quoted, as that of a session variable in a Go DSN is.
 fn row_image(parameters: &mut Parameters) -> Result<Option<&'static str>, Error> {
     const NAME: &str = "binlog_row_image";
     let images = ["MINIMAL", "NOBLOB", "FULL"].map(|image| (image, image));
-    parameters.take(NAME).map(|value| choose(NAME, value.trim_matches('\''), &images)).transpose()
+    let Some(value) = parameters.take(NAME) else { return Ok(None) };
+    choose(NAME, value.trim_matches('\''), &images).map(Some)
 }
 
 /// `connect_timeout` in seconds, JDBC's `connectTimeout` in milliseconds, or Go's `timeout` with a unit.
@@ -169,12 +177,18 @@ fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Erro
     const MAX: Duration = Duration::from_hours(24);
     let unit = Duration::from_millis(if parameters.has_spelling("connectTimeout") { 1 } else { 1000 });
     let counted = parameters.take_integer::<u32>("connect_timeout")?.map(|count| unit * count);
-    // Without a unit it is another driver's query timeout.
-    let go = parameters.take("timeout").filter(|text| text.parse::<u64>().is_err());
-    let malformed = || invalid("timeout must be a duration such as 10s");
-    let go =
-        go.map(|text| posthaste::internal::text::parse_duration(&text).ok_or_else(malformed)).transpose()?;
-    Ok(counted.or(go).filter(|timeout| !timeout.is_zero()).map(|timeout| timeout.min(MAX)))
+
+    let with_unit = match parameters.take("timeout") {
+        // Without a unit, `timeout` is another driver's query timeout.
+        Some(text) if text.parse::<u64>().is_err() => {
+            let duration = posthaste::internal::text::parse_duration(&text);
+            Some(duration.ok_or_else(|| invalid("timeout must be a duration such as 10s"))?)
+        }
+        _ => None,
+    };
+
+    let requested = counted.or(with_unit).filter(|timeout| !timeout.is_zero());
+    Ok(requested.map(|timeout| timeout.min(MAX)))
 }
 
 #[cfg(test)]

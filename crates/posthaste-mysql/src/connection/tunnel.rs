@@ -34,13 +34,16 @@ where
     let opts = OptsBuilder::from_opts(opts.clone()).socket(Some(&socket.path)).ssl_opts(SslOpts::default());
     let handshake = async move {
         let mut driver = socket.accept().await?;
-        driver.write_all(&read_packet(&mut server).await?).await?;
+        let greeting = read_packet(&mut server).await?;
+        driver.write_all(&greeting).await?;
+
         let request = read_packet(&mut driver).await?;
         // Anything else could be a login, which must not be sent unencrypted.
         if request.len() != TLS_REQUEST_BYTES {
             return Err(io::Error::other("the MySQL driver did not request TLS").into());
         }
         server.write_all(&request).await?;
+
         let name = target.tls.server_name(target.opts.ip_or_hostname())?;
         let server = target.tls_connector.connect(name, server).await?;
         tokio::spawn(forward(driver, server));

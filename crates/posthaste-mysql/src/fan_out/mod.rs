@@ -24,7 +24,7 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
         let mut session = table.session(Purpose::Settle, &operation).await?;
         let script = Script::new(table, &session, transfer, &branches, escapes_headers)?;
         let mut moved = run(table, &mut session, &script).await;
-        // Otherwise the connection is closed, which frees the uploaded values.
+        // A connection with uploads does not return to the pool. Closing it frees the uploaded values.
         if !script.has_uploads() {
             moved = session.finish(moved).await;
         }

@@ -7,7 +7,7 @@ const MAX_CONTAINERS: usize = 30;
 /// A decimal number of up to this many characters survives the conversion to a double.
 const MAX_FLOAT_CHARS: usize = 16;
 
-/// It may return `false` for a value that would be kept.
+/// Whether the server returns a JSON value exactly as it was written. If that is uncertain, it returns `false`.
 pub(super) fn is_verbatim(json: &str, is_mariadb: bool) -> bool {
     let is_shallow = json.matches(['[', '{']).count() <= MAX_CONTAINERS;
     let is_kept = |value: Value| is_mariadb || mysql_text(&value).is_some_and(|text| text == json);

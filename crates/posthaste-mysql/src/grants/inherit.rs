@@ -1,6 +1,7 @@
 //! Gives a new branch the grants of its outbox. Grants on the whole database cover it already.
 //!
-//! It runs before the branch's last migration is recorded. An interrupted run is therefore repeated, and later changes stay.
+//! It runs before the branch's last migration is recorded. An interrupted run is therefore repeated, but a complete one
+//! is not, so an operator's later changes to the grants are kept.
 
 use posthaste::dialect::MySqlTable;
 use posthaste::internal::grants::{Object, Privilege, inherited_statements};
@@ -21,7 +22,7 @@ const NO_NEW_ACCOUNT: &str = "/*M! SET STATEMENT sql_mode = 'NO_AUTO_CREATE_USER
 const FIX: &str =
     "`posthaste migrate --print --grant ROLE=NAME` prints each role's grants for an administrator to run";
 
-/// Returns a note if it could not give them all.
+/// Copies the outbox's grants to a branch. Returns a note if it could not copy them all.
 pub(crate) async fn apply(
     session: &mut Session,
     outbox: &Table,

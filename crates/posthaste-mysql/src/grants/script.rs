@@ -41,7 +41,8 @@ pub(super) fn qualified(table: &Table, suffix: &str) -> String {
     format!("{}.{}", MySqlTable::quote(&table.database), MySqlTable::quote(&table.name.derived(suffix)))
 }
 
-/// In a grant on a whole database its name is a pattern, unless MySQL's `partial_revokes` is on.
+/// Names a whole database in a `GRANT`. The server reads that name as a pattern, unless MySQL's `partial_revokes` is
+/// on.
 async fn whole_database(
     table: &Table,
     user: &str,

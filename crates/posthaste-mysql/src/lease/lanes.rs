@@ -15,7 +15,9 @@ pub(super) type Lanes = BTreeMap<String, BTreeSet<Lane>>;
 pub(super) fn decode_lanes(rows: &[Row]) -> Result<Lanes, Failure> {
     let mut lanes = Lanes::new();
     for row in rows {
-        lanes.entry(get(row, "destination")?).or_default().insert(lane(get(row, "lane")?));
+        let destination: String = get(row, "destination")?;
+        let lane = lane(get(row, "lane")?);
+        lanes.entry(destination).or_default().insert(lane);
     }
     Ok(lanes)
 }
@@ -24,7 +26,8 @@ pub(super) fn decode_lanes(rows: &[Row]) -> Result<Lanes, Failure> {
 /// locked.
 pub(super) fn lane_condition(lanes: &Lanes) -> Literal {
     let condition = |(name, lanes): (&String, &BTreeSet<Lane>)| {
-        let (lanes, name) = (lane_list(lanes), bytes(name.as_bytes()));
+        let lanes = lane_list(lanes);
+        let name = bytes(name.as_bytes());
         format!("(lane IN ({}) AND destination = {})", lanes.as_sql(), name.as_sql())
     };
     let conditions: Vec<_> = lanes.iter().map(condition).collect();

@@ -1,7 +1,7 @@
 //! Leases: which relay holds which lane, for which destination, and until when.
 //!
 //! The lease is the relay's row in the relay table. A lane has one row per destination, with an owner and a fencing
-//! token. `acquire/` acquires free lanes, and `lanes.rs` has the sets of lanes that it shares with this file.
+//! token. `acquire/` acquires free lanes, and `lanes.rs` defines sets of lanes.
 
 mod acquire;
 mod lanes;
@@ -85,8 +85,10 @@ impl Leaser {
         request: &LeaseRequest,
         report: Option<&RelayReport>,
     ) -> Result<Leases, Error> {
-        self.may_share_lanes.fetch_or(request.destinations != [DEFAULT_DESTINATION], Ordering::Relaxed);
+        let has_named_destinations = request.destinations != [DEFAULT_DESTINATION];
+        self.may_share_lanes.fetch_or(has_named_destinations, Ordering::Relaxed);
         let limit = lease_time_limit(self.table.timeout, request.duration);
+
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -109,11 +111,12 @@ impl Leaser {
         }
     }
 
-    /// Shortens the leases that a step of the clock has extended, without renewing one.
+    /// Shortens the leases that a step of the clock has extended. It renews no lease.
     pub(crate) async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
         let rows = self.table.query(Purpose::Lease, SHORTENING, &self.sql.live_relays.text()).await?;
         let live = live_relays(&rows).map_err(|failure| self.table.error(SHORTENING, failure))?;
-        self.shorten(self.watch.check(&live, own_period)).await;
+        let overlong = self.watch.check(&live, own_period);
+        self.shorten(overlong).await;
         Ok(())
     }
 
@@ -142,8 +145,10 @@ impl Leaser {
         if self.lane_rows.count() == 0 {
             self.lane_rows.load_count(session).await?;
         }
+
         let name = self.stored_name(session, &request.name).await?;
         let (state, overlong) = self.load_state(session, request, report).await?;
+
         let relay_id = ("relay", uuid(request.relay.0));
         let json = report.and_then(|report| encode_report(report, request.duration));
         let renew = if state.has_reports { &self.sql.renew_with_report } else { &self.sql.renew };
@@ -157,16 +162,21 @@ impl Leaser {
         ]);
         let released = ("assignments", lane_condition(&lanes_to_release(request, &state.own)));
         let release = self.sql.release_lanes.bind(&[relay_id.clone(), released]);
-        let held = self.sql.lock_owned_lanes.bind(&[relay_id, ("assignments", lane_condition(&state.own))]);
-        let held = session.rows_at(&format!("START TRANSACTION;{renew};{release};{held};COMMIT"), 3).await?;
-        let wanted = self.acquirer.choose(session, request, &state, &decode_lanes(&held)?).await?;
+        let lock = self.sql.lock_owned_lanes.bind(&[relay_id, ("assignments", lane_condition(&state.own))]);
+        let transaction = format!("START TRANSACTION;{renew};{release};{lock};COMMIT");
+        let held = session.rows_at(&transaction, 3).await?;
+
+        let held_lanes = decode_lanes(&held)?;
+        let wanted = self.acquirer.choose(session, request, &state, &held_lanes).await?;
         let acquired =
             if wanted.is_empty() { None } else { self.acquirer.acquire(session, request, &wanted).await? };
         let (held, expired) = acquired.unwrap_or((held, Lanes::new()));
+
         let mut lanes = Vec::with_capacity(held.len());
         for row in &held {
-            let (lane, name) = (lane(get(row, "lane")?), get::<String>(row, "destination")?);
-            if let Some(destination) = request.destinations.iter().position(|it| *it == name) {
+            let lane = lane(get(row, "lane")?);
+            let name: String = get(row, "destination")?;
+            if let Some(destination) = request.destinations.iter().position(|served| *served == name) {
                 let is_new = wanted.get(&name).is_some_and(|lanes| lanes.contains(&lane));
                 let conflicts = |other: &str| other == name || [other, &name].contains(&DEFAULT_DESTINATION);
                 let from_expired =
@@ -196,33 +206,47 @@ impl Leaser {
         let own = self.sql.owned_lanes.bind(&[("relay", uuid(request.relay.0))]);
         let names = list(request.destinations.iter().map(|name| bytes(name.as_bytes())));
         let names = self.sql.registered_destinations.bind(&[("names", names)]);
-        let (counts, live) = (self.sql.lane_counts.text(), self.sql.live_relays.text());
+        let counts = self.sql.lane_counts.text();
+        let live = self.sql.live_relays.text();
         let check = self.lane_rows.check_sql(self.lane_rows.count());
+
         let mut results = session.query(&format!("{counts};{own};{live};{names};{check}")).await?.into_iter();
         let mut next = || results.next().map(|result| result.rows).unwrap_or_default();
-        let (counts, own, live, names) = (next(), decode_lanes(&next())?, next(), next());
+        let counts = next();
+        let own = decode_lanes(&next())?;
+        let live = next();
+        let names = next();
+        let check = next();
+
         let missing = || missing_rows(&self.table.name.to_string());
-        check_version(first::<Option<i64>>(&counts, "version")?.ok_or_else(missing)?)?;
-        if first(&next(), "missing")? {
+        let version = first::<Option<i64>>(&counts, "version")?.ok_or_else(missing)?;
+        check_version(version)?;
+        if first(&check, "missing")? {
             // The table may have been recreated with fewer lanes.
             self.lane_rows.forget_count();
             return Err(missing().into());
         }
+
         let names: BTreeSet<String> =
             names.iter().map(|row| get(row, "name")).collect::<Result<_, Failure>>()?;
         let new: BTreeSet<_> = request.destinations.iter().filter(|name| !names.contains(*name)).collect();
         if !new.is_empty() {
-            session.query(&self.register_sql(&new.into_iter().cloned().collect::<Vec<_>>())).await?;
+            let unregistered: Vec<_> = new.into_iter().cloned().collect();
+            session.query(&self.register_sql(&unregistered)).await?;
         }
+
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
         let total = first(&counts, "total")?;
-        let has_reports =
-            live.first().is_some_and(|row| row.columns_ref().iter().any(|it| it.name_ref() == b"report"));
+        let has_reports = live
+            .first()
+            .is_some_and(|row| row.columns_ref().iter().any(|column| column.name_ref() == b"report"));
         let relays = live_relays(&live)?;
-        let shares = shares(request, report.filter(|_| has_reports), total, &relays);
+        let stored_report = if has_reports { report } else { None };
+        let shares = shares(request, stored_report, total, &relays);
         let rows_per_lane = first(&counts, "rows_of_lane")?;
         let state = LeaseState { own, total, has_reports, live: list(ids.map(uuid)), shares, rows_per_lane };
-        Ok((state, self.watch.check(&relays, request.duration)))
+        let overlong = self.watch.check(&relays, request.duration);
+        Ok((state, overlong))
     }
 
     /// Ends the lease, and releases all of the relay's lanes.
@@ -242,14 +266,16 @@ impl Leaser {
 
     async fn leave_in(&self, session: &mut Session, relay: RelayId) -> Result<(), Failure> {
         let relay = || ("relay", uuid(relay.0));
-        let own = decode_lanes(&session.rows(&self.sql.owned_lanes.bind(&[relay()])).await?)?;
+        let rows = session.rows(&self.sql.owned_lanes.bind(&[relay()])).await?;
+        let own = decode_lanes(&rows)?;
+
         let release = self.sql.release_all_lanes.bind(&[relay(), ("assignments", lane_condition(&own))]);
         let delete = self.sql.delete_relay.bind(&[relay()]);
         session.query(&format!("START TRANSACTION;{delete};{release};COMMIT")).await?;
         Ok(())
     }
 
-    /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
+    /// The transaction that registers destinations and creates their rows in the lane table.
     fn register_sql(&self, names: &[String]) -> String {
         let names = || names.iter().map(|name| bytes(name.as_bytes()));
         let register: String =
@@ -259,12 +285,11 @@ impl Leaser {
     }
 
     pub(crate) async fn register(&self, names: &[String]) -> Result<(), Error> {
-        self.table
-            .execute(Purpose::Other, "registering a destination", &self.register_sql(names))
-            .await
-            .map(drop)
+        let sql = self.register_sql(names);
+        self.table.execute(Purpose::Other, "registering a destination", &sql).await.map(drop)
     }
 
+    /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let operation = "reading paused destinations";
         let rows = self.table.query(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;

@@ -97,7 +97,8 @@ pub(crate) async fn run(
     // The lock ends with this connection.
     let mut session = table.connections.dedicated(MAX_DURATION, table.timeout).await.map_err(error)?;
     let is_locked = take_lock(&mut session, &name).await.map_err(error)?;
-    let (mut processed, mut dead) = (Deleted::default(), Deleted::default());
+    let mut processed = Deleted::default();
+    let mut dead = Deleted::default();
     if is_locked {
         let limit = cleanup.effective_limit();
         if !only_dead {

@@ -41,7 +41,8 @@ const LOCKING: [&str; 7] = [
 /// A typical value for each placeholder.
 fn values(order: Order) -> Vec<(&'static str, Literal)> {
     let outcome = |id| {
-        let (created_ts, id) = (created_ts(id), uuid(id));
+        let created_ts = created_ts(id);
+        let id = uuid(id);
         let rest = "2 AS kind, 1 AS attempts, 5 AS wait, 'x' AS error";
         format!("SELECT {} AS id, {created_ts} AS created_ts, {rest}", id.as_sql())
     };
@@ -126,7 +127,8 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
         for row in &plan {
             let Some(table) = text(row, "table").filter(is_outbox) else { continue };
             seen += 1;
-            let (access, key) = (text(row, "type").unwrap_or_default(), text(row, "key").unwrap_or_default());
+            let access = text(row, "type").unwrap_or_default();
+            let key = text(row, "key").unwrap_or_default();
             // Listing everything is a scan of the primary key. And if the table is empty at this moment (the server
             // keeps its row count current), a read may as well scan the whole forced index.
             let may_scan = name == "list" || (state == "an empty" && !LOCKING.contains(&name));
@@ -142,7 +144,7 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
                 "{version}, {state}: {name} {extra}"
             );
         }
-        // Otherwise the scan crosses the uncommitted entries of all later lanes.
+        // Without index condition pushdown, the scan reads the uncommitted entries of all later lanes.
         if name.ends_with("lane_revisions") && version.contains("MariaDB") && state == "a large" {
             let mut ranges = plan.iter().filter(|row| text(row, "table").as_deref() == Some("t"));
             let is_bounded = |row| text(row, "Extra").is_some_and(|it| it.contains("index condition"));
@@ -156,7 +158,7 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
     }
 }
 
-/// The scripts for a new outbox and for one of the first release.
+/// The scripts for an outbox with a sequence and for one without.
 fn layouts() -> [(String, Order); 2] {
     let new = layout::outbox(&MySqlTable::parse("outbox").unwrap(), &MySqlOptions::new("mysql://h/d"));
     let released = include_str!("../../tests/mysql/support/released.sql").replace("{payload}", "JSON") + &new;

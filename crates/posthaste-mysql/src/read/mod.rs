@@ -2,7 +2,7 @@
 //!
 //! # Order
 //!
-//! A row's *position* is its `seq` (on released and adopted tables, its `created_at`) followed by its id; see
+//! A row's *position* is its `seq` (on a table without a sequence, its `created_at`) followed by its id; see
 //! `table/order.rs`. The relay publishes the rows of a key in position order. A statement takes its positions first and
 //! inserts its rows later, and transactions commit in any order. A row can therefore become visible after rows with
 //! higher positions, and a read must not let the relay move past it permanently.

@@ -94,21 +94,27 @@ impl PendingScanner {
         // exclusive lanes. The caller of a read states whether it shares them; a fetch checks the lane table.
         let request = selection.read;
         let is_cooling_down = self.cooldown_until().is_some_and(|until| Instant::now() < until);
-        if (request.name_blocked && !selection.takes_runs) || is_cooling_down {
+        let reads_shared_lanes = request.name_blocked && !selection.takes_runs;
+        if reads_shared_lanes || is_cooling_down {
             return Ok(None);
         }
+
         let mut statements = vec![self.sql.revisions.text(), self.index_scan(order)];
         if request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed) {
             statements.push(self.sql.shared_lanes.text());
         }
         let mut results = session.query(&statements.join(";")).await?.into_iter();
-        let (revisions, index_scan) = results.next().zip(results.nth(1)).ok_or_else(missing_result)?;
+        let revisions = results.next().ok_or_else(missing_result)?;
+        // The result in between belongs to the statement that sets the isolation level.
+        let index_scan = results.nth(1).ok_or_else(missing_result)?;
         let is_shared = results.next().is_some_and(|shared| !shared.rows.is_empty());
+
         if let Some(row) = revisions.rows.first()
             && get::<bool>(row, "is_read_only")?
         {
             return Ok(None);
         }
+
         let mut entries = entries(index_scan)?;
         for _ in 0..MAX_ATTEMPTS {
             if is_shared || entries.len() >= MAX_ENTRIES {
@@ -117,13 +123,15 @@ impl PendingScanner {
             if entries.iter().any(|entry| needs_search(selection, entry)) {
                 return Ok(None);
             }
+
             let ranges = ranges(request, &entries);
-            let mut ids: Vec<_> = ranges.iter().flat_map(|it| &it.entries).map(|entry| entry.id).collect();
+            let mut ids: Vec<_> =
+                ranges.iter().flat_map(|range| &range.entries).map(|entry| entry.id).collect();
             ids.retain(|id| !selection.is_in_hand(id.position));
             let mut rows = Rows::new();
             if !ids.is_empty() {
-                let rescanned;
-                (rows, rescanned) = self.load_and_rescan(session, order, request, &ids).await?;
+                let (loaded, rescanned) = self.load_and_rescan(session, order, request, &ids).await?;
+                rows = loaded;
                 if needs_snapshot(selection, &rows) {
                     return Ok(None);
                 }
@@ -132,6 +140,7 @@ impl PendingScanner {
                     continue;
                 }
             }
+
             let search = DueSearch::<Cursor, RowId>::new(selection);
             let mut page = search.page();
             for row in &revisions.rows {
@@ -142,6 +151,7 @@ impl PendingScanner {
             let skips_rows = ranges.iter().any(|range| range.skips_rows);
             return Ok(Some(PendingPage { fetched, deferred, skips_rows }));
         }
+
         *self.cooldown_until() = Some(Instant::now() + COOLDOWN);
         Ok(None)
     }
@@ -166,8 +176,10 @@ impl PendingScanner {
         if lookups.len() > 1 {
             sql = format!("{};{sql};COMMIT", self.rows.begin_snapshot.text());
         }
+
         let mut results = session.query(&format!("{sql};{}", self.index_scan(order))).await?;
-        let rescanned = entries(results.pop().ok_or_else(missing_result)?)?;
+        let index_scan = results.pop().ok_or_else(missing_result)?;
+        let rescanned = entries(index_scan)?;
         Ok((decode_rows(results)?, rescanned))
     }
 
@@ -199,8 +211,10 @@ fn misses_earlier_row(rows: &Rows, before: &[Entry], rescanned: &[Entry]) -> boo
         let first = first.entry(entry.lane).or_insert(entry.id.position);
         *first = entry.id.position.min(*first);
     }
-    let follows_new_entry =
-        |row: &PendingRow| first.get(&row.record.lane).is_some_and(|it| *it < row.record.position);
+
+    let follows_new_entry = |row: &PendingRow| {
+        first.get(&row.record.lane).is_some_and(|earliest| *earliest < row.record.position)
+    };
     !first.is_empty() && rows.values().any(follows_new_entry)
 }
 
@@ -222,7 +236,10 @@ fn ranges<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<ScanRange<'e>>
     for entry in entries.iter().filter(|entry| entry.state == State::Ready) {
         by_lane.entry(entry.lane).or_default().push(entry);
     }
-    by_lane.values_mut().for_each(|entries| entries.sort_unstable_by_key(|entry| entry.id.position));
+    for lane_entries in by_lane.values_mut() {
+        lane_entries.sort_unstable_by_key(|entry| entry.id.position);
+    }
+
     let range = |scan: &Scan| {
         let is_in_range = |entry: &&&Entry| {
             scan.after.is_none_or(|after| entry.id.position > after)

@@ -56,8 +56,9 @@ impl Reader {
         loop {
             let mut session = self.table.scan_session(Purpose::Read, OPERATION).await?;
             let result = self.fetch_in(&mut session, selection).await;
-            if let Some(fetched) = self.table.finish_scan(session, (Purpose::Read, OPERATION), result).await?
-            {
+            let finished = self.table.finish_scan(session, (Purpose::Read, OPERATION), result).await?;
+            // Without a result, the scan has timed out and is repeated with a longer time limit.
+            if let Some(fetched) = finished {
                 return Ok(fetched);
             }
         }
@@ -66,13 +67,16 @@ impl Reader {
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
         let order = self.order.get_in(session).await?;
         self.watermarks.begin_fetch(session.epoch(), session.server_id(), order);
+
         let (mut fetched, deferred) = match self.fetch_by_index_scan(session, order, selection).await? {
             Some(found) => found,
             None => self.fetch_by_snapshot(session, order, selection).await?,
         };
+
         let mut payloads = self.rows.read_payloads(session, &deferred).await?;
         fill_payloads(&mut fetched.page, &deferred, |id| payloads.remove(&id.as_uuid().as_u128()));
         fetched.page = self.large_json.reload_truncated(session, fetched.page).await?;
+
         let epoch = session.epoch().wrapping_add(self.watermarks.resets());
         for reached in &mut fetched.page.reached {
             reached.revision = revision_in_epoch(reached.revision, epoch);
@@ -87,6 +91,7 @@ impl Reader {
         selection: &Selection<'_>,
     ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
         let Some(page) = self.pending.read(session, order, selection).await? else { return Ok(None) };
+
         // A reused sequence number stays detectable, so it is checked only when a cursor hides a row. A clock that went
         // back catches up again, so it is checked whenever a scan resumes.
         let needs_check = if order == Order::Sequence { page.skips_rows } else { resumes(selection) };
@@ -107,8 +112,9 @@ impl Reader {
     ) -> Result<(Fetched, Vec<MessageId>), Failure> {
         let request = selection.read;
         session.require_primary();
+
         // With a horizon, each page of a backlog begins where the last one ended. Times are less reliable than a
-        // sequence, so a table without one gets a horizon only if the relay cannot do without.
+        // sequence, so a table without a sequence gets a horizon only if the relay asks for it.
         let is_draining = order == Order::Sequence && self.snapshots.continues_backlog(selection);
         let horizon = if selection.wants_horizon || is_draining {
             Some(self.watermarks.read_horizon(session, order).await?)
@@ -122,18 +128,24 @@ impl Reader {
         let uncommitted = horizon.map(|_| {
             UncommittedCheck::new(&self.uncommitted, order, request, &fetched.page.reached, &listed)
         });
-        let rewind = self.watermarks.rewind_check(order).filter(|_| horizon.is_some() || resumes(selection));
+        let needs_rewind_check = horizon.is_some() || resumes(selection);
+        let rewind = if needs_rewind_check { self.watermarks.rewind_check(order) } else { None };
         let mut statements = vec!["COMMIT".to_owned()];
         statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statements));
         statements.extend(rewind.iter().map(|check| check.sql.clone()));
         let mut results = session.query(&statements.join(";")).await?;
+
         let is_rewound = match rewind {
-            Some(check) => check.is_rewound(&results.pop().ok_or_else(missing_result)?.rows)?,
+            Some(check) => {
+                let last_result = results.pop().ok_or_else(missing_result)?;
+                check.is_rewound(&last_result.rows)?
+            }
             None => false,
         };
         if let Some(check) = uncommitted {
             fetched.uncommitted = check.finish(session, results).await?;
         }
+
         if is_rewound {
             self.watermarks.rewind();
         } else if let Some(horizon) = horizon {

@@ -76,11 +76,18 @@ impl State {
         let results = fetched.page.reached.iter_mut().zip(&fetched.uncommitted);
         for (scan, (reached, uncommitted)) in request.scans.iter().zip(results) {
             reached.firm = self.lanes.get(&scan.lane).copied();
-            if scan.after <= reached.firm {
-                let committed =
-                    uncommitted.map_or(reached.position, |row| row.major.checked_sub(1).map(last_at));
-                reached.firm = reached.firm.max(reached.position.min(committed).min(self.sealed));
-                self.lanes.extend(reached.firm.map(|watermark| (scan.lane, watermark)));
+            if scan.after > reached.firm {
+                continue;
+            }
+
+            let committed = match uncommitted {
+                Some(row) => row.major.checked_sub(1).map(last_at),
+                None => reached.position,
+            };
+            let candidate = reached.position.min(committed).min(self.sealed);
+            reached.firm = reached.firm.max(candidate);
+            if let Some(watermark) = reached.firm {
+                self.lanes.insert(scan.lane, watermark);
             }
         }
     }
@@ -99,13 +106,16 @@ impl Watermarks {
         Self { table: table.clone(), sql: Sql::new(&table.name), state: Mutex::default() }
     }
 
-    /// Forgets all positions after a switchover, on another server, or after a conversion. A new epoch already changes the revisions.
+    /// Forgets all positions after a switchover, on another server, or after the table's conversion to a sequence.
     pub(crate) fn begin_fetch(&self, epoch: u32, server: u64, order: Order) {
         let mut state = self.lock();
-        if let Some(old) = state.scope.replace((epoch, server, order))
-            && Some(old) != state.scope
-        {
-            state.clear((old.1, old.2) != (server, order));
+        let previous = state.scope.replace((epoch, server, order));
+        let Some((old_epoch, old_server, old_order)) = previous else { return };
+
+        // A new epoch needs no reset, because it changes the lanes' revisions itself.
+        let resets_lanes = old_server != server || old_order != order;
+        if resets_lanes || old_epoch != epoch {
+            state.clear(resets_lanes);
         }
     }
 
@@ -135,16 +145,20 @@ impl Watermarks {
             let results = session.query(&sql).await?;
             let [_, last, clock] = &results[..] else { return Err(missing_result()) };
             let last = |column| last.rows.first().map_or(Ok(0), |row| get::<i64>(row, column));
+            let major = last("seq")?;
             // A producer may have set `created_at` from a clock that is ahead, which must not look like a rewind.
-            let (major, read_at) = (last("seq")?, last("created")?.max(first(&clock.rows, "now")?));
+            let read_at = last("created")?.max(first(&clock.rows, "now")?);
             let horizon = Horizon { major, read_at };
+
             // Deleting the newest rows does not free their numbers.
             let horizon = self.lock().horizon.filter(|known| known.major >= major).unwrap_or(horizon);
             (horizon, horizon.major)
         } else {
-            let now: i64 = first(&session.rows(&self.table.sql.clock.text()).await?, "now")?;
+            let clock = session.rows(&self.table.sql.clock.text()).await?;
+            let now: i64 = first(&clock, "now")?;
             (Horizon { major: now - 1, read_at: now }, now - OPEN_MARGIN_MICROS)
         };
+
         self.seal(session, last_at(sealable)).await?;
         Ok(horizon)
     }
@@ -158,6 +172,7 @@ impl Watermarks {
             }
             state.seal_tried_at = Some(Instant::now());
         }
+
         for _ in 0..SEAL_ATTEMPTS {
             match self.is_table_unused(session).await {
                 Ok(true) => {
@@ -173,16 +188,17 @@ impl Watermarks {
         Ok(())
     }
 
-    /// A table that the server does not list counts as used.
+    /// Whether no statement has the table open. A table that the server does not list counts as used.
     async fn is_table_unused(&self, session: &mut Session) -> Result<bool, Failure> {
         let name = self.table.name.derived("");
         // The pattern cannot be a hexadecimal literal, and the server may have folded the name's case.
-        let is_plain = |it: &char| it.is_ascii_lowercase() || it.is_ascii_digit();
-        let pattern: String = name.chars().map(|it| if is_plain(&it) { it } else { '%' }).collect();
+        let is_plain = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit();
+        let pattern: String = name.chars().map(|c| if is_plain(&c) { c } else { '%' }).collect();
         let sql = self.sql.open_tables.bind(&[
             ("database", Literal::raw(MySqlTable::quote(&self.table.database))),
             ("pattern", Literal::raw(format!("'{pattern}'"))),
         ]);
+
         let mut users = None;
         for row in session.rows(&sql).await? {
             if get::<String>(&row, "Table")?.to_lowercase() == name.to_lowercase() {

@@ -51,7 +51,7 @@ pub(crate) async fn list(table: &Table, catalog: &Catalog) -> Result<Vec<Additio
     Ok(additions)
 }
 
-/// `timeout` is that of a migration. Returns `false` if the addition was already applied.
+/// Applies an addition, and returns `false` if it was applied already. `timeout` is the store's migration timeout.
 pub(crate) async fn apply(
     store: &dyn Admin,
     table: &Table,
@@ -94,7 +94,7 @@ pub(crate) async fn apply(
     Err(Error::new(ErrorKind::Unavailable, text))
 }
 
-/// Adds an index, or else the sequence.
+/// Adds the index, or the sequence if `index` is `None`.
 async fn alter_table(table: &Table, index: Option<&Index>) -> Result<bool, Failure> {
     let mut session = table.connections.dedicated(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
     let Some(Index { addition, name, columns }) = index else {

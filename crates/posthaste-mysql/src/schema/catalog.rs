@@ -84,7 +84,8 @@ impl Catalog {
             self.sql.table_engines.bind(&[("database", text(&self.table.database)), ("tables", tables)]);
         let mut existing = BTreeSet::new();
         for row in session.rows(&sql).await? {
-            let (name, engine): (String, Option<String>) = (get(&row, "name")?, get(&row, "engine")?);
+            let name: String = get(&row, "name")?;
+            let engine: Option<String> = get(&row, "engine")?;
             layout::check_engine(&MySqlTable::quote(&name), engine.as_deref().unwrap_or_default())?;
             existing.insert(name);
         }

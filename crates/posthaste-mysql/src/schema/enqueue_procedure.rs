@@ -87,7 +87,8 @@ pub(crate) async fn add_in(table: &Table, session: &mut Session) -> Result<bool,
 
 fn create_sql(table: &Table, condition: &str) -> String {
     let (before, after) = TEMPLATE.split_once("{procedure}").unwrap_or_default();
-    let (name, unqualified) = (table.name.qualified("enqueue"), table.name.unqualified());
+    let name = table.name.qualified("enqueue");
+    let unqualified = table.name.unqualified();
     format!("{}{condition}{name}{}", unqualified.fill(before), unqualified.fill(after))
 }
 
@@ -102,7 +103,8 @@ async fn find(table: &Table, session: &mut Session) -> Result<Procedure, Failure
     let Some(body) = first::<Option<String>>(&shown, "Create Procedure")? else {
         return Ok(Procedure::Unreadable);
     };
-    let (database, table) = (MySqlTable::quote(&table.database), table.name.unqualified());
+    let database = MySqlTable::quote(&table.database);
+    let table = table.name.unqualified();
     let writes_to = |target: String| body.contains(&format!("INSERT INTO {target} ("));
     Ok(Procedure::Known(if writes_to(table.to_string()) {
         Routine::Current
@@ -124,9 +126,10 @@ async fn create(table: &Table, session: &mut Session) -> Result<bool, Failure> {
 }
 
 async fn replace(table: &Table, session: &mut Session) -> Result<(), Failure> {
-    let (name, create) = (table.name.qualified("enqueue"), create_sql(table, ""));
+    let name = table.name.qualified("enqueue");
+    let create = create_sql(table, "");
     if session.server().is_mariadb {
-        // This keeps the grants.
+        // `CREATE OR REPLACE` keeps the procedure's grants.
         return session.query(&create.replacen("CREATE", "CREATE OR REPLACE", 1)).await.map(drop);
     }
     let grantees = session.rows(&Sql::new(&table.name).procedure_grants.bind(&catalog_name(table))).await;
@@ -135,7 +138,8 @@ async fn replace(table: &Table, session: &mut Session) -> Result<(), Failure> {
     let restored = async {
         for row in grantees? {
             let quoted = |column| get::<String>(&row, column).map(|it| MySqlTable::quote(&it));
-            let (user, host) = (quoted("user")?, quoted("host")?);
+            let user = quoted("user")?;
+            let host = quoted("host")?;
             session.query(&format!("GRANT EXECUTE ON PROCEDURE {name} TO {user}@{host}")).await?;
         }
         Ok::<_, Failure>(())

@@ -109,7 +109,7 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
     with_names(table, &template)
 }
 
-/// The released first migration, with the current definition in place of its outbox table.
+/// The script `0001_outbox.sql`, with its outbox table replaced by the definition in `outbox_table.sql`.
 fn first_migration() -> String {
     let paragraphs = include_str!("../migrations/0001_outbox.sql").split("\n\n");
     let current = include_str!("../migrations/outbox_table.sql").trim_end();
@@ -129,7 +129,7 @@ pub(crate) fn destinations(table: &MySqlTable) -> String {
     with_names(table, include_str!("../migrations/0003_destinations.sql"))
 }
 
-/// The same for other migration tools, which cannot ignore "duplicate column" as `migrate` does.
+/// Like [`destinations`], for other migration tools, which cannot ignore "duplicate column" as `migrate` does.
 pub(crate) fn repeatable_destinations(table: &MySqlTable) -> String {
     let repeatable = |statement: &String| match statement {
         it if it.starts_with("CREATE TABLE IF NOT EXISTS") => format!("{it};\n"),

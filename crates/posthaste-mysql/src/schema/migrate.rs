@@ -91,7 +91,8 @@ impl Schema {
         self.migrate_inheriting(wanted, None, &mut Vec::new()).await
     }
 
-    /// Like [`migrate`](Self::migrate). New tables get the grants of `origin`, and `notes` gets the exceptions.
+    /// Like [`migrate`](Self::migrate). New tables get the grants of `origin`. Grants that cannot be copied are
+    /// reported in `notes`.
     pub(crate) async fn migrate_inheriting(
         &self,
         wanted: &[i64],
@@ -142,8 +143,9 @@ impl Schema {
             session.query(&repair.sql).await?;
             missing.push(repair);
         }
-        // Never an error: the caller must learn which migrations were applied, to create the first partitions.
-        // A branch has no producers, and the uninstall script could not drop its procedure without knowing the name.
+        // A failure is only logged: the caller must learn which migrations were applied, to create the first
+        // partitions. A branch gets no procedure. It has no producers, and the uninstall script could not drop the
+        // procedure without knowing its name.
         if wanted.contains(&OUTBOX)
             && !self.table.is_branch
             && let Err(error) = enqueue_procedure::add_in(&self.table, session).await
@@ -270,7 +272,8 @@ impl Schema {
         if checks_lanes {
             statements.extend(self.lane_rows.restore_sql(session).await?);
         }
-        let (name, sql) = (RESTORE_MIGRATION.to_owned(), statements.join(";\n"));
+        let name = RESTORE_MIGRATION.to_owned();
+        let sql = statements.join(";\n");
         Ok((!sql.is_empty()).then_some(Migration { version: NEWEST, name, sql }))
     }
 
@@ -315,8 +318,8 @@ impl Schema {
 
     /// Whether the payload column has MySQL's `JSON` type.
     pub(crate) async fn rewrites_payloads(&self) -> Result<bool, Error> {
-        let (timeout, error) =
-            (self.options.migration_timeout, |failure| self.table.error(CHECKING, failure));
+        let timeout = self.options.migration_timeout;
+        let error = |failure| self.table.error(CHECKING, failure);
         let mut session = self.table.connections.dedicated(timeout, timeout).await.map_err(error)?;
         let definition = self.catalog.definition(&mut session).await.map_err(error)?.unwrap_or_default();
         Ok(definition.columns.iter().any(|(name, kind)| name == "payload" && kind == "json"))

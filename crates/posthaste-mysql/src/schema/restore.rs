@@ -54,7 +54,8 @@ impl LaneRows {
         self.sql.restore_lanes.bind(&[("lanes", Literal::raw(lanes.join(" UNION ALL ")))])
     }
 
-    /// Reads the number of lanes from the table's definition, and caches it for lease renewals. 0: unknown.
+    /// Reads the number of lanes from the table's definition, and caches it for lease renewals. Returns 0 if the number
+    /// is unknown.
     pub(crate) async fn load_count(&self, session: &mut Session) -> Result<u16, Failure> {
         let name = self.table.catalog_name("");
         let rows = session.rows(&self.sql.lane_expression.bind(&name)).await?;

@@ -34,9 +34,11 @@ async fn convert(table: &Table, session: &mut Session) -> Result<bool, Failure> 
     if Order::decode(&session.rows(&table.indexes_sql()).await?) == Order::Sequence {
         return Ok(false);
     }
-    let (sql, name) = (Sql::new(&table.name), &table.name);
+    let sql = Sql::new(&table.name);
+    let name = &table.name;
     let columns = session.rows(&sql.affected_columns.bind(&table.catalog_name(""))).await?;
-    let (mut has_column, mut needs_default) = (false, false);
+    let mut has_column = false;
+    let mut needs_default = false;
     for column in &columns {
         match get::<String>(column, "name")?.as_str() {
             "id" => needs_default = !get::<bool>(column, "has_default")?,

@@ -8,10 +8,11 @@ use posthaste::ops::CANCELLED;
 use crate::schema::additions;
 use crate::schema::layout::{self, RUN_CHANGE, script_literal};
 
-/// The lane table comes last, because it shows a repeated run that the others belong to Posthaste.
+/// The lane table is dropped last. After an interruption, it proves that the remaining tables belong to Posthaste.
 const SIDE_TABLES: [&str; 6] = ["relay", "destination", "key", "inbox", "migrations", "lane"];
 
-/// The script finds the branches when it runs. On MySQL, it can drop the procedures only of those of `destinations`.
+/// The uninstall script, which finds the branches when it runs. On MySQL, it drops a branch's procedure only if the
+/// branch is among `destinations`.
 pub(crate) fn script(table: &MySqlTable, destinations: &[String]) -> String {
     let qualifier = table.database().map(|name| MySqlTable::quote(name) + ".").unwrap_or_default();
     let mut branches = Vec::new();

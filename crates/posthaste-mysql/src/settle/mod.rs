@@ -38,7 +38,9 @@ impl Settler {
     }
 
     pub(crate) async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        let (mut held, mut attempts) = (tokens(&request.settlements), 0);
+        let mut held = tokens(&request.settlements);
+        let mut attempts = 0;
+
         // Retries after a deadlock, and after dropping the outcomes of lanes that the relay has lost.
         while !held.is_empty() {
             attempts += 1;
@@ -67,24 +69,35 @@ impl Settler {
         held: &mut Tokens,
     ) -> Result<Option<usize>, Failure> {
         let mut settlements: Vec<_> = request.settlements.iter().collect();
-        settlements.retain(|it| held.contains(&(it.record.lane, it.record.token)) && is_valid(&it.record));
-        settlements.sort_unstable_by_key(|it| it.record.id);
+        settlements.retain(|settlement| {
+            let record = &settlement.record;
+            held.contains(&(record.lane, record.token)) && is_valid(record)
+        });
+        settlements.sort_unstable_by_key(|settlement| settlement.record.id);
+
         let statements = self.statements(&settlements, request.delete_processed, None);
         let applied = match self.fenced(session, request.relay, held, &statements).await {
             Err(failure) if failure.is_refused_text() => {
                 session.query("ROLLBACK").await?;
-                let candidates = candidates(settlements.iter().filter_map(|it| encode(&it.outcome).3));
+                let candidates = candidates(settlements.iter().filter_map(|settlement| {
+                    let (.., error) = encode(&settlement.outcome);
+                    error
+                }));
                 let repertoire = TextColumn::LAST_ERROR.repertoire(&self.table, session, &candidates).await?;
                 let statements = self.statements(&settlements, request.delete_processed, Some(&repertoire));
                 self.fenced(session, request.relay, held, &statements).await?
             }
             applied => applied?,
         };
+
         if applied.is_none() {
             let values = [("relay", uuid(request.relay.0)), ("lanes", lanes_of(held))];
             let rows = session.rows(&self.sql.current_tokens.bind(&values)).await?;
-            let current = rows.iter().map(|row| Ok((lane(get(row, "lane")?), get(row, "token")?)));
-            *held = &*held & &current.collect::<Result<Tokens, Failure>>()?;
+            let mut current = Tokens::new();
+            for row in &rows {
+                current.insert((lane(get(row, "lane")?), get(row, "token")?));
+            }
+            held.retain(|token| current.contains(token));
         }
         Ok(applied)
     }
@@ -105,16 +118,20 @@ impl Settler {
             ("held", list(lanes.iter().map(pair))),
             ("count", int(lanes.len() as u64)),
         ]);
-        let mut result =
-            session.query(&format!("START TRANSACTION;{fence};{}COMMIT", statements.concat())).await;
+
+        let sql = format!("START TRANSACTION;{fence};{}COMMIT", statements.concat());
+        let mut result = session.query(&sql).await;
         if result.as_ref().is_err_and(Failure::is_invalid_stored_json) {
             let statements = statements.join(WITHOUT_CHECKS);
-            result = session
-                .query(&format!("ROLLBACK;START TRANSACTION;{fence};{WITHOUT_CHECKS}{statements}COMMIT"))
-                .await;
+            let sql = format!("ROLLBACK;START TRANSACTION;{fence};{WITHOUT_CHECKS}{statements}COMMIT");
+            result = session.query(&sql).await;
         }
+
         match result {
-            Ok(results) => Ok(Some(results.iter().map(|it| usize::try_from(it.affected).unwrap_or(0)).sum())),
+            Ok(results) => {
+                let matched = results.iter().map(|result| usize::try_from(result.affected).unwrap_or(0));
+                Ok(Some(matched.sum()))
+            }
             Err(failure) if failure.code() == Some(OUT_OF_RANGE) => {
                 session.query("ROLLBACK").await?;
                 Ok(None)
@@ -131,10 +148,10 @@ impl Settler {
         repertoire: Option<&Repertoire>,
     ) -> Vec<String> {
         let (processed, others): (Vec<_>, Vec<_>) =
-            settlements.iter().copied().partition(|it| it.outcome == Outcome::Processed);
+            settlements.iter().copied().partition(|settlement| settlement.outcome == Outcome::Processed);
         let statement = if delete_processed { &self.sql.delete_settled } else { &self.sql.mark_processed };
         let processed_batches = processed.chunks(MAX_ROWS_PER_STATEMENT).map(|chunk| {
-            let rows = primary_keys(chunk.iter().map(|it| *it.record.id.as_uuid()));
+            let rows = primary_keys(chunk.iter().map(|settlement| *settlement.record.id.as_uuid()));
             statement.bind(&[("rows", rows)]) + ";"
         });
         let rest = others
@@ -152,22 +169,26 @@ impl Settler {
             ("id", uuid(*id.as_uuid())),
             ("created_ts", int(created_ts(*id.as_uuid()))),
         ]);
+
         let matched = if is_valid(&attempt.record) {
-            self.fenced(&mut session, attempt.relay, &[(lane, token)].into(), &[begin + ";"]).await
+            let held = Tokens::from([(lane, token)]);
+            self.fenced(&mut session, attempt.relay, &held, &[begin + ";"]).await
         } else {
             Ok(None)
         };
-        Ok(self.table.finish(session, operation, matched).await? == Some(1))
+        let matched = self.table.finish(session, operation, matched).await?;
+        Ok(matched == Some(1))
     }
 
     pub(crate) async fn is_pending(&self, record: &RecordRef) -> Result<bool, Error> {
         let id = *record.id.as_uuid();
         let sql = self.sql.is_pending.bind(&[("id", uuid(id)), ("created_ts", int(created_ts(id)))]);
-        Ok(!self.table.query(Purpose::Settle, "checking a message", &sql).await?.is_empty())
+        let rows = self.table.query(Purpose::Settle, "checking a message", &sql).await?;
+        Ok(!rows.is_empty())
     }
 }
 
-/// A position includes the row's id. One that has a different id matches no record.
+/// Whether the id that is part of a record's position is the record's own. Otherwise the reference matches no row.
 fn is_valid(record: &RecordRef) -> bool {
     record.position.minor == record.id.as_uuid().as_u128()
 }

@@ -29,7 +29,9 @@ impl Admin for MySqlStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         let Jobs { table, catalog, schema, options, .. } = &*self.0;
         let applied = schema.migrate(&ALL_VERSIONS).await?;
-        if let Some(every) = options.partition.filter(|_| !applied.is_empty()) {
+        if !applied.is_empty()
+            && let Some(every) = options.partition
+        {
             partitions::create_first(table, catalog, every).await?;
         }
         relay_health::add_or_warn(table, catalog, options.migration_timeout).await;
@@ -91,8 +93,10 @@ impl Admin for MySqlStore {
         let Purge { older_than: retention, include_dead, limit } = expiry.to_purge()?;
         if expiry.is_probe {
             let rows = if expiry.dead { &self.0.dead_rows } else { &self.0.maintenance.processed };
-            return Ok(Some(PurgeReport::of_probe(rows.has_expired(retention).await?)));
+            let has_more = rows.has_expired(retention).await?;
+            return Ok(Some(PurgeReport::of_probe(has_more)));
         }
+
         // A `Cleanup` reads a limit of zero as the default.
         if limit == 0 {
             return Ok(Some(PurgeReport::default()));

@@ -15,8 +15,10 @@ const OPERATION: &str = "finding outboxes";
 statements! { struct Sql { discovery, locate, take_probe_lock, sees_probe_lock } }
 
 impl MySqlStore {
-    /// Lists the databases, each with `None`, and their tables, whose names match two regular expressions. The store's
-    /// own database always matches, and is returned first. System databases are omitted.
+    /// Returns the store's own database, and the databases and tables whose names match the two regular expressions.
+    ///
+    /// A database is listed as `(database, None)`, and a table as `(database, Some(table))`. The store's own database
+    /// always matches. System databases are omitted.
     #[doc(hidden)]
     pub async fn list_tables(
         &self,
@@ -26,15 +28,17 @@ impl MySqlStore {
         let table = &self.0.table;
         let values =
             [("databases", text(databases)), ("tables", text(tables)), ("own", text(&table.database))];
-        let rows =
-            table.query(Purpose::Other, OPERATION, &Sql::new(&table.name).discovery.bind(&values)).await?;
+        let sql = Sql::new(&table.name).discovery.bind(&values);
+        let rows = table.query(Purpose::Other, OPERATION, &sql).await?;
+
         let names: Result<_, Failure> =
             rows.iter().map(|row| Ok((get(row, "db")?, get(row, "name")?))).collect();
-        Ok((table.database.clone(), names.map_err(|failure| table.error(OPERATION, failure))?))
+        let names = names.map_err(|failure| table.error(OPERATION, failure))?;
+        Ok((table.database.clone(), names))
     }
 
-    /// Whether both stores reach the same running server: the other must see a lock with a random name that this one holds.
-    /// The caller sets the time limit.
+    /// Whether both stores reach the same running server. This store takes a lock with a random name, and the other
+    /// store looks for that lock. The caller sets the time limit.
     #[doc(hidden)]
     pub async fn shares_server_with(&self, other: &Self) -> Result<bool, Error> {
         let table = &self.0.table;
@@ -54,9 +58,13 @@ impl MySqlStore {
     /// Describes the running server, whichever address leads to it, and returns the store's database.
     #[doc(hidden)]
     pub async fn locate(&self) -> Result<(String, String), Error> {
-        let (table, operation) = (&self.0.table, "identifying the server");
-        let rows = table.query(Purpose::Other, operation, &Sql::new(&table.name).locate.bind(&[])).await?;
+        let table = &self.0.table;
+        let operation = "identifying the server";
+        let sql = Sql::new(&table.name).locate.bind(&[]);
+        let rows = table.query(Purpose::Other, operation, &sql).await?;
+
         let server: Result<String, Failure> = rows.iter().map(|row| get::<String>(row, "server")).collect();
-        Ok((server.map_err(|failure| table.error(operation, failure))?, table.database.clone()))
+        let server = server.map_err(|failure| table.error(operation, failure))?;
+        Ok((server, table.database.clone()))
     }
 }

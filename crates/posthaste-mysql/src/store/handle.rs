@@ -208,6 +208,7 @@ impl MySqlStore {
             cleanup::run(&self.0.table, &self.0.maintenance.processed, &self.0.dead_rows, cleanup, false)
                 .await?;
         warn_about_locked_rows(locked, 0, 0);
+
         if report.ours {
             let deleted = usize::try_from(report.processed + report.dead).unwrap_or(usize::MAX);
             let cleaner = Cleaner::new(Arc::new(self.clone()), cleanup.retention)
@@ -220,7 +221,8 @@ impl MySqlStore {
         Ok(report)
     }
 
-    /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
+    /// Runs [`clean_up`](Self::clean_up) immediately, and repeats it until `stop` completes. Failures after the first
+    /// pass are logged and retried.
     /// [`Cleaner`](posthaste::Cleaner) does the same for every store.
     ///
     /// # Errors
@@ -268,15 +270,19 @@ impl MySqlStore {
         plan: &PartitionPlan,
     ) -> Result<(PartitionReport, ExpiredCopies), Error> {
         let report = partitions::maintain(&self.0.table, &self.0.catalog, plan).await?;
-        let Some(retention) = plan.retention.filter(|_| report.ours) else {
-            return Ok((report, ExpiredCopies::default()));
+        let retention = match plan.retention {
+            Some(retention) if report.ours => retention,
+            _ => return Ok((report, ExpiredCopies::default())),
         };
+
         // A plan accepts a retention of zero, and a cleaner does not.
         let cleaner = Cleaner::new(Arc::new(self.clone()), retention.max(Duration::from_millis(1)));
-        Ok((report, cleaner.include_dead(true).expire_copies(&AtomicBool::new(false)).await))
+        let copies = cleaner.include_dead(true).expire_copies(&AtomicBool::new(false)).await;
+        Ok((report, copies))
     }
 
-    /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
+    /// Runs [`maintain_partitions`](Self::maintain_partitions) immediately, and repeats it until `stop` completes.
+    /// Failures after the first pass are logged and retried.
     ///
     /// # Errors
     /// The errors of [`maintain_partitions`](Self::maintain_partitions), in the first pass only.
@@ -321,16 +327,18 @@ impl MySqlStore {
         partitions::current_interval(&self.0.table, &self.0.catalog).await
     }
 
-    /// The store of a branch, in this store's pool. It stores payloads as bytes, so that it changes none.
+    /// The store of a branch, in this store's pool. A branch stores payloads as bytes, so the server cannot rewrite
+    /// them.
     pub(super) fn open_branch(&self, destination: &str) -> Result<Self, Error> {
         let jobs = &self.0;
         let table = fan_out::table_of(&jobs.table, destination)?.qualified("");
-        Ok(Self(jobs.branches.get(&table, || {
-            let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() }
-                .table(&table);
+        let branch = jobs.branches.get(&table, || {
+            let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() };
             jobs.table.connections.start_sharing();
-            Ok(Self::in_pool(options, &jobs.pool)?.0)
-        })?))
+            let store = Self::in_pool(options.table(&table), &jobs.pool)?;
+            Ok(store.0)
+        })?;
+        Ok(Self(branch))
     }
 }
 

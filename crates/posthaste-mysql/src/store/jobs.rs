@@ -38,13 +38,14 @@ pub(super) struct Jobs {
     pub(super) repairer: Repairer,
     /// Keeps the pool available to further stores.
     pub(super) pool: MySqlPool,
-    /// By table.
+    /// The jobs of the branches, by table name.
     pub(super) branches: OpenBranches<Arc<Jobs>>,
 }
 
 impl Jobs {
     pub(super) fn new(options: MySqlOptions, pool: &MySqlPool) -> Result<Self, Error> {
-        let (connections, name) = (pool.admit(&options)?, MySqlTable::parse(&options.table)?);
+        let connections = pool.admit(&options)?;
+        let name = MySqlTable::parse(&options.table)?;
         let table = Arc::new(Table::new(name, connections, options.statement_timeout)?);
         let waker = Waker::default();
         let outbox = Outbox::new(&options.table)?.with_rules(options.rules.clone()).with_waker(waker.clone());

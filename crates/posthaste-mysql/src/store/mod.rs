@@ -1,5 +1,5 @@
 //! The public store. It builds the jobs (`jobs.rs`) and delegates to them: `handle.rs` has the type and its own
-//! methods, and `relay.rs` and `admin.rs` implement its traits.
+//! methods, and `relay.rs`, `admin.rs` and `fan_out.rs` implement its traits. `discovery.rs` finds outboxes by pattern.
 
 mod admin;
 mod discovery;

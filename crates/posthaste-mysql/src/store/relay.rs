@@ -32,6 +32,7 @@ impl Store for MySqlStore {
         if !self.0.table.is_branch {
             return Ok(self.0.reader.fetch(&Selection::read(request)).await?.page);
         }
+
         let request = overflow::stored_request(request);
         let mut page = self.0.reader.fetch(&Selection::read(&request)).await?.page;
         overflow::restore_page(&self.0.table, &mut page).await?;
@@ -42,6 +43,7 @@ impl Store for MySqlStore {
         if !self.0.table.is_branch {
             return self.0.reader.fetch(&Selection::fetch(request)).await;
         }
+
         let mut stored = Cow::Borrowed(request);
         if let Cow::Owned(read) = overflow::stored_request(&request.read) {
             stored.to_mut().read = read;

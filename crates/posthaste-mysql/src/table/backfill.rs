@@ -1,7 +1,8 @@
 //! Detects a large open transaction, and gives scans the time to cross its rows.
 //!
-//! The server looks up the row of every uncommitted index entry, and no `LIMIT` bounds that work. A scan that times out for this
-//! reason would never succeed, so it is repeated with a longer limit. Any other keeps the usual one, which detects a dead server.
+//! The server looks up the row of every uncommitted index entry, and no `LIMIT` bounds that work. A scan that times out
+//! for this reason would never succeed, so it is repeated with a longer time limit. Other scans keep the usual limit,
+//! which detects a dead server.
 
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::table::value::{bytes, int, limit, list};
 use crate::table::{Backfill, Table};
 
 const OPERATION: &str = "looking for uncommitted messages";
-/// The sample covers about a million pending rows.
+/// One pending row in this many is sampled, so a full sample covers about a million rows.
 const STRIDE: u64 = 512;
 const MAX_SAMPLE: usize = 2_000;
 /// Bounds the memory that the server needs to plan a statement.
@@ -25,7 +26,7 @@ const MAX_IDS: usize = 500;
 const MIN_ROWS: u64 = 5_000;
 /// An estimate is used for this many times as long as it took.
 const REUSE_FACTOR: u32 = 20;
-/// Delivery depends on the estimate, also on a busy server.
+/// The time limit of an estimate. It is generous, because delivery depends on the estimate even on a busy server.
 const ESTIMATE_LIMIT: Duration = Duration::from_secs(20);
 const TIME_PER_ROW: Duration = Duration::from_micros(50);
 const MAX_LIMIT: Duration = Duration::from_mins(30);
@@ -33,17 +34,25 @@ const MAX_LIMIT: Duration = Duration::from_mins(30);
 impl Table {
     /// About how many pending rows are uncommitted, if they are many.
     pub(crate) async fn uncommitted_backlog(&self, purpose: Purpose) -> Result<Option<u64>, Error> {
-        if let Some((rows, _)) = self.backfill().estimate.filter(|(_, until)| Instant::now() < *until) {
+        if let Some((rows, expires_at)) = self.backfill().estimate
+            && Instant::now() < expires_at
+        {
             return Ok(rows);
         }
+
         let mut session = self.session(purpose, OPERATION).await?;
         session.set_time_limit(self.timeout.max(ESTIMATE_LIMIT));
         let began = Instant::now();
         let estimate = self.estimate(&mut session).await;
-        let rows = Some(self.finish(session, OPERATION, estimate).await?).filter(|rows| *rows >= MIN_ROWS);
+        let estimate = self.finish(session, OPERATION, estimate).await?;
+        let rows = (estimate >= MIN_ROWS).then_some(estimate);
+
         let mut state = self.backfill();
-        (state.estimate, state.limit) =
-            (Some((rows, began + began.elapsed() * REUSE_FACTOR)), rows.and(state.limit));
+        let expires_at = began + began.elapsed() * REUSE_FACTOR;
+        state.estimate = Some((rows, expires_at));
+        if rows.is_none() {
+            state.limit = None;
+        }
         Ok(rows)
     }
 
@@ -55,8 +64,12 @@ impl Table {
             let ids = list(ids.collect::<Result<Vec<_>, _>>()?);
             let results = session.query(&self.sql.count_rows.bind(&[("ids", ids)])).await?;
             let [committed, _, all] = &results[..] else { return Err(missing_result()) };
-            uncommitted += first::<u64>(&all.rows, "total")?.saturating_sub(first(&committed.rows, "total")?);
+            let all_rows: u64 = first(&all.rows, "total")?;
+            let committed_rows: u64 = first(&committed.rows, "total")?;
+            uncommitted += all_rows.saturating_sub(committed_rows);
         }
+
+        // The estimate is rounded to the nearest thousand.
         Ok((uncommitted * STRIDE + 500) / 1_000 * 1_000)
     }
 
@@ -77,6 +90,7 @@ impl Table {
             // This restores the usual limit once the transaction has ended.
             self.uncommitted_backlog(purpose).await?;
         }
+
         let mut session = self.session(purpose, operation).await?;
         if let Some(limit) = self.backfill().limit {
             session.set_time_limit(limit);
@@ -93,12 +107,14 @@ impl Table {
     ) -> Result<Option<T>, Error> {
         let has_timed_out = matches!(result, Err(Failure::TimedOut));
         let result = self.finish(session, operation, result).await;
+
         if has_timed_out && let Ok(Some(rows)) = self.uncommitted_backlog(purpose).await {
             let mut state = self.backfill();
-            let (old, needed) =
-                (state.limit.unwrap_or(self.timeout), TIME_PER_ROW * u32::try_from(rows).unwrap_or(0));
+            let old = state.limit.unwrap_or(self.timeout);
+            let needed = TIME_PER_ROW * u32::try_from(rows).unwrap_or(0);
             if old < MAX_LIMIT {
-                let limit = *state.limit.insert((old * 4).max(needed).min(MAX_LIMIT));
+                let limit = (old * 4).max(needed).min(MAX_LIMIT);
+                state.limit = Some(limit);
                 tracing::warn!(
                     rows,
                     ?limit,

@@ -65,7 +65,8 @@ impl Table {
         } else {
             configured.clone()
         };
-        let (sql, backfill) = (SharedSql::new(&name), Mutex::default());
+        let sql = SharedSql::new(&name);
+        let backfill = Mutex::default();
         let is_branch = is_branch_table(&name.derived(""));
         Ok(Self { name, configured, is_branch, database, connections, timeout, sql, backfill })
     }

@@ -13,7 +13,7 @@ use crate::table::Table;
 use crate::table::sql::Statement;
 use crate::table::value::{Literal, bytes, int, time};
 
-/// How long a running program takes to notice a conversion.
+/// How long a running program takes to notice that the table was converted to a sequence.
 pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// The end of TIMESTAMP, in microseconds, on all servers but the newest.
 const MAX_TIMESTAMP: i64 = 2_147_483_647_999_999;
@@ -21,7 +21,7 @@ const MAX_TIMESTAMP: i64 = 2_147_483_647_999_999;
 /// The first part of a row's position. The second is its id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Order {
-    /// `created_at` in microseconds, on released and adopted tables.
+    /// `created_at` in microseconds, on a table without a sequence, such as an adopted one.
     #[default]
     Time,
     /// `seq`, on new and converted tables.
@@ -58,7 +58,10 @@ impl Order {
     /// The condition that the row `t` is after one position and not after another, in the form that the range optimizer
     /// turns into a seek on both columns.
     pub(crate) fn between(self, after: Option<Position>, until: Option<Position>) -> Literal {
-        let lower = after.map_or_else(|| "TRUE".to_owned(), |after| self.compare(after, ">", ">"));
+        let lower = match after {
+            Some(after) => self.compare(after, ">", ">"),
+            None => "TRUE".to_owned(),
+        };
         let upper = match until {
             Some(until) if Some(until) <= after => "FALSE".to_owned(),
             Some(until) => self.compare(until, "<", "<="),
@@ -87,10 +90,17 @@ impl Order {
             (Self::Time, 0) => Literal::raw("'0000-00-00 00:00:00'"),
             (Self::Time, major @ 1..=MAX_TIMESTAMP) => time(major),
             // The column cannot hold this time, so all rows are on one side of it.
-            (Self::Time, major) => return ((major < 0) == (by_major == ">")).to_string(),
+            (Self::Time, major) => {
+                let are_rows_later = major < 0;
+                let wants_later = by_major == ">";
+                return (are_rows_later == wants_later).to_string();
+            }
         };
-        let (column, id) = (self.column(), bytes(&position.minor.to_be_bytes()));
-        let (major, id) = (major.as_sql(), id.as_sql());
+        let major = major.as_sql();
+
+        let column = self.column();
+        let id = bytes(&position.minor.to_be_bytes());
+        let id = id.as_sql();
         format!("(t.{column} {by_major} {major} OR (t.{column} = {major} AND t.id {by_id} {id}))")
     }
 }
@@ -121,9 +131,11 @@ impl OrderCache {
         if let Some(order) = self.current() {
             return Ok(order);
         }
+
         let indexes = session.rows(&self.table.indexes_sql()).await?;
         let mut cache = self.lock();
-        // Otherwise the table is missing, which the next statement reports, or MariaDB could not open it at once.
+        // No index is listed if the table is missing, which the next statement reports, or if MariaDB could not open it
+        // at once. The previous order then remains.
         if !indexes.is_empty() {
             *cache = (Order::decode(&indexes), Some(Instant::now()));
         }
@@ -136,7 +148,8 @@ impl OrderCache {
 
     fn current(&self) -> Option<Order> {
         let (order, loaded_at) = *self.lock();
-        loaded_at.filter(|at| at.elapsed() < RELOAD_INTERVAL).map(|_| order)
+        let is_fresh = loaded_at.is_some_and(|at| at.elapsed() < RELOAD_INTERVAL);
+        is_fresh.then_some(order)
     }
 
     fn lock(&self) -> MutexGuard<'_, (Order, Option<Instant>)> {

@@ -3,7 +3,8 @@
 //! The column gets a stand-in: the start of the value and a hash of the whole. A header keeps the value. Requests to a branch
 //! are translated to stand-ins and results are translated back, so callers see only the values. The format must never change.
 //!
-//! A header whose JSON text the server would rewrite is stored as a string. The same header lists those, to restore their types.
+//! A header whose JSON text the server would rewrite is stored as a string. The overflow header also lists the names of
+//! such headers, so that their types can be restored.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,8 @@ const FNV_PRIME: u128 = 0x0100_0000_0000_0000_0000_013b;
 
 fn stand_in(value: &str) -> String {
     let hash = value.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(FNV_PRIME));
-    format!("{}~{hash:032x}", &value[..value.floor_char_boundary(PREFIX_BYTES)])
+    let prefix = &value[..value.floor_char_boundary(PREFIX_BYTES)];
+    format!("{prefix}~{hash:032x}")
 }
 
 fn is_long(name: &str) -> bool {
@@ -67,9 +69,14 @@ pub(crate) fn shorten(record: &Record, is_verbatim: impl Fn(&str) -> bool) -> Re
     let pairs = columns(&stored).into_iter().zip(columns(record));
     let mut originals: BTreeMap<_, _> = pairs.filter(|(stored, value)| stored != value).collect();
     // A producer's own header of that name is kept in the same way.
-    originals.extend(record.headers.get(HEADER).map(|value| (HEADER, value.as_str())));
+    if let Some(value) = record.headers.get(HEADER) {
+        originals.insert(HEADER, value.as_str());
+    }
     let names = (!quoted.is_empty()).then(|| Value::from_iter(quoted).to_string());
-    originals.extend(names.as_deref().map(|names| (TYPED, names)));
+    if let Some(names) = &names {
+        originals.insert(TYPED, names.as_str());
+    }
+
     if !originals.is_empty() {
         let json = Value::from_iter(originals).to_string();
         stored.headers.insert(HEADER.to_owned(), json);
@@ -96,9 +103,11 @@ fn columns(record: &Record) -> [&str; 5] {
 /// A request with its keys as a branch stores them.
 pub(crate) fn stored_request(request: &ReadRequest) -> Cow<'_, ReadRequest> {
     let (Keys::Except(keys) | Keys::Only(keys)) = &request.keys;
-    if !keys.iter().any(|key| is_long(key.aggregate_type()) || is_long(key.aggregate_id())) {
+    let has_long_key = keys.iter().any(|key| is_long(key.aggregate_type()) || is_long(key.aggregate_id()));
+    if !has_long_key {
         return Cow::Borrowed(request);
     }
+
     let mut request = request.clone();
     let (Keys::Except(stored) | Keys::Only(stored)) = &mut request.keys;
     *stored = keys.iter().map(stored_key).collect();
@@ -117,11 +126,12 @@ pub(crate) async fn restore_page(table: &Table, page: &mut Page) -> Result<(), E
     }
 
     // A blocked row is read without its headers.
-    let mut blocked: Vec<_> = page.blocked.iter_mut().filter(|it| may_have_stand_in(&it.key)).collect();
+    let mut blocked: Vec<_> = page.blocked.iter_mut().filter(|row| may_have_stand_in(&row.key)).collect();
     for chunk in blocked.chunks_mut(MAX_ROWS_PER_STATEMENT) {
-        let rows = primary_keys(chunk.iter().map(|it| Uuid::from_u128(it.position.minor)));
+        let rows = primary_keys(chunk.iter().map(|row| Uuid::from_u128(row.position.minor)));
         let sql = table.sql.load_overflow.bind(&[("overflow", header_sql()), ("rows", rows)]);
         let rows = table.query(Purpose::Read, "reading", &sql).await?;
+
         let headers = rows.iter().filter_map(|row| get::<Vec<u8>>(row, "overflow").ok());
         let originals = Originals(headers.flat_map(|json| headers_from_json(&json)).collect());
         for blocked in chunk {
@@ -151,7 +161,7 @@ impl Originals {
         Self(headers_from_json(json))
     }
 
-    /// Removes them from a row's headers.
+    /// Removes [`HEADER`] from a row's headers and parses it. A producer's own header of that name is put back.
     pub(crate) fn take(headers: &mut BTreeMap<String, String>) -> Option<Self> {
         let mut originals = Self::parse(headers.remove(HEADER)?.as_bytes());
         headers.extend(originals.0.remove_entry(HEADER));
@@ -160,7 +170,9 @@ impl Originals {
 
     pub(crate) fn restore<'a>(&self, columns: impl IntoIterator<Item = &'a mut String>) {
         for column in columns {
-            if let Some(value) = self.0.get(column).filter(|_| column != TYPED) {
+            if column != TYPED
+                && let Some(value) = self.0.get(column)
+            {
                 column.clone_from(value);
             }
         }

@@ -68,7 +68,7 @@ impl Statement {
                 rest = after;
             } else {
                 let after = &after[1..];
-                let end = after.find(|it: char| !it.is_ascii_lowercase() && it != '_');
+                let end = after.find(|c: char| !c.is_ascii_lowercase() && c != '_');
                 let (name, after) = after.split_at(end.unwrap_or(after.len()));
                 if name.is_empty() {
                     text.push(':');
@@ -94,8 +94,8 @@ impl Statement {
         let mut sql = String::new();
         for (text, name) in &self.parts {
             let value = values.iter().copied().flatten().find(|(candidate, _)| candidate == name);
-            let value = value.unwrap_or_else(|| unreachable!("the value :{name} is missing"));
-            sql.extend([text, value.1.as_sql()]);
+            let (_, literal) = value.unwrap_or_else(|| unreachable!("the value :{name} is missing"));
+            sql.extend([text, literal.as_sql()]);
         }
         sql + &self.tail
     }

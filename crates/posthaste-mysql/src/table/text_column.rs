@@ -36,7 +36,8 @@ impl TextColumn {
             .text_column
             .bind_all(&[&table.catalog_name(self.table_suffix), &[("column", text(self.name))]]);
         let column = session.rows(&lookup).await?;
-        let charset = Literal::raw(MySqlTable::quote(&first::<String>(&column, "charset")?));
+        let charset: String = first(&column, "charset")?;
+        let charset = Literal::raw(MySqlTable::quote(&charset));
         let max_chars = self.max_chars.min(first(&column, "max_chars")?);
 
         let conversion = sql.storable.bind(&[("candidates", text(candidates)), ("charset", charset)]);

@@ -39,23 +39,26 @@ impl Acquirer {
         state: &LeaseState,
         held: &Lanes,
     ) -> Result<Lanes, Failure> {
-        let capacity =
-            |(name, share): (&String, &usize)| share.saturating_sub(held.get(name).map_or(0, BTreeSet::len));
-        let capacity: Vec<_> = request.destinations.iter().zip(&state.shares).map(capacity).collect();
+        let lanes_lacking = |(name, share): (&String, &usize)| {
+            let held_lanes = held.get(name).map_or(0, BTreeSet::len);
+            share.saturating_sub(held_lanes)
+        };
+        let capacity: Vec<_> = request.destinations.iter().zip(&state.shares).map(lanes_lacking).collect();
         if capacity.iter().all(|capacity| *capacity == 0) {
             return Ok(Lanes::new());
         }
-        let free = self.free_lanes.bind(&[("live", state.live.clone())]);
-        let free = decode_lanes(&session.rows(&free).await?)?;
-        let rows = |lane: &Lane| free.values().filter(|lanes| lanes.contains(lane)).count();
+
+        let sql = self.free_lanes.bind(&[("live", state.live.clone())]);
+        let free = decode_lanes(&session.rows(&sql).await?)?;
+        let free_rows = |lane: &Lane| free.values().filter(|lanes| lanes.contains(lane)).count();
+
         let mut wanted = Lanes::new();
         for (destination, (name, capacity)) in request.destinations.iter().zip(capacity).enumerate() {
             let is_free = |lane: &&Lane| {
-                let all_rows_free = name != DEFAULT_DESTINATION || rows(lane) >= state.rows_per_lane;
+                let all_rows_free = name != DEFAULT_DESTINATION || free_rows(lane) >= state.rows_per_lane;
                 let is_released = request.give_back.contains(&Hold { lane: **lane, destination });
-                all_rows_free
-                    && !is_released
-                    && free.get(DEFAULT_DESTINATION).is_some_and(|lanes| lanes.contains(lane))
+                let is_default_free = free.get(DEFAULT_DESTINATION).is_some_and(|lanes| lanes.contains(lane));
+                all_rows_free && !is_released && is_default_free
             };
             let lanes: BTreeSet<_> =
                 free.get(name).into_iter().flatten().filter(is_free).take(capacity).copied().collect();
@@ -78,9 +81,11 @@ impl Acquirer {
         let conflicting = if wanted.contains_key(DEFAULT_DESTINATION) {
             Literal::raw(format!("lane IN ({})", lane_list(&lanes).as_sql()))
         } else {
-            let default_rows = (DEFAULT_DESTINATION.to_owned(), lanes);
-            lane_condition(&wanted.clone().into_iter().chain([default_rows]).collect())
+            let mut with_default = wanted.clone();
+            with_default.insert(DEFAULT_DESTINATION.to_owned(), lanes);
+            lane_condition(&with_default)
         };
+
         let values = [
             ("relay", uuid(request.relay.0)),
             ("conflicting", conflicting),
@@ -88,6 +93,7 @@ impl Acquirer {
         ];
         let sql = [&self.lock_free_lanes, &self.assert_still_free, &self.acquire_lanes, &self.lane_tokens];
         let sql = sql.map(|statement| statement.bind(&values)).join(";");
+
         let is_taken = |code| code == OUT_OF_RANGE || LOCK_NOT_AVAILABLE.contains(&code);
         let mut results = match session.query(&format!("START TRANSACTION;{sql};COMMIT")).await {
             Err(failure) if failure.code().is_some_and(is_taken) => {
@@ -96,6 +102,7 @@ impl Acquirer {
             }
             results => results?,
         };
+
         if results.len() < 5 {
             return Err(missing_result());
         }

@@ -125,7 +125,8 @@ async fn split(
         .iter()
         .map(|(name, end)| format!("PARTITION {} VALUES LESS THAN ({end})", MySqlTable::quote(name)));
     let parts: Vec<_> = parts.chain([format!("PARTITION {last} VALUES LESS THAN MAXVALUE")]).collect();
-    let (table, parts) = (&table.name, parts.join(", "));
+    let table = &table.name;
+    let parts = parts.join(", ");
     let split = format!("ALTER TABLE {table} REORGANIZE PARTITION {last} INTO ({parts})");
     session.query(&split).await.map(drop)
 }

@@ -26,7 +26,8 @@ pub(crate) async fn purge(
     older_than: Duration,
     max_rows: usize,
 ) -> Result<Deleted, Error> {
-    let (condition, mode) = (Literal::raw(is_older_than(older_than)), Mode::UpTo(max_rows as u64));
+    let condition = Literal::raw(is_older_than(older_than));
+    let mode = Mode::UpTo(max_rows as u64);
     let pager = change_matching(repairer, "purging", &condition, None, mode, Change::Purge).await?;
     Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
 }
@@ -56,7 +57,8 @@ async fn change_matching(
     mode: Mode,
     change: Change,
 ) -> Result<DeadLetterPager<Uuid>, Error> {
-    let (table, sql) = (&repairer.table, Sql::new(&repairer.table.name).dead_letters);
+    let table = &repairer.table;
+    let sql = Sql::new(&repairer.table.name).dead_letters;
     let mut pager = DeadLetterPager::new(Uuid::nil(), mode);
     while let Some(after) = pager.after() {
         let values =

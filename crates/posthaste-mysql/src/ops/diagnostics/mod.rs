@@ -150,9 +150,11 @@ impl Diagnostics<'_> {
 
     /// Tests privileges with `EXPLAIN`, which honours roles and wildcard grants and executes nothing.
     async fn tables(&self, schema: &Schema, account: &str) -> Result<[Finding; 2], Failure> {
-        let (mut tables, mut privileges) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut privileges = Vec::new();
         for (suffix, needed) in ROLES.relay_tables(self.table.is_branch) {
-            let (name, table) = (self.table.name.derived(suffix), self.table.name.qualified(suffix));
+            let name = self.table.name.derived(suffix);
+            let table = self.table.name.qualified(suffix);
             let column = probed_column(suffix);
             let mut missing = Vec::new();
             for &privilege in needed {
@@ -172,7 +174,8 @@ impl Diagnostics<'_> {
                 }
             }
             if !missing.is_empty() {
-                let (database, name) = (identifier(&self.table.database), identifier(&name));
+                let database = identifier(&self.table.database);
+                let name = identifier(&name);
                 privileges.push(format!("{} ON {database}.{name}", missing.join(", ")));
             }
         }
@@ -195,7 +198,8 @@ impl Diagnostics<'_> {
 
     async fn transactions(&self, max_age: Duration) -> Result<Finding, Failure> {
         if let Some(oldest) = self.rows(include_str!("oldest_transaction.sql")).await?.first() {
-            let (id, age) = (get::<u64>(oldest, "id")?, duration(get(oldest, "age")?));
+            let id = get::<u64>(oldest, "id")?;
+            let age = duration(get(oldest, "age")?);
             if age > max_age {
                 return Ok(checks::old_transaction(&format!("connection {id}"), age, &format!("KILL {id}")));
             }
@@ -253,7 +257,8 @@ impl Diagnostics<'_> {
         ))
     }
 
-    /// MariaDB reports its JSON type as `longtext`, and keeps the text.
+    /// Checks whether the payload column rewrites JSON. MariaDB reports its JSON type as `longtext`, and keeps the
+    /// text.
     async fn payload(&self) -> Result<Finding, Failure> {
         let mut columns = self.rows(&self.catalog.columns_sql("")).await?;
         columns.retain(|column| get::<String>(column, "name").is_ok_and(|name| name == "payload"));

@@ -14,9 +14,10 @@ use crate::table::{Order, OrderCache, Table};
 
 /// How long a statement may take to insert a row after it has taken its sequence number. Lock waits end after 50 s.
 const SEQUENCE_GRACE: i64 = 60 * SECOND;
-/// The same for its enqueue time. It is short, because every poll reads these rows again.
+/// How long a statement may take to insert a row after its enqueue time. The period is short, because every poll reads
+/// these rows again.
 const TIME_GRACE: i64 = 5 * SECOND;
-/// So few gaps in the sequence are cheap to read, and do not expire.
+/// Up to this many gaps in the sequence are cheap to read, so they do not expire.
 const KEPT_GAPS: usize = 100;
 /// [`LOOKBACK`] for a table without a sequence.
 const TIME_LOOKBACK: i64 = 60 * SECOND;

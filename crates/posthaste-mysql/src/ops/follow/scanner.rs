@@ -156,7 +156,7 @@ fn between(column: &str, bounds: impl Iterator<Item = [Literal; 2]>) -> Literal 
     Literal::raw(conditions.collect::<Vec<_>>().join(" OR "))
 }
 
-/// An id begins with 48 bits of milliseconds.
+/// The lowest id with this creation time. An id begins with 48 bits of milliseconds.
 fn first_id_at(micros: i64) -> Literal {
     let millis = u128::try_from(micros / 1_000).unwrap_or(0);
     uuid(Uuid::from_u128(millis << 80))

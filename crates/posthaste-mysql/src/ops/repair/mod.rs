@@ -124,7 +124,9 @@ impl Repairer {
             [("rows", rows), ("eligible", eligible), ("condition", condition.clone()), ("skip", skip)];
         let lock_rows = self.sql.lock_rows.bind(&values);
         let locked = session.rows_at(&format!("START TRANSACTION;{lock_lanes};{lock_rows}"), 2).await?;
-        let (mut ids, mut revised, mut fenced) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut ids = Vec::new();
+        let mut revised = BTreeSet::new();
+        let mut fenced = BTreeSet::new();
         for locked in &locked {
             ids.push(get_uuid(locked, "id")?);
             let lane = lane(get(locked, "lane")?);

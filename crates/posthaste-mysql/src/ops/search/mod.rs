@@ -93,7 +93,8 @@ fn source(request: &ScanRequest) -> (&'static str, String) {
         (Source::Dead, ..) => ("idx_status_id", "t.status = -1".to_owned()),
         (Source::Ids(ids), ..) => ("PRIMARY", has_id_in(ids)),
         (Source::AggregateIndex, Some(key), _) => {
-            let (kind, id) = (text(key.aggregate_type()), text(key.aggregate_id()));
+            let kind = text(key.aggregate_type());
+            let id = text(key.aggregate_id());
             let condition =
                 format!("t.aggregate_type = {} AND t.aggregate_id = {}", kind.as_sql(), id.as_sql());
             ("posthaste_by_aggregate", condition)
@@ -115,7 +116,8 @@ fn conditions(request: &ScanRequest, overflow: &Literal) -> String {
         request.aggregate.as_ref().map(|key| equals("aggregate_type", key.aggregate_type())),
         request.idempotency_key.as_deref().map(has_key),
         request.event_type_part.as_ref().map(|part| {
-            // A stand-in may lack the part. The caller matches the whole pattern.
+            // An event type that a branch has shortened may lack the part, so every row with an overflow header
+            // matches. The caller checks the whole pattern.
             let part = bytes(part.as_bytes());
             format!(
                 "(INSTR({}, {}) > 0 OR {} IS NOT NULL)",
@@ -139,7 +141,8 @@ pub(super) fn is_older_than(age: Duration) -> String {
     format!("COALESCE(t.processed_at, t.updated_at) < NOW(6) - INTERVAL {} MICROSECOND", micros(age))
 }
 
-/// Consumers see a binary key as `0x` and hexadecimal digits, so such a key can be stored in either form.
+/// The condition that a row has this idempotency key. Consumers see a binary key as `0x` and hexadecimal digits, so
+/// such a key can be stored in either form.
 fn has_key(key: &str) -> String {
     let decode = |hex: &str| {
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()).collect()

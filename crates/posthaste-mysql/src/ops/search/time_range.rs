@@ -25,7 +25,8 @@ pub(super) fn condition(request: &ScanRequest, edge: Option<Position>) -> String
     format!("({}) AND ({})", at_or_after(low), at_or_before(high))
 }
 
-// Neither server turns a row comparison into an index range. A time before `MIN_TIME` stands for the zero date.
+/// The condition that a row is at or after `key`. It is written out, because neither server turns a row comparison into
+/// an index range. A time before `MIN_TIME` stands for the zero date.
 fn at_or_after(key: Position) -> String {
     let by_id = has_id(">=", key);
     if key.major < MIN_TIME {

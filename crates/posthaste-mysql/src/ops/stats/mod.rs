@@ -32,7 +32,8 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
     let all: Vec<i64> = lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
     let order_by = ("order_by", Literal::raw(""));
     let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
-    let (order, mut results) = (order.get(OPERATION).await?, Vec::new());
+    let order = order.get(OPERATION).await?;
+    let mut results = Vec::new();
     for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
         results.push(query(table, &order.bind(statement, &values)).await?);
     }
@@ -54,14 +55,16 @@ pub(crate) async fn overdue(
     rows: u32,
     has_blocked: bool,
 ) -> Result<Overdue, Error> {
-    let (sql, order) = (Sql::new(&table.name), order.get(OPERATION).await?);
+    let sql = Sql::new(&table.name);
+    let order = order.get(OPERATION).await?;
     let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
     let mut kinds = vec![(true, "t.next_attempt_at IS NOT NULL ORDER BY t.next_attempt_at".to_owned())];
     if has_blocked {
         kinds.push((false, format!("t.next_attempt_at IS NULL ORDER BY t.{}, t.id", order.column())));
     }
-    let (share, mut arms) = ((rows as usize / lanes.len().max(1)).max(MIN_LANE_ROWS), Vec::new());
+    let share = (rows as usize / lanes.len().max(1)).max(MIN_LANE_ROWS);
+    let mut arms = Vec::new();
     for lane in &lanes {
         let lane: i64 = get(lane, "lane").map_err(error)?;
         let values = |(are_scheduled, rows): &(bool, String)| {

@@ -43,7 +43,7 @@ pub(crate) struct RowId {
 }
 
 impl RowId {
-    /// Decodes entry.sql, which follows the first column.
+    /// Decodes the columns of `entry.sql`, which follow the row's first column.
     pub(crate) fn decode(row: &mut Row) -> Result<Self, Failure> {
         let id = decode_uuid(&take::<Vec<u8>>(row, 2)?)?;
         Ok(Self { position: position(take(row, 1)?, id), created_ts: take(row, 3)? })
@@ -51,13 +51,17 @@ impl RowId {
 
     /// The id, if `created_ts` does not match it. No settle finds such a row, so it would be published forever.
     pub(crate) fn id_if_mismatched(&self) -> Option<Uuid> {
-        Some(Uuid::from_u128(self.position.minor)).filter(|id| created_ts(*id) != self.created_ts)
+        let id = Uuid::from_u128(self.position.minor);
+        let is_mismatched = created_ts(id) != self.created_ts;
+        is_mismatched.then_some(id)
     }
 }
 
 /// Decodes the fifth and sixth column, where every statement of the read path has the key.
 pub(crate) fn decode_key(row: &mut Row) -> Result<Key, Failure> {
-    Ok(Key::new(&key_from_bytes(take(row, 4)?), &key_from_bytes(take(row, 5)?)))
+    let aggregate_type = key_from_bytes(take(row, 4)?);
+    let aggregate_id = key_from_bytes(take(row, 5)?);
+    Ok(Key::new(&aggregate_type, &aggregate_id))
 }
 
 fn decode_uuid(id: &[u8]) -> Result<Uuid, Failure> {
@@ -65,13 +69,15 @@ fn decode_uuid(id: &[u8]) -> Result<Uuid, Failure> {
 }
 
 pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
-    let id @ RowId { position, .. } = RowId::decode(&mut row)?;
+    let id = RowId::decode(&mut row)?;
+    let position = id.position;
     let headers: Option<Vec<u8>> = take(&mut row, 8)?;
     let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
     let tombstone: bool = take(&mut row, 11)?;
     let bytes: Option<usize> = take(&mut row, 12)?;
     let payload: Option<Vec<u8>> = take(&mut row, 13)?;
     let blocker: Option<Vec<u8>> = take(&mut row, 16)?;
+
     let mut record = Record {
         id: MessageId::from_stored(Uuid::from_u128(position.minor)),
         lane: lane(take(&mut row, 14)?),
@@ -88,6 +94,7 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
         held_back: false,
     };
     record.set_stored_headers(headers.as_deref().unwrap_or(b"{}"));
+
     let mut decoded = PendingRow {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
         deferred: !tombstone && record.payload.is_none(),
@@ -95,8 +102,10 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
         blocker: blocker.as_deref().map(decode_uuid).transpose()?,
         record,
     };
+
     let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
-    if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8)) {
+    let lost_headers = headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8);
+    if lost_payload || lost_headers {
         // `large_json.rs` reloads the row. Its size is unknown, so it gets a page to itself.
         decoded.record.headers.insert(TRUNCATED_MARKER.to_owned(), String::new());
         decoded.bytes = usize::MAX / 4;
@@ -115,5 +124,7 @@ fn unreadable(index: usize) -> Failure {
 
 /// Whether a column has MySQL's JSON type, whose values are never empty.
 pub(crate) fn is_json(row: &Row, column: usize) -> bool {
-    row.columns_ref().get(column).is_some_and(|it| it.column_type() == ColumnType::MYSQL_TYPE_JSON)
+    row.columns_ref()
+        .get(column)
+        .is_some_and(|definition| definition.column_type() == ColumnType::MYSQL_TYPE_JSON)
 }

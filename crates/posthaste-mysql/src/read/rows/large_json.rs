@@ -58,6 +58,7 @@ impl LargeJson {
                 result => result?,
             }
         }
+
         page.gone.extend(page.records.extract_if(.., |record| unreadable.contains(&record.id)));
         Ok(page)
     }
@@ -88,12 +89,16 @@ impl LargeJson {
             max_path_bytes: 0,
             json: String::new(),
         };
+
         let row = reader.select(column.to_owned()).await?;
         let value: Option<Vec<u8>> = get(&row, "part")?;
-        if !is_json(&row, 0) || !value.as_ref().is_some_and(Vec::is_empty) {
+        let is_truncated = is_json(&row, 0) && value.as_ref().is_some_and(Vec::is_empty);
+        if !is_truncated {
             return Ok(value);
         }
-        let packet: usize = get(&reader.select("@@max_allowed_packet".to_owned()).await?, "part")?;
+
+        let setting = reader.select("@@max_allowed_packet".to_owned()).await?;
+        let packet: usize = get(&setting, "part")?;
         reader.max_path_bytes = (packet / 8).min(MAX_PATH_BYTES);
         reader.split("$").await?;
         Ok(Some(reader.json.into_bytes()))
@@ -184,9 +189,10 @@ impl DocumentReader<'_> {
         Ok(())
     }
 
-    /// The values of two or more keys as an array. `None`: the statement or its result would be too large.
+    /// The values of two or more keys as an array, or `None` if the statement or its result would be too large.
     async fn members(&mut self, path: &str, keys: &[&str]) -> Result<Option<String>, Failure> {
-        if keys.iter().map(|key| path.len() + key.len()).sum::<usize>() > self.max_path_bytes {
+        let path_bytes: usize = keys.iter().map(|key| path.len() + key.len()).sum();
+        if path_bytes > self.max_path_bytes {
             return Ok(None);
         }
         let paths = list(keys.iter().map(|key| text(&format!("{path}.{key}"))));
@@ -208,11 +214,13 @@ impl DocumentReader<'_> {
         self.extract(function, text(path)).await?.ok_or_else(|| self.too_large())
     }
 
-    /// Applies an SQL function, or none, to what the paths select. `None`: the result is too large.
+    /// Reads what the paths select, through the SQL `function` unless that is empty. Returns `None` if the result is
+    /// too large.
     async fn extract(&mut self, function: &str, paths: Literal) -> Result<Option<String>, Failure> {
-        let row =
-            self.select(format!("{function}(JSON_EXTRACT({}, {}))", self.column, paths.as_sql())).await?;
-        Ok(get::<Option<String>>(&row, "part").map_err(|_| self.too_large())?.filter(|part| !part.is_empty()))
+        let expression = format!("{function}(JSON_EXTRACT({}, {}))", self.column, paths.as_sql());
+        let row = self.select(expression).await?;
+        let part: Option<String> = get(&row, "part").map_err(|_| self.too_large())?;
+        Ok(part.filter(|part| !part.is_empty()))
     }
 
     async fn select(&mut self, expression: String) -> Result<Row, Failure> {
@@ -220,6 +228,7 @@ impl DocumentReader<'_> {
         if Instant::now() > self.deadline {
             return Err(self.too_large());
         }
+
         let values = [("expression", Literal::raw(expression)), ("id", uuid(*self.id.as_uuid()))];
         let row = self.session.rows(&self.source.sql.json_part.bind(&values)).await?.pop();
         row.ok_or_else(|| {

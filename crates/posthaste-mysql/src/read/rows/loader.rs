@@ -25,7 +25,7 @@ statements! {
 }
 
 impl RowLoader {
-    /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
+    /// The statements that load rows. They also check each row's key and blocker, unless the rows are `prefiltered`.
     pub(crate) fn lookups(
         &self,
         order: Order,
@@ -73,18 +73,21 @@ impl RowLoader {
             let ids = || chunk.iter().map(|id| *id.as_uuid());
             // The range of `created_ts` lets the server prune partitions.
             let times = || ids().map(created_ts);
-            let [from, until] = [times().min(), times().max()].map(|time| int(time.unwrap_or_default()));
+            let from = int(times().min().unwrap_or_default());
+            let until = int(times().max().unwrap_or_default());
             let sql =
                 self.load_payloads.bind(&[("ids", list(ids().map(uuid))), ("from", from), ("until", until)]);
             for mut row in session.rows(&sql).await? {
-                payloads.insert(get_uuid(&row, "id")?.as_u128(), take::<Vec<u8>>(&mut row, 1)?.into());
+                let id = get_uuid(&row, "id")?;
+                let payload: Vec<u8> = take(&mut row, 1)?;
+                payloads.insert(id.as_u128(), payload.into());
             }
         }
         Ok(payloads)
     }
 }
 
-/// The largest payload that is loaded with one of this many rows.
+/// The largest payload that is loaded together with its row, when a read loads `rows` rows.
 fn max_payload(request: &ReadRequest, rows: usize) -> Literal {
     limit((request.max_bytes / rows).min(MAX_INLINE_PAYLOAD))
 }
@@ -101,9 +104,10 @@ fn wanted(keys: &Keys) -> Literal {
     if listed.is_empty() {
         return Literal::raw("TRUE");
     }
+
     let pair = |key: &Key| {
-        let (aggregate_type, id) =
-            (bytes(key.aggregate_type().as_bytes()), bytes(key.aggregate_id().as_bytes()));
+        let aggregate_type = bytes(key.aggregate_type().as_bytes());
+        let id = bytes(key.aggregate_id().as_bytes());
         Literal::raw(format!("({},{})", aggregate_type.as_sql(), id.as_sql()))
     };
     let not = if matches!(keys, Keys::Except(_)) { "NOT " } else { "" };

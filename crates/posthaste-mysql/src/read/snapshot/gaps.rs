@@ -1,11 +1,14 @@
 //! Remembers where a lane has only uncommitted rows, so that not every poll crosses them.
 //!
-//! A *gap* is the start of a lane, up to a *landmark*: an entry that a snapshot could not see, like all before it. A poll lists
-//! only the rows from the landmark on. If it sees none that the relay lacks, it reports the lane as empty. Otherwise it reads
-//! the whole lane, because any row in the gap may have been committed and precede them. So a gap never changes the order.
+//! A *landmark* is an index entry that a snapshot could not see, and before which it saw no entry either. The lane's
+//! *gap* is the range up to that landmark.
 //!
-//! A commit of the landmark's transaction is seen at once. That of another in the gap is found by the next row of the lane, or
-//! when it is the lane's turn to be read again.
+//! A poll lists only the rows from the landmark on. If the relay has all of them already, the poll reports the lane as
+//! empty. Otherwise it reads the whole lane, because a row in the gap may have been committed and would precede them.
+//! A gap therefore never changes the order.
+//!
+//! A commit of the landmark's transaction is seen at once. A commit of another transaction in the gap is seen when the
+//! lane gets a new row, or when it is the lane's turn to be read in full.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -57,7 +60,7 @@ pub(super) struct Gaps {
 /// How one read treats the crowded lanes.
 pub(super) struct Crossing {
     pub(super) crowded: Vec<Lane>,
-    /// By the index of a scan that may skip its gap: the position before the landmark, and the revision of the gap.
+    /// The scans that may skip their gap, by index. Each has the position before its landmark and the gap's revision.
     pub(super) tails: HashMap<usize, (Position, i64)>,
     /// Whether some gaps are read again because it is their turn.
     has_turn: bool,
@@ -69,7 +72,8 @@ impl Gaps {
         Self { sql: Sql::new(&table.name), state: Mutex::default() }
     }
 
-    /// Must precede the snapshot, so that the rows of a gap are older than it.
+    /// Decides which scans may skip their gap. It must precede the snapshot, so that the rows of a gap are older than
+    /// the snapshot.
     pub(super) async fn plan(
         &self,
         session: &mut Session,
@@ -78,35 +82,46 @@ impl Gaps {
     ) -> Result<Option<Crossing>, Failure> {
         let request = selection.read;
         let is_bounded =
-            matches!(request.keys, Keys::Only(_)) || request.scans.iter().any(|it| it.until.is_some());
+            matches!(request.keys, Keys::Only(_)) || request.scans.iter().any(|scan| scan.until.is_some());
         if !selection.may_postpone || is_bounded {
             return Ok(None);
         }
+
         if self.is_search_due() {
             self.find_landmarks(session, order, request).await?;
         }
-        let (state, began) = (self.lock(), Instant::now());
-        let (mut crowded, mut gaps) = (Vec::new(), Vec::new());
+
+        let state = self.lock();
+        let began = Instant::now();
+        let mut crowded = Vec::new();
+        let mut gaps = Vec::new();
         for (index, scan) in request.scans.iter().enumerate() {
             let Some((_, gap)) = state.crowded.get(&scan.lane) else { continue };
             crowded.push(scan.lane);
-            let covers = |gap: &Gap| gap.after <= scan.after && scan.after < Some(gap.landmark);
-            gaps.extend(gap.filter(covers).map(|gap| (index, gap)));
+            if let Some(gap) = *gap
+                && gap.after <= scan.after
+                && scan.after < Some(gap.landmark)
+            {
+                gaps.push((index, gap));
+            }
         }
+
         gaps.sort_unstable_by_key(|(_, gap)| gap.read_at);
-        let has_turn = state.rests_until <= Some(began)
-            && gaps.first().is_some_and(|(_, oldest)| began >= oldest.read_at + INTERVAL);
+        let has_rested = state.rests_until <= Some(began);
+        let has_turn =
+            has_rested && gaps.first().is_some_and(|(_, oldest)| began >= oldest.read_at + INTERVAL);
         let in_turn = if has_turn { gaps.len().div_ceil(TURNS) } else { 0 };
         let tails = gaps.into_iter().skip(in_turn).map(|(index, Gap { landmark, revision, .. })| {
-            (index, (Position { minor: landmark.minor.saturating_sub(1), ..landmark }, revision))
+            let before_landmark = Position { minor: landmark.minor.saturating_sub(1), ..landmark };
+            (index, (before_landmark, revision))
         });
         Ok(Some(Crossing { crowded, tails: tails.collect(), has_turn, began }))
     }
 
     fn is_search_due(&self) -> bool {
         let state = self.lock();
-        (state.is_slow || !state.crowded.is_empty())
-            && state.searched_at.is_none_or(|at| at.elapsed() >= INTERVAL)
+        let expects_gaps = state.is_slow || !state.crowded.is_empty();
+        expects_gaps && state.searched_at.is_none_or(|at| at.elapsed() >= INTERVAL)
     }
 
     async fn find_landmarks(
@@ -118,37 +133,44 @@ impl Gaps {
         let mut found = HashMap::new();
         for scans in request.scans.chunks(MAX_ARMS) {
             let arms = scans.iter().map(|scan| {
-                order.bind(
-                    &self.sql.landmark,
-                    &[("lane", int(scan.lane.0)), ("range", order.between(scan.after, None))],
-                )
+                let values = [("lane", int(scan.lane.0)), ("range", order.between(scan.after, None))];
+                order.bind(&self.sql.landmark, &values)
             });
             let arms = arms.collect::<Vec<_>>().join(" UNION ALL ");
-            for mut row in session
-                .rows_at(&format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{arms}"), 1)
-                .await?
-            {
-                found.insert(lane(take(&mut row, 0)?), RowId::decode(&mut row)?.position);
+            let sql = format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{arms}");
+            for mut row in session.rows_at(&sql, 1).await? {
+                let lane = lane(take(&mut row, 0)?);
+                let landmark = RowId::decode(&mut row)?.position;
+                found.insert(lane, landmark);
             }
         }
-        // Without pushdown, as on a partitioned table, MariaDB would cross all later lanes for each gap.
-        if let Some((lane, landmark)) = found.iter().next().filter(|_| session.server().is_mariadb) {
+
+        // Without index condition pushdown, as on a partitioned table, MariaDB would scan all later lanes for each gap.
+        if session.server().is_mariadb
+            && let Some((lane, landmark)) = found.iter().next()
+        {
             let values = [("lane", int(lane.0)), ("range", order.between(Some(*landmark), None))];
             let plan = session.rows(&order.bind(&self.sql.explain_tail, &values)).await?;
-            if !first::<Option<String>>(&plan, "Extra")?.is_some_and(|it| it.contains("index condition")) {
+            let extra: Option<String> = first(&plan, "Extra")?;
+            let has_pushdown = extra.is_some_and(|extra| extra.contains("index condition"));
+            if !has_pushdown {
                 found.clear();
             }
         }
+
         let mut state = self.lock();
         state.searched_at = Some(Instant::now());
         for scan in &request.scans {
             let gap = state.crowded.remove(&scan.lane).and_then(|(_, gap)| gap);
-            state.crowded.extend(found.get(&scan.lane).map(|landmark| (scan.lane, (*landmark, gap))));
+            if let Some(landmark) = found.get(&scan.lane) {
+                state.crowded.insert(scan.lane, (*landmark, gap));
+            }
         }
         Ok(())
     }
 
-    /// Notes what a snapshot has shown. `listed` has, for each scan that was read in full, its lane's revision and its first row.
+    /// Updates the gaps from what a snapshot has shown. For each scan that was read in full, `listed` has its index,
+    /// its lane's revision and the position of its first row.
     pub(super) fn record(
         &self,
         crossing: &Crossing,
@@ -156,19 +178,24 @@ impl Gaps {
         listed: impl Iterator<Item = (usize, i64, Option<Position>)>,
         has_ended: bool,
     ) {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
+        let now = Instant::now();
         state.is_slow = has_ended && now >= crossing.began + SLOW_READ;
         if crossing.has_turn {
             state.rests_until = Some(now + (now - crossing.began) * REST_FACTOR);
         }
+
         for (index, revision, first) in listed {
             let scan = &request.scans[index];
             let Some((newest, old)) = state.crowded.remove(&scan.lane) else { continue };
             let landmarks = old.map(|gap| gap.landmark).into_iter().chain([newest]);
-            let landmark =
-                landmarks.filter(|it| scan.after < Some(*it) && first.is_none_or(|first| *it < first)).max();
-            let gap = landmark.map(|landmark| Gap { after: scan.after, landmark, revision, read_at: now });
-            state.crowded.extend(gap.map(|gap| (scan.lane, (newest, Some(gap)))));
+            let precedes_visible_rows = |landmark: &Position| {
+                scan.after < Some(*landmark) && first.is_none_or(|first| *landmark < first)
+            };
+            if let Some(landmark) = landmarks.filter(precedes_visible_rows).max() {
+                let gap = Gap { after: scan.after, landmark, revision, read_at: now };
+                state.crowded.insert(scan.lane, (newest, Some(gap)));
+            }
         }
     }
 

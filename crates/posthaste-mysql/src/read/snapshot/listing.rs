@@ -10,8 +10,8 @@ use crate::table::{Order, statements};
 
 const KEY_COLUMNS: &str =
     ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
-/// `MariaDB` checks the end of a range on uncommitted entries only with index condition pushdown, which needs a column outside
-/// the index. Otherwise each scan crosses those of all later lanes.
+/// A column outside the index, which makes MariaDB use index condition pushdown. Only then does it check the end of a
+/// range on uncommitted entries. Otherwise each scan also reads the uncommitted entries of all later lanes.
 const UNINDEXED_COLUMN: &str = ", t.tombstone";
 
 statements! { pub(super) struct ListingSql { ready_entries } }
@@ -42,6 +42,7 @@ impl ListingSql {
         } else {
             ""
         };
+
         let arm = |&(scan, after): &(usize, Option<Position>)| {
             let values = [
                 ("scan", limit(scan)),

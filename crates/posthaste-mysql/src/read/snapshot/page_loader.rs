@@ -55,7 +55,8 @@ impl PageLoader<'_> {
 
         if !missing.is_empty() {
             let lookups = self.rows.lookups(self.order, self.selection.read, &missing, true);
-            rows.extend(decode_rows(self.schedule.session.query(&lookups.join(";")).await?)?);
+            let results = self.schedule.session.query(&lookups.join(";")).await?;
+            rows.extend(decode_rows(results)?);
         }
         Ok(rows)
     }
@@ -83,7 +84,7 @@ impl PageLoader<'_> {
     pub(super) fn decode(&mut self, listing: &Listing, rows: Vec<Row>) -> Result<Vec<Entry>, Failure> {
         let mut entries = Vec::with_capacity(rows.len());
         for mut row in rows {
-            let key = listing.with_keys.then(|| self.schedule.key(&mut row)).transpose()?;
+            let key = if listing.with_keys { Some(self.schedule.key(&mut row)?) } else { None };
             entries.push(Entry { scan: take(&mut row, 0)?, id: RowId::decode(&mut row)?, key });
         }
         Ok(entries)
@@ -97,14 +98,16 @@ impl PageLoader<'_> {
     ) -> Result<Vec<(usize, Option<Position>)>, Failure> {
         entries.sort_by_key(|entry| (entry.scan, entry.id.position));
         self.listed.extend(entries.iter().map(|entry| (entry.scan, entry.id.position)));
+
         let mut rest = &entries[..];
         // The first batch is what the page has room for. Later ones grow, in case most rows are skipped.
         let mut margin = 0;
         while !rest.is_empty() {
             let size = self.page.capacity().saturating_add(margin);
-            let end =
-                rest.iter().enumerate().filter(|(_, entry)| self.may_need(entry)).nth(size).map(|it| it.0);
-            let (batch, later) = rest.split_at(end.unwrap_or(rest.len()));
+            let first_beyond_batch =
+                rest.iter().enumerate().filter(|(_, entry)| self.may_need(entry)).nth(size);
+            let end = first_beyond_batch.map_or(rest.len(), |(index, _)| index);
+            let (batch, later) = rest.split_at(end);
             self.add(batch).await?;
             rest = later;
             margin = (margin * 2).max(self.page.capacity()).max(MIN_MARGIN).min(rest.len());
@@ -112,8 +115,8 @@ impl PageLoader<'_> {
 
         let mut open = Vec::new();
         for &(scan, _) in &listing.scans {
-            let [start, end] =
-                [scan, scan + 1].map(|scan| entries.partition_point(|entry| entry.scan < scan));
+            let start = entries.partition_point(|entry| entry.scan < scan);
+            let end = entries.partition_point(|entry| entry.scan <= scan);
             if end - start < listing.limit {
                 self.page.end(scan);
             } else if self.page.is_open(scan) {
@@ -124,12 +127,13 @@ impl PageLoader<'_> {
     }
 
     fn may_need(&self, entry: &Entry) -> bool {
-        self.page.capacity() > 0
-            && self.page.is_open(entry.scan)
-            && match &entry.key {
-                Some(key) => self.page.wants(entry.id.position, key),
-                None => !self.selection.is_in_hand(entry.id.position),
-            }
+        if self.page.capacity() == 0 || !self.page.is_open(entry.scan) {
+            return false;
+        }
+        match &entry.key {
+            Some(key) => self.page.wants(entry.id.position, key),
+            None => !self.selection.is_in_hand(entry.id.position),
+        }
     }
 
     /// The rows to load: those that may be needed, up to the limit of each key.
@@ -137,7 +141,9 @@ impl PageLoader<'_> {
         let mut counts = HashMap::<&Key, usize>::new();
         let mut ids = Vec::new();
         for entry in entries.iter().filter(|entry| self.may_need(entry)) {
-            if let Some(key) = entry.key.as_ref().filter(|key| !key.aggregate_id().is_empty()) {
+            if let Some(key) = &entry.key
+                && !key.aggregate_id().is_empty()
+            {
                 let count = counts.entry(key).or_default();
                 *count += 1;
                 if *count > self.selection.read.max_per_key {
@@ -151,15 +157,21 @@ impl PageLoader<'_> {
 
     async fn add(&mut self, entries: &[Entry]) -> Result<(), Failure> {
         if self.has_blockers {
-            let mut keys: Vec<_> =
-                entries.iter().filter(|it| self.may_need(it)).filter_map(|it| it.key.clone()).collect();
+            let mut keys: Vec<_> = entries
+                .iter()
+                .filter(|entry| self.may_need(entry))
+                .filter_map(|entry| entry.key.clone())
+                .collect();
             keys.dedup();
             self.search.find_blockers(&mut self.schedule, &keys, &mut self.page).await?;
         }
-        let mut rows = self.load(&self.needed(entries)).await?;
+
+        let needed = self.needed(entries);
+        let mut rows = self.load(&needed).await?;
         for Entry { scan, id, key } in entries {
             let row = rows.remove(id);
-            let Some(key) = key.as_ref().or(row.as_ref().map(|row| &row.record.aggregate)) else {
+            let loaded_key = row.as_ref().map(|row| &row.record.aggregate);
+            let Some(key) = key.as_ref().or(loaded_key) else {
                 self.page.skip(*scan, id.position);
                 continue;
             };

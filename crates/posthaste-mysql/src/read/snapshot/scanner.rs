@@ -32,15 +32,16 @@ pub(crate) struct SnapshotScanner {
     gaps: Gaps,
     /// Whether the last read returned at least as many records as it scanned lanes, and no key had a scheduled row.
     is_busy: AtomicBool,
-    /// Whether the last fetch of the lanes' tails left rows unread. It is assumed before the first.
+    /// Whether the last fetch of the lanes' tails left rows unread. It is true before the first fetch.
     has_backlog: AtomicBool,
 }
 
 /// The results of the first round trip.
 struct Overview {
     revisions: HashMap<Lane, i64>,
-    /// The lanes known to have no unscheduled row, and those that have a pending scheduled row.
+    /// The lanes that are known to have no unscheduled row.
     empty: HashSet<Lane>,
+    /// The lanes that have a pending scheduled row.
     scheduled: HashSet<Lane>,
     has_blockers: bool,
     /// The result of the first listing, if it was part of that round trip.
@@ -50,9 +51,11 @@ struct Overview {
 /// What the first round trip reads from the lanes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Opening {
-    /// Which of them are empty. That is cheapest unless the last page was full.
+    /// Only whether each lane is empty. That is cheapest unless the last page was full.
     Probes,
+    /// The index entries of the unscheduled rows.
     Entries,
+    /// The unscheduled rows themselves.
     Rows,
 }
 
@@ -94,6 +97,7 @@ impl SnapshotScanner {
         if mismatched_ids.is_empty() {
             return Ok(found);
         }
+
         session.query("COMMIT").await?;
         let ids = list(mismatched_ids.drain(..).map(uuid));
         session.query(&self.sql.repair_created_ts.bind(&[("ids", ids)])).await?;
@@ -115,6 +119,7 @@ impl SnapshotScanner {
             limit: selection.lookahead().saturating_add(request.in_hand.len()).min(scan_limit),
             with_keys: request.keys != Keys::Except(Vec::new()),
         };
+
         let crossing = self.gaps.plan(session, order, selection).await?;
         let crowded = crossing.as_ref().map_or(&[][..], |crossing| &crossing.crowded);
         let opening = self.opening(selection, &listing, crowded);
@@ -124,10 +129,13 @@ impl SnapshotScanner {
             Some(crossing) => self.quiet_lanes(session, order, selection, crossing, &revisions).await?,
             None => HashSet::new(),
         };
-        let listed = listed.filter(|_| listing.with_keys || !has_blockers);
+        // Blockers are looked up by key, so a listing without keys must be repeated if there are any.
+        let is_listing_usable = listing.with_keys || !has_blockers;
+        let listed = if is_listing_usable { listed } else { None };
         listing.with_keys |= has_blockers;
 
-        let (mut search, may_be_due) = (DueSearch::new(selection), !scheduled.is_empty());
+        let may_be_due = !scheduled.is_empty();
+        let mut search = DueSearch::new(selection);
         let mut schedule = Schedule::new(&self.schedule_sql, order, session, scheduled);
         if may_be_due {
             search.run(&mut schedule).await?;
@@ -150,18 +158,21 @@ impl SnapshotScanner {
             listed: Vec::new(),
             preloaded: Rows::new(),
         };
+
         let due: Vec<_> = loader.search.chosen().map(|(id, ..)| id).collect();
         for row in loader.load(&due).await?.into_values() {
             // A row in the gap may precede this one.
             quiet.remove(&row.record.lane);
             loader.page.add_due(row.loaded());
         }
+
         quiet.extend(empty);
         for (scan, _) in listing.scans.extract_if(.., |(scan, _)| quiet.contains(&request.scans[*scan].lane))
         {
             loader.page.end(scan);
         }
         listing.scans.truncate(MAX_ARMS);
+
         let entries = match listed {
             Some(rows) if opening == Opening::Rows => {
                 listing.limit = request.max_scanned;
@@ -171,22 +182,22 @@ impl SnapshotScanner {
             None => loader.list(&listing).await?,
         };
         let scans = loader.scan(&listing, entries).await?;
+
         if loader.page.is_short() && listing.limit < scan_limit {
             let rest = Listing { scans, limit: scan_limit - listing.limit, with_keys: true };
             let entries = loader.list(&rest).await?;
             loader.scan(&rest, entries).await?;
         }
 
-        let ((fetched, deferred), listed) = (loader.search.finish(loader.page), loader.listed);
+        let (fetched, deferred) = loader.search.finish(loader.page);
+        let listed = loader.listed;
         self.remember(selection, &fetched.page, has_blockers);
+
         if let Some(crossing) = &crossing {
             let firsts: HashMap<_, _> = listed.iter().rev().copied().collect();
             let seen = listing.scans.iter().map(|&(scan, _)| {
-                (
-                    scan,
-                    revisions.get(&request.scans[scan].lane).copied().unwrap_or(0),
-                    firsts.get(&scan).copied(),
-                )
+                let revision = revisions.get(&request.scans[scan].lane).copied().unwrap_or(0);
+                (scan, revision, firsts.get(&scan).copied())
             });
             let has_ended = listing.scans.iter().all(|(scan, _)| fetched.page.reached[*scan].end);
             self.gaps.record(crossing, request, seen, has_ended);
@@ -220,7 +231,7 @@ impl SnapshotScanner {
         }
     }
 
-    /// The lanes that have no row after their gap, apart from those that the relay has.
+    /// The lanes in which every row after the gap is already buffered by the relay.
     async fn quiet_lanes(
         &self,
         session: &mut Session,
@@ -229,17 +240,22 @@ impl SnapshotScanner {
         crossing: &Crossing,
         revisions: &HashMap<Lane, i64>,
     ) -> Result<HashSet<Lane>, Failure> {
-        let (request, mut quiet, mut scans) = (selection.read, HashSet::new(), Vec::new());
+        let request = selection.read;
+        let mut quiet = HashSet::new();
+        let mut scans = Vec::new();
         for (scan, (after, revision)) in &crossing.tails {
-            if revisions.get(&request.scans[*scan].lane) == Some(revision) {
-                quiet.insert(request.scans[*scan].lane);
+            let lane = request.scans[*scan].lane;
+            if revisions.get(&lane) == Some(revision) {
+                quiet.insert(lane);
                 scans.push((*scan, Some(*after)));
             }
         }
+
         for scans in scans.chunks(MAX_ARMS) {
             let listing =
                 Listing { scans: scans.to_vec(), limit: request.in_hand.len() + 1, with_keys: false };
-            for mut row in session.rows(&self.listings.statement(session, order, request, &listing)).await? {
+            let sql = self.listings.statement(session, order, request, &listing);
+            for mut row in session.rows(&sql).await? {
                 let scan: usize = take(&mut row, 0)?;
                 if !selection.is_in_hand(RowId::decode(&mut row)?.position) {
                     quiet.remove(&request.scans[scan].lane);
@@ -266,8 +282,9 @@ impl SnapshotScanner {
             // A list cannot be empty.
             ("crowded", list(crowded.iter().map(|lane| int(lane.0)).chain([int(-1)]))),
         ];
-        let mut statements = vec![self.rows.begin_snapshot.text(), sql.any_scheduled.text()];
-        statements.push(if probes { &sql.probe_lanes } else { &sql.lane_revisions }.bind(&lanes));
+        let lane_query = if probes { &sql.probe_lanes } else { &sql.lane_revisions };
+        let mut statements =
+            vec![self.rows.begin_snapshot.text(), sql.any_scheduled.text(), lane_query.bind(&lanes)];
         match opening {
             Opening::Probes => {}
             Opening::Entries => statements.push(self.listings.statement(session, order, request, listing)),
@@ -277,13 +294,20 @@ impl SnapshotScanner {
         let mut results = session.query(&statements.join(";")).await?;
         let listed = if probes { None } else { results.pop() };
         let [_, _, any_scheduled, lanes] = &results[..] else { return Err(missing_result()) };
-        let (mut revisions, mut empty, mut scheduled) = (HashMap::new(), HashSet::new(), HashSet::new());
         let has_blockers = !any_scheduled.rows.is_empty();
+
+        let mut revisions = HashMap::new();
+        let mut empty = HashSet::new();
+        let mut scheduled = HashSet::new();
         for row in &lanes.rows {
             let lane = lane(get(row, "lane")?);
             revisions.insert(lane, get(row, "revision")?);
-            scheduled.extend(get::<bool>(row, "held")?.then_some(lane));
-            empty.extend((probes && get::<Option<i64>>(row, "ready")?.is_none()).then_some(lane));
+            if get::<bool>(row, "held")? {
+                scheduled.insert(lane);
+            }
+            if probes && get::<Option<i64>>(row, "ready")?.is_none() {
+                empty.insert(lane);
+            }
         }
         Ok(Overview { revisions, empty, scheduled, has_blockers, listed })
     }

@@ -53,16 +53,19 @@ impl<'a> Schedule<'a> {
     /// Decodes a key, and remembers the hash in the column after it.
     pub(super) fn key(&mut self, row: &mut Row) -> Result<Key, Failure> {
         let key = decode_key(row)?;
-        self.hashes.extend(take::<Option<u64>>(row, 6)?.map(|hash| (key.clone(), hash)));
+        if let Some(hash) = take::<Option<u64>>(row, 6)? {
+            self.hashes.insert(key.clone(), hash);
+        }
         Ok(key)
     }
 
-    /// Runs arms whose first column is a number below `count`, and splits their rows by it.
+    /// Runs the arms of a `UNION`, and groups the rows by their first column, which is a number below `count`.
     async fn union(&mut self, arms: &[String], count: usize) -> Result<Vec<Vec<Row>>, Failure> {
         let mut found = vec![Vec::new(); count];
         for arms in arms.chunks(MAX_ARMS) {
             for mut row in self.session.rows(&arms.join(" UNION ALL ")).await? {
-                found[take::<usize>(&mut row, 0)?].push(row);
+                let number: usize = take(&mut row, 0)?;
+                found[number].push(row);
             }
         }
         Ok(found)
@@ -71,19 +74,21 @@ impl<'a> Schedule<'a> {
     /// Asks the server for the hashes of keys that came from the request and not from a row.
     async fn hash_keys(&mut self, ranges: &[KeyRange]) -> Result<(), Failure> {
         let keys: Vec<_> =
-            ranges.iter().map(|it| &it.key).filter(|key| !self.hashes.contains_key(key)).collect();
+            ranges.iter().map(|range| &range.key).filter(|key| !self.hashes.contains_key(key)).collect();
         if keys.is_empty() {
             return Ok(());
         }
+
         let charsets = self.session.rows(&self.sql.key_charsets.text()).await?;
-        let (type_charset, id_charset): (String, String) =
-            (first(&charsets, "of_type")?, first(&charsets, "of_id")?);
+        let type_charset: String = first(&charsets, "of_type")?;
+        let id_charset: String = first(&charsets, "of_id")?;
         let crc =
             |part: &str, charset: &str| format!("CRC32(CONVERT({} USING {charset}))", text(part).as_sql());
         let hash = |key: &&Key| {
             let id = crc(key.aggregate_id(), &id_charset);
             format!("{id} + 31 * {} AS h", crc(key.aggregate_type(), &type_charset))
         };
+
         for keys in keys.chunks(MAX_KEYS) {
             let sql = format!("SELECT {}", keys.iter().map(hash).collect::<Vec<_>>().join(","));
             let mut row = self.session.rows(&sql).await?.pop().ok_or_else(missing_result)?;
@@ -95,21 +100,28 @@ impl<'a> Schedule<'a> {
     }
 
     fn arm(&self, number: usize, hashes: &[u64], after: Option<Position>, max_rows: usize) -> String {
-        let (hashes, range) = (list(hashes.iter().copied().map(int)), self.order.between(after, None));
+        let hashes = list(hashes.iter().copied().map(int));
+        let range = self.order.between(after, None);
         let values =
             [("scan", limit(number)), ("hashes", hashes), ("range", range), ("limit", limit(max_rows))];
         self.order.bind(&self.sql.scheduled_by_key, &values)
     }
 
-    /// Reads all scheduled rows of keys that have few. Stops once the keys turn out to have many.
+    /// Reads the scheduled rows of many keys with shared scans, and returns them by hash. It omits the keys whose rows
+    /// exceed a scan's limit, and stops once the keys turn out to have many rows.
     async fn scan_together(&mut self, mut hashes: Vec<u64>) -> Result<HashMap<u64, Vec<HashedRow>>, Failure> {
         hashes.sort_unstable();
         hashes.dedup();
-        let (mut complete, mut rest) = (HashMap::new(), &hashes[..]);
+
+        let mut complete = HashMap::new();
+        let mut rest = &hashes[..];
         while rest.len() > 1 {
             let part = &rest[..rest.len().min(MAX_KEYS)];
             let max_rows = part.len() * 2;
-            let rows = decode(self.session.rows(&self.arm(0, part, None, max_rows)).await?)?;
+            let sql = self.arm(0, part, None, max_rows);
+            let rows = decode(self.session.rows(&sql).await?)?;
+
+            // If the scan reached its limit, the last hash may have more rows.
             let incomplete = rows.get(max_rows - 1).map(|row| row.hash);
             let finished =
                 part.partition_point(|hash| incomplete.is_none_or(|incomplete| *hash < incomplete));
@@ -117,7 +129,9 @@ impl<'a> Schedule<'a> {
             for row in rows {
                 complete.entry(row.hash).and_modify(|rows| rows.push(row));
             }
-            if finished * SHORT_RANGE * 2 < max_rows {
+
+            let has_long_ranges = finished * SHORT_RANGE * 2 < max_rows;
+            if has_long_ranges {
                 break;
             }
             rest = &rest[finished + usize::from(incomplete.is_some())..];
@@ -136,21 +150,35 @@ impl ScheduleIndex for Schedule<'_> {
         ranges: &[DueRange<Cursor>],
     ) -> Result<Vec<DueBatch<Cursor, RowId>>, Failure> {
         let mut arms = Vec::new();
-        for (number, range) in ranges.iter().enumerate().filter(|(_, it)| self.lanes.contains(&it.lane)) {
-            let after = range.after.as_ref().map_or_else(|| int(1), |after| after_cursor(self.order, after));
-            let (scan, lane, limit) = (limit(number), int(range.lane.0), limit(range.limit));
-            let values = [("scan", scan), ("lane", lane), ("range", after), ("limit", limit)];
+        for (number, range) in ranges.iter().enumerate().filter(|(_, range)| self.lanes.contains(&range.lane))
+        {
+            let after = match &range.after {
+                Some(cursor) => after_cursor(self.order, cursor),
+                None => int(1),
+            };
+            let values = [
+                ("scan", limit(number)),
+                ("lane", int(range.lane.0)),
+                ("range", after),
+                ("limit", limit(range.limit)),
+            ];
             arms.push(self.order.bind(&self.sql.due_by_time, &values));
         }
-        let (found, mut batches) = (self.union(&arms, ranges.len()).await?, Vec::new());
+        let found = self.union(&arms, ranges.len()).await?;
+
+        let mut batches = Vec::new();
         for (range, rows) in ranges.iter().zip(found) {
-            let (end, mut entries) = (rows.len() < range.limit, Vec::new());
+            let end = rows.len() < range.limit;
+            let mut entries = Vec::new();
             for mut row in rows {
                 let id = RowId::decode(&mut row)?;
                 let cursor: Cursor = (take(&mut row, 7)?, id.position);
                 let due = ScheduledRow::new(id, range.lane, id.position, true);
-                entries.push((cursor, due, self.key(&mut row)?, take(&mut row, 8)?));
+                let key = self.key(&mut row)?;
+                let due_at = take(&mut row, 8)?;
+                entries.push((cursor, due, key, due_at));
             }
+
             // A UNION need not keep the order of its arms' rows.
             entries.sort_by(|a, b| a.0.cmp(&b.0));
             let entries =
@@ -167,13 +195,16 @@ impl ScheduleIndex for Schedule<'_> {
             |number: &usize| ranges[*number].after.is_none() && ranges[*number].limit <= SHORT_RANGE;
         let short = (0..ranges.len()).filter(is_short).map(|number| hashes[number]).collect();
         let complete = self.scan_together(short).await?;
-        let (mut found, mut open) = (vec![Vec::new(); ranges.len()], Vec::new());
+
+        let mut found = vec![Vec::new(); ranges.len()];
+        let mut open = Vec::new();
         for (number, range) in ranges.iter().enumerate() {
             match complete.get(&hashes[number]) {
                 Some(rows) => found[number].extend(within(range, rows)),
                 None => open.push((number, range.after, range.limit)),
             }
         }
+
         // Repeats only if rows of another key with the same hash used up a limit.
         while !open.is_empty() {
             let arms: Vec<_> = open
@@ -194,23 +225,33 @@ impl ScheduleIndex for Schedule<'_> {
 }
 
 fn after_cursor(order: Order, (time, position): &Cursor) -> Literal {
-    let (time, rest) = (text(time), order.between(Some(*position), None));
-    let (time, rest) = (time.as_sql(), rest.as_sql());
-    Literal::raw(format!("(t.next_attempt_at > {time} OR (t.next_attempt_at = {time} AND {rest}))"))
+    let time = text(time);
+    let rest = order.between(Some(*position), None);
+    Literal::raw(format!(
+        "(t.next_attempt_at > {time} OR (t.next_attempt_at = {time} AND {rest}))",
+        time = time.as_sql(),
+        rest = rest.as_sql()
+    ))
 }
 
 fn within(range: &KeyRange, rows: &[HashedRow]) -> impl Iterator<Item = ScheduledRow<RowId>> {
-    rows.iter().filter(|it| it.key == range.key && Some(it.position) > range.after).map(|it| it.row)
+    rows.iter()
+        .filter(|hashed| hashed.key == range.key && Some(hashed.position) > range.after)
+        .map(|hashed| hashed.row)
 }
 
 /// Decodes rows of `scheduled_by_key.sql` into index order.
 fn decode(rows: Vec<Row>) -> Result<Vec<HashedRow>, Failure> {
     let mut found = Vec::with_capacity(rows.len());
     for mut row in rows {
-        let (id, key, hash) = (RowId::decode(&mut row)?, decode_key(&mut row)?, take(&mut row, 6)?);
-        let row = ScheduledRow::new(id, lane(take(&mut row, 7)?), id.position, take(&mut row, 8)?);
+        let id = RowId::decode(&mut row)?;
+        let key = decode_key(&mut row)?;
+        let hash = take(&mut row, 6)?;
+        let lane = lane(take(&mut row, 7)?);
+        let is_due = take(&mut row, 8)?;
+        let row = ScheduledRow::new(id, lane, id.position, is_due);
         found.push(HashedRow { hash, key, position: id.position, row });
     }
-    found.sort_by_key(|it| (it.hash, it.position));
+    found.sort_by_key(|hashed| (hashed.hash, hashed.position));
     Ok(found)
 }

@@ -111,8 +111,10 @@ impl<'a> UncommittedCheck<'a> {
 
         let scans = scans_by_lane(self.request);
         for mut entry in entries {
-            if let Some(scan) = scans.get(&lane(take(&mut entry, 0)?)) {
-                self.lanes[*scan].observe(RowId::decode(&mut entry)?.position);
+            let lane = lane(take(&mut entry, 0)?);
+            if let Some(scan) = scans.get(&lane) {
+                let position = RowId::decode(&mut entry)?.position;
+                self.lanes[*scan].observe(position);
             }
         }
         Ok(self.lanes.iter().map(|scanned| scanned.first_uncommitted).collect())
