@@ -30,6 +30,7 @@ impl SqlitePools {
         let settings = Settings::new(path, &options)?;
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|pair| pair.strong_count() > 0);
+
         let pairs: Vec<_> =
             all.iter().filter_map(Weak::upgrade).filter(|pair| *pair.settings() == settings).collect();
         let is_full = pairs.len() >= max_connections / 2;

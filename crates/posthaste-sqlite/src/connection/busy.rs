@@ -13,9 +13,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// Installs a busy handler that retries the write lock every millisecond for up to `timeout`.
 ///
-/// SQLite's default handler sleeps for up to 100 ms between attempts, so continuous writers can starve a producer. With
-/// eight writers and a relay on two cores, one transaction in a thousand timed out after 5 s. With this handler, the
-/// longest wait was about 1 s.
+/// SQLite's default handler sleeps for up to 100 ms between attempts, so continuous writers can starve a producer until
+/// it times out. Frequent attempts let the producer take the lock between their transactions.
 ///
 /// # Errors
 /// If SQLite rejects the handler.
@@ -31,6 +30,7 @@ fn handler_for(timeout: Duration) -> fn(i32) -> bool {
         let previous = assigned.compare_exchange(0, millis, Ordering::Relaxed, Ordering::Relaxed);
         previous.is_ok() || previous == Err(millis)
     };
+
     // If all handlers are assigned, use the one with the nearest timeout.
     let distance = |handler: &usize| TIMEOUTS[*handler].load(Ordering::Relaxed).abs_diff(millis);
     let handler = TIMEOUTS.iter().position(claim).or_else(|| (0..TIMEOUTS.len()).min_by_key(distance));

@@ -42,6 +42,7 @@ impl Settings {
         if time_limit.is_zero() {
             return Err(invalid("time_limit is 0; it must be greater than zero".to_owned()));
         }
+
         let path = std::path::absolute(path)
             .map_err(|source| invalid(format!("the path {name} cannot be resolved")).with_source(source))?;
         let flags = match (options.read_only, options.create) {
@@ -79,6 +80,7 @@ impl Settings {
         #[cfg(feature = "cache")]
         connection.set_prepared_statement_cache_capacity(STATEMENT_CACHE_CAPACITY);
         limits.install(&mut connection)?;
+
         let synchronous = match self.synchronous {
             Synchronous::Normal => "NORMAL",
             Synchronous::Full => "FULL",
@@ -99,6 +101,7 @@ impl Settings {
         if !lacks_shared_memory || self.wal_size() > 0 || error::check_readable(&self.path).is_err() {
             return None;
         }
+
         let name = self.path.to_str()?.replace('%', "%25").replace('?', "%3f").replace('#', "%23");
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
         self.connect(Path::new(&format!("file:{name}?immutable=1")), flags, limits).ok()

@@ -33,7 +33,8 @@ pub(crate) struct Limits {
 
 impl Limits {
     pub(super) fn new(time_limit: Duration, busy_timeout: Duration) -> Self {
-        let (deadline, lock_timeout) = (AtomicU64::new(u64::MAX), AtomicU64::new(micros(busy_timeout)));
+        let deadline = AtomicU64::new(u64::MAX);
+        let lock_timeout = AtomicU64::new(micros(busy_timeout));
         Self { base: real_now(), time_limit, busy_timeout, deadline, lock_timeout }
     }
 

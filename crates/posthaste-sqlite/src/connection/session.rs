@@ -41,6 +41,7 @@ impl Session {
         let (connection, is_immutable) = settings.open(&limits)?;
         // If the file was replaced meanwhile, it is unknown which one was opened.
         let file = file_id(&settings.path).filter(|file| before.is_none_or(|before| before == *file));
+
         Ok(Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             connection,
@@ -85,6 +86,7 @@ impl Session {
     ) -> Result<T, Error> {
         self.check_writable(operation)?;
         let value = self.transaction(TransactionBehavior::Immediate, operation, work)?;
+
         if !self.journal_mode_checked {
             self.enable_wal();
         }
@@ -108,7 +110,9 @@ impl Session {
 
     /// Fails on a read-only file. SQLite itself fails only if a statement changes something.
     fn check_writable(&self, operation: &str) -> Result<(), Error> {
-        if self.connection.is_readonly(rusqlite::MAIN_DB).map_err(|source| error::map(operation, source))? {
+        let is_read_only =
+            self.connection.is_readonly(rusqlite::MAIN_DB).map_err(|source| error::map(operation, source))?;
+        if is_read_only {
             let path = self.settings.path.display();
             let message = format!("{operation}: the database file {path} cannot be written to");
             return Err(Error::new(ErrorKind::ReadOnly, message));
@@ -142,13 +146,14 @@ impl Session {
     /// Truncates the write-ahead log if it exceeds the limit and has no readers.
     ///
     /// SQLite's automatic checkpoints do not keep the log small under continuous writes from several connections: one
-    /// always appends while another copies (measured: 5 GB in 20 s). This checkpoint blocks writers, so it is retried
-    /// only after a delay.
+    /// always appends while another copies, and the log can grow by gigabytes in a minute. This checkpoint blocks
+    /// writers, so it is retried only after a delay.
     pub(crate) fn truncate_wal(&mut self) {
         let size = self.settings.wal_size();
         if size <= self.settings.wal_limit {
             return;
         }
+
         self.retry_truncate_at = match wal::truncate(&self.connection, &self.limits) {
             Ok(Checkpoint::Done) => None,
             result => {
@@ -169,7 +174,8 @@ impl<T: Clone> SessionLocal<T> {
 
     pub(crate) fn get(&self, session: &Session) -> Option<T> {
         let stored = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        stored.filter(|(id, _)| *id == session.id).map(|(_, value)| value)
+        let (session_id, value) = stored?;
+        (session_id == session.id).then_some(value)
     }
 
     pub(crate) fn set(&self, session: &Session, value: Option<T>) {

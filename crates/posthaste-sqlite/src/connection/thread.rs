@@ -44,6 +44,7 @@ impl ConnectionThread {
             // The caller may have stopped waiting.
             let _ = sender.send(worker.run(queued_at, work));
         });
+
         let panicked =
             || Error::new(ErrorKind::Database, "the operation panicked on the database connection thread");
         self.tasks.send(task).map_err(|_| panicked())?;
@@ -72,7 +73,8 @@ impl Worker {
         queued_at: Instant,
         work: impl FnOnce(&mut Session) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let result = work(self.start_operation(queued_at)?);
+        let session = self.start_operation(queued_at)?;
+        let result = work(session);
         if result.as_ref().is_err_and(error::is_fatal) {
             self.session = None;
         }
@@ -84,6 +86,7 @@ impl Worker {
             let message = "the database connection was busy with other operations until the time limit";
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
+
         if self.session.as_ref().is_some_and(Session::is_stale) {
             self.session = None;
         }

@@ -53,7 +53,9 @@ pub(super) fn truncate(connection: &Connection, limits: &Limits) -> rusqlite::Re
 
 fn checkpoint(connection: &Connection) -> rusqlite::Result<Checkpoint> {
     connection.query_row("PRAGMA main.wal_checkpoint(TRUNCATE)", [], |row| {
-        Ok(match (row.get(0)?, row.get::<_, i64>(1)?) {
+        let is_blocked: bool = row.get(0)?;
+        let log_frames: i64 = row.get(1)?;
+        Ok(match (is_blocked, log_frames) {
             (false, _) => Checkpoint::Done,
             (true, ..0) => Checkpoint::AlreadyRunning,
             (true, _) => Checkpoint::BlockedByReader,

@@ -56,7 +56,8 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
     moved.map_err(|error| branches.into_iter().fold(error, explain))
 }
 
-/// A producer can store a row that breaks the checks, and the relay publishes it. So a branch must accept it too.
+/// Runs an insert, and repeats it without `CHECK` constraints if it violates one. A producer can store such a row and
+/// the relay publishes it, so a branch must accept it too.
 fn despite_checks(
     tx: &Transaction<'_>,
     mut insert: impl FnMut() -> rusqlite::Result<usize>,

@@ -49,25 +49,32 @@ impl Leaser {
             let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
             let values = params![relay, request.name, until, tx.now.millis, destinations, unrouted];
             tx.execute(&self.sql.renew_lease, values)?;
+
             let has_reports = self.table.catalog().has_report_column(tx.connection)?;
             if has_reports {
                 let json = report.and_then(|report| encode_report(report, request.duration));
                 tx.execute(&self.sql.store_report, params![relay, json])?;
             }
+
             let live = self.live_relays(tx)?;
-            self.shorten(tx, &self.watch.check(&live, request.duration))?;
-            let shares = shares(request, report.filter(|_| has_reports), 1, &live);
+            let overlong = self.watch.check(&live, request.duration);
+            self.shorten(tx, &overlong)?;
+            let stored_report = if has_reports { report } else { None };
+            let shares = shares(request, stored_report, 1, &live);
+
             // The default destination's row holds the revision, whichever destinations are served.
             tx.create_lane(LANE.0.into(), DEFAULT_DESTINATION)?;
             for name in &request.destinations {
                 tx.execute(&self.sql.register_destination, [name])?;
                 tx.create_lane(LANE.0.into(), name)?;
             }
+
             let rows = tx.all(&self.sql.lane_owners, [], |row| {
                 let is_live = row.get::<_, Option<i64>>(3)?.is_some_and(|until| until > tx.now.millis);
                 Ok((row.get(0)?, LaneRow { owner: row.get(1)?, token: row.get(2)?, is_live }))
             })?;
             let mut owners = Owners { tx, sql: &self.sql, rows: rows.into_iter().collect() };
+
             let mut lanes = Vec::new();
             for (destination, name) in request.destinations.iter().enumerate() {
                 let is_owner = owners.rows.get(name).is_some_and(|row| row.owner.as_ref() == Some(&relay));
@@ -89,7 +96,7 @@ impl Leaser {
         })
     }
 
-    /// Shortens the leases that a step of the clock has extended, without renewing one.
+    /// Shortens the leases that a step of the clock has extended. It renews no lease.
     pub(crate) fn shorten_leases(&self, session: &mut Session, own_period: Duration) -> Result<(), Error> {
         let operation = "shortening leases";
         let live = self.table.read(session, operation, |tx| self.live_relays(tx))?;
@@ -118,13 +125,17 @@ impl Leaser {
         })
     }
 
-    /// The names of the paused destinations.
+    /// Adds the destinations that are not registered yet.
     pub(crate) fn register(&self, session: &mut Session, names: &[String]) -> Result<(), Error> {
         self.table.write(session, "registering a destination", |tx| {
-            names.iter().try_for_each(|name| tx.execute(&self.sql.register_destination, [name]).map(drop))
+            for name in names {
+                tx.execute(&self.sql.register_destination, [name])?;
+            }
+            Ok(())
         })
     }
 
+    /// The names of the paused destinations.
     pub(crate) fn paused(&self, session: &mut Session) -> Result<Vec<String>, Error> {
         self.table.read(session, "reading paused destinations", |tx| {
             tx.all(&self.sql.paused_destinations, [], |row| row.get(0))
@@ -179,6 +190,7 @@ impl Owners<'_> {
         if conflicting.clone().any(|(_, row)| row.is_live) {
             return Ok(None);
         }
+
         let expired: Vec<_> = conflicting.map(|(name, _)| name.clone()).collect();
         for name in &expired {
             self.set(name, None)?;
@@ -191,7 +203,8 @@ impl Owners<'_> {
         self.tx.execute(&self.sql.set_owner, params![destination, owner])?;
         if let Some(row) = self.rows.get_mut(destination) {
             row.token += 1;
-            (row.owner, row.is_live) = (owner.map(str::to_owned), owner.is_some());
+            row.owner = owner.map(str::to_owned);
+            row.is_live = owner.is_some();
         }
         Ok(())
     }

@@ -74,7 +74,7 @@ impl Retention for Deleter {
         self.delete_oldest(|sql| &sql.purge_inbox, older_than, limit).await
     }
 
-    /// It is the last statement of a step, so it also truncates the log.
+    /// Also truncates the write-ahead log, because this is the last statement of a cleanup step.
     async fn purge_relays(&self) -> Result<(), Error> {
         self.write(|sql, tx| tx.execute(&sql.purge_relays, [tx.now.minus(RELAY_RETENTION)])).await?;
         let truncate = self.table.connections().run(Purpose::General, &self.table, |_, session| {

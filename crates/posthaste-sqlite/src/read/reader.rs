@@ -47,6 +47,7 @@ impl Reader {
         let mut selection = Selection::read(request);
         selection.due_after = &due_after;
         let Fetched { page, due, .. } = self.fetch(session, &selection)?;
+
         if request.scans.iter().any(|scan| scan.due != DueRecords::Skip) {
             let found_any = page.records.iter().any(|record| record.held_back);
             let unfinished = due.into_iter().find(|due| !due.end && !found_any);
@@ -71,11 +72,10 @@ impl Reader {
             };
             fetch.run()
         })?;
-        fetched
-            .page
-            .records
-            .iter()
-            .for_each(|record| rewinds.returned.insert(record.position.major, record.id));
+
+        for record in &fetched.page.records {
+            rewinds.returned.insert(record.position.major, record.id);
+        }
         Ok(fetched)
     }
 }
@@ -98,16 +98,19 @@ impl Fetch<'_, '_> {
         complete(self.search.run(&mut self.schedule))?;
         let mut page = self.search.page();
         for ((), position, key) in self.search.chosen() {
-            if !page.add_due(load(&mut self.row, position, key.clone())?) {
+            let loaded = load(&mut self.row, position, key.clone())?;
+            if !page.add_due(loaded) {
                 break;
             }
         }
+
         for (index, scan) in self.selection.read.scans.iter().enumerate() {
             if scan.lane == LANE {
                 self.scan(&mut page, index, scan)?;
             }
             page.end(index);
         }
+
         let revision = self.tx.first(&self.sql.revision, [], |row| row.get(0))?.unwrap_or(0);
         let (mut fetched, _) = self.search.finish(page);
         let last = fetched.page.records.last().map(|record| record.position);
@@ -124,6 +127,7 @@ impl Fetch<'_, '_> {
         let until = scan.until.map_or(i64::MAX, |position| position.major);
         let mut statement = self.tx.prepare(&self.sql.scan_unscheduled)?;
         let mut rows = statement.query([after, until])?;
+
         while page.is_open(index)
             && let Some(row) = rows.next()?
         {
@@ -134,6 +138,7 @@ impl Fetch<'_, '_> {
                 }
                 continue;
             }
+
             if let Some(checked) = &mut self.checked_keys
                 && self.selection.includes(position, &key)
                 && checked.insert(key.clone())

@@ -26,7 +26,8 @@ pub(super) struct Rewinds {
 
 impl Rewinds {
     pub(super) fn new(table: &SqliteTable) -> Self {
-        let (sql, returned) = (Sql::new(table), ReturnedIds::default());
+        let sql = Sql::new(table);
+        let returned = ReturnedIds::default();
         Self { table: table.clone(), sql, epoch: 0, highest: 0, highest_id: None, returned }
     }
 
@@ -38,10 +39,13 @@ impl Rewinds {
             .query_row(params![self.highest, self.table.as_str()], |row| {
                 Ok((id(row.get_ref(0)?), row.get(1)?, id(row.get_ref(2)?)))
             })?;
-        if highest < self.highest || (id_at_previous.is_some() && id_at_previous != self.highest_id) {
+
+        let has_other_message = id_at_previous.is_some() && id_at_previous != self.highest_id;
+        if highest < self.highest || has_other_message {
             self.epoch = self.epoch.wrapping_add(1);
         }
-        (self.highest, self.highest_id) = (highest, highest_id);
+        self.highest = highest;
+        self.highest_id = highest_id;
         Ok(())
     }
 

@@ -32,7 +32,8 @@ impl<'s> Schedule<'s> {
 
     /// Decodes a row that begins with its position and its key.
     pub(super) fn position_and_key(&mut self, row: &Row<'_>) -> rusqlite::Result<(Position, Key)> {
-        let (seq, parts) = (row.get(0)?, [row.get_ref(1)?, row.get_ref(2)?]);
+        let seq = row.get(0)?;
+        let parts = [row.get_ref(1)?, row.get_ref(2)?];
         let key = if let [Ok(aggregate_type), Ok(id)] = parts.each_ref().map(ValueRef::as_str) {
             Key::new(aggregate_type, id)
         } else {
@@ -48,6 +49,7 @@ impl<'s> Schedule<'s> {
         if range.lane != LANE {
             return Ok(DueBatch::new(entries, true));
         }
+
         let (at, seq) = range.after.clone().unwrap_or((Value::Real(f64::NEG_INFINITY), i64::MIN));
         let mut statement = self.tx.prepare(&self.sql.due_by_time)?;
         let mut rows = statement.query(params![at, seq, self.tx.now.millis])?;
@@ -56,7 +58,8 @@ impl<'s> Schedule<'s> {
                 return Ok(DueBatch::new(entries, false));
             }
             let (position, key) = self.position_and_key(row)?;
-            let (due_at, cursor) = (integer(row.get_ref(3)?), (row.get(3)?, position.major));
+            let due_at = integer(row.get_ref(3)?);
+            let cursor = (row.get(3)?, position.major);
             entries.push(DueEntry::new(ScheduledRow::new((), LANE, position, true), key, due_at, cursor));
         }
         Ok(DueBatch::new(entries, true))
@@ -77,12 +80,15 @@ impl ScheduleIndex for Schedule<'_> {
         let decode = |row: &Row<'_>| {
             Ok(ScheduledRow::new((), LANE, Position::from_sequence(row.get(0)?), row.get(1)?))
         };
+
         let mut found = Vec::with_capacity(ranges.len());
         for KeyRange { key, after, limit, .. } in ranges {
-            let (after, now) = (after.map_or(i64::MIN, |after| after.major), self.tx.now.millis);
+            let after = after.map_or(i64::MIN, |after| after.major);
+            let now = self.tx.now.millis;
             let values =
                 params![key.aggregate_type(), key.aggregate_id(), after, now, self.undecodable.get(key)];
-            found.push(statement.query_map(values, decode)?.take(*limit).collect::<Result<_, _>>()?);
+            let rows = statement.query_map(values, decode)?.take(*limit);
+            found.push(rows.collect::<Result<_, _>>()?);
         }
         Ok(found)
     }

@@ -21,7 +21,8 @@ pub(crate) use script::script;
 
 /// The migrations that are not applied yet. If history rows are missing, the last one restores them.
 pub(crate) fn pending(table: &Table, connection: &Connection) -> Result<Vec<Migration>, Error> {
-    let (catalog, table) = (table.catalog(), table.name());
+    let catalog = table.catalog();
+    let table = table.name();
     // Read before the history, so that a concurrent migration is not mistaken for a missing history row.
     let installed = catalog.installed_version(connection)?;
     let Some(recorded) = catalog.recorded_version(connection)? else { return Ok(migrations(table)) };
@@ -31,7 +32,8 @@ pub(crate) fn pending(table: &Table, connection: &Connection) -> Result<Vec<Migr
     if !applied.is_empty() {
         let rows: Vec<_> = applied.iter().map(|row| format!("({}, '{}')", row.version, row.name)).collect();
         let insert = table.fill_names("INSERT INTO main.{outbox_migrations} (version, name) VALUES ");
-        let (name, sql) = (RESTORE_MIGRATION.to_owned(), format!("{insert}{};", rows.join(", ")));
+        let name = RESTORE_MIGRATION.to_owned();
+        let sql = format!("{insert}{};", rows.join(", "));
         pending.push(Migration { version: SQLITE_SCHEMA, name, sql });
     }
     Ok(pending)

@@ -9,7 +9,8 @@ use super::additions::ADD_REPORT_COLUMN;
 use super::migrations::migrations;
 
 pub(crate) fn script(table: &SqliteTable) -> rusqlite::Result<String> {
-    let (scratch, migrations) = (Connection::open_in_memory()?, migrations(table));
+    let scratch = Connection::open_in_memory()?;
+    let migrations = migrations(table);
     migrations.iter().try_for_each(|migration| scratch.execute_batch(&migration.sql))?;
     scratch.execute_batch(&table.fill(ADD_REPORT_COLUMN))?;
     let mut definitions = scratch.prepare(

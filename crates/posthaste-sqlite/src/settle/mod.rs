@@ -39,17 +39,26 @@ impl Settler {
     ) -> Result<SettleReport, Error> {
         let mut settlements: Vec<_> = request.settlements.iter().collect();
         settlements.sort_unstable_by_key(|settlement| settlement.record.position);
-        let (relay, deletes) = (request.relay.to_string(), request.delete_processed);
+        let relay = request.relay.to_string();
+        let deletes = request.delete_processed;
+
         self.table.write(session, "settling messages", |tx| {
-            let mut processed =
-                tx.prepare(if deletes { &self.sql.delete_pending } else { &self.sql.mark_processed })?;
-            let (mut held, mut applied) = (Tokens::new(), 0);
+            let sql = if deletes { &self.sql.delete_pending } else { &self.sql.mark_processed };
+            let mut processed = tx.prepare(sql)?;
+
+            let mut held = Tokens::new();
             for token in tokens(&request.settlements) {
-                held.extend(self.owns_lane(tx, &relay, token)?.then_some(token));
+                if self.owns_lane(tx, &relay, token)? {
+                    held.insert(token);
+                }
             }
-            settlements.retain(|it| held.contains(&(it.record.lane, it.record.token)));
+            settlements
+                .retain(|settlement| held.contains(&(settlement.record.lane, settlement.record.token)));
+
+            let mut applied = 0;
             for Settlement { record, outcome } in settlements {
-                let (seq, now) = (record.position.major, tx.now.millis);
+                let seq = record.position.major;
+                let now = tx.now.millis;
                 let is_applied = write_row(tx, record, |id| match outcome {
                     Outcome::Processed if deletes => processed.execute(params![seq, id]),
                     // The common case is a row that is not scheduled.
@@ -114,6 +123,7 @@ fn write_row(
     if write(&canonical)? > 0 {
         return Ok(true);
     }
+
     // A row that is still pending must not be reported as gone, or it would be published repeatedly.
     let found = tx.with_pending_id(record.position.major, |stored| {
         let is_same = message_id(stored) == record.id;

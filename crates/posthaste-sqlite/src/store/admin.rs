@@ -71,15 +71,19 @@ impl Admin for SqliteStore {
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
         let purge_dead = |limit| self.jobs.dead_rows.purge(request.older_than, limit);
-        Ok(self.connections().checkpointed(self.jobs.maintenance.purge(request, purge_dead)).await?.purged)
+        let purge = self.jobs.maintenance.purge(request, purge_dead);
+        let report = self.connections().checkpointed(purge).await?;
+        Ok(report.purged)
     }
 
     async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
         let Purge { older_than, limit, .. } = expiry.to_purge()?;
         let rows = if expiry.dead { &self.jobs.expiring_dead_rows } else { &self.jobs.maintenance.processed };
         if expiry.is_probe {
-            return Ok(Some(PurgeReport::of_probe(rows.has_expired(older_than).await?)));
+            let has_more = rows.has_expired(older_than).await?;
+            return Ok(Some(PurgeReport::of_probe(has_more)));
         }
+
         let deleted = self.connections().checkpointed(rows.purge(older_than, limit)).await?.rows as u64;
         let purged = if expiry.dead {
             Purged { processed: 0, dead: deleted }

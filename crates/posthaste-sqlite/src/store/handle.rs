@@ -28,7 +28,7 @@ pub struct SqliteStore {
     pub(super) waker: Waker,
     outbox: Outbox,
     inbox: Inbox,
-    /// By table.
+    /// The stores of the branches, by table name.
     branches: Arc<OpenBranches<SqliteStore>>,
 }
 
@@ -41,7 +41,8 @@ impl SqliteStore {
     /// invalid.
     pub fn open(path: impl AsRef<Path>, options: SqliteOptions) -> Result<Self, Error> {
         let settings = Settings::new(path.as_ref(), &options)?;
-        Self::with_connections(Arc::new(Connections::start(settings)?), options)
+        let connections = Arc::new(Connections::start(settings)?);
+        Self::with_connections(connections, options)
     }
 
     pub(crate) fn with_connections(
@@ -49,7 +50,8 @@ impl SqliteStore {
         options: SqliteOptions,
     ) -> Result<Self, Error> {
         let name = SqliteTable::new(&options.table)?;
-        let (waker, clock) = (Waker::default(), options.clock);
+        let waker = Waker::default();
+        let clock = options.clock;
         let outbox = Outbox::new(&options.table)?.with_waker(waker.clone()).with_clock(Arc::clone(&clock));
         let inbox = Inbox::new(&options.table)?.with_clock(Arc::clone(&clock));
         let table = Table::new(connections, name, clock);

@@ -20,7 +20,8 @@ impl Store for SqliteStore {
     }
 
     async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
-        let (request, report) = (request.clone(), report.clone());
+        let request = request.clone();
+        let report = report.clone();
         self.run(move |jobs, session| jobs.leaser.lease(session, &request, Some(&report))).await
     }
 

@@ -43,17 +43,18 @@ impl Catalog {
         if let Err(cause) = self.check(connection) {
             return cause;
         }
+
         let is_missing = |name: &str| self.exists(connection, name).is_ok_and(|exists| !exists);
         if is_missing(self.name.as_str()) {
             return self.not_migrated("does not exist any more, although its side tables do");
         }
+
         let side_tables = ["lane", "relay", "destination"].map(|suffix| self.name.derived(suffix));
-        side_tables.iter().find(|name| is_missing(name)).map_or(error, |name| {
-            let message = format!(
-                "a table is missing ({name}); create it with the statement from `posthaste migrate --print`"
-            );
-            Error::new(ErrorKind::NotMigrated, message)
-        })
+        let Some(name) = side_tables.iter().find(|name| is_missing(name)) else { return error };
+        let message = format!(
+            "a table is missing ({name}); create it with the statement from `posthaste migrate --print`"
+        );
+        Error::new(ErrorKind::NotMigrated, message)
     }
 
     /// The version according to the migration history, or `None` if the outbox does not exist.
@@ -62,6 +63,7 @@ impl Catalog {
             Err(error) if error::is_schema_mismatch(&error) => {}
             result => return result.map(Some),
         }
+
         for name in [self.name.derived("migrations"), self.name.as_str().to_owned()] {
             if self.exists(connection, &name)? {
                 // Another connection may have migrated between the two queries.

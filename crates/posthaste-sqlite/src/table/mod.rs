@@ -88,7 +88,8 @@ impl Table {
         work: impl FnOnce(&Transaction<'_>) -> rusqlite::Result<T>,
     ) -> Result<T, Error> {
         self.catalog.check(connection)?;
-        let transaction = Transaction { connection, sql: &self.sql, now: time::Now::new(self.clock.now()) };
+        let now = time::Now::new(self.clock.now());
+        let transaction = Transaction { connection, sql: &self.sql, now };
         work(&transaction).map_err(|source| error::map(operation, source))
     }
 }

@@ -44,9 +44,11 @@ impl DeadLetters {
             });
             return Ok(found.await?.len() as u64);
         };
-        let (mut total, mut after) = (0, i64::MIN);
+        let mut total = 0;
+        let mut after = i64::MIN;
         while total < limit {
-            let (selection, batch_size) = (selection.clone(), (limit - total).min(MAX_BATCH));
+            let selection = selection.clone();
+            let batch_size = (limit - total).min(MAX_BATCH);
             let batch = connections.run(Purpose::General, self, move |this, session| {
                 this.table.write(session, "changing dead messages", |tx| {
                     let found = this.find(tx, &selection, after, batch_size)?;
@@ -124,7 +126,8 @@ impl DeadLetters {
         after: i64,
         limit: u64,
     ) -> rusqlite::Result<Vec<i64>> {
-        let (mut found, mut unknown) = (Vec::with_capacity(ids.len()), HashSet::new());
+        let mut found = Vec::with_capacity(ids.len());
+        let mut unknown = HashSet::new();
         for id in ids {
             let row = self.inspector.find_canonical(tx, *id)?;
             found.extend(row.filter(|(_, status)| *status == DEAD).map(|(seq, _)| seq));

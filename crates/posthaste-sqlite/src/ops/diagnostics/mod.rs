@@ -66,7 +66,8 @@ async fn size(table: &Arc<Table>) -> Result<Size, Error> {
     read.await
 }
 
-/// SQLite lists no transactions. A long writer shows as a busy lock, and a long reader as a growing log.
+/// Checks the write lock and the log. SQLite lists no transactions, but a long writer shows as a busy lock, and a long
+/// reader as a growing log.
 async fn write_access(table: &Arc<Table>) -> Vec<Finding> {
     let connections = table.connections();
     let settings = connections.settings();

@@ -47,7 +47,8 @@ impl Inspector {
 
     /// The positions of the messages with these ids.
     pub(super) fn locate(&self, tx: &Transaction<'_>, ids: &[MessageId]) -> rusqlite::Result<Vec<i64>> {
-        let (mut found, mut unknown) = (Vec::new(), HashSet::new());
+        let mut found = Vec::new();
+        let mut unknown = HashSet::new();
         for id in ids {
             let row = self.find_canonical(tx, *id)?;
             found.extend(row.map(|(seq, _)| seq));
@@ -87,7 +88,8 @@ impl Inspector {
     }
 
     pub(super) fn loader<'a>(&self, tx: &Transaction<'a>) -> rusqlite::Result<EntryLoader<'a>> {
-        let (summary, first_blocker) = (tx.prepare(&self.sql.summary)?, self.prepare_first_blocker(tx)?);
+        let summary = tx.prepare(&self.sql.summary)?;
+        let first_blocker = self.prepare_first_blocker(tx)?;
         Ok(EntryLoader { now: tx.now.millis, summary, first_blocker })
     }
 
@@ -110,7 +112,8 @@ impl EntryLoader<'_> {
         let Some(row) = rows.next()? else { return Ok(None) };
         let mut entry = Entry::new(decode_info(row)?, LANE, seq);
         entry.idempotency_key = idempotency_key(row.get_ref(11)?);
-        let (status, status_at) = (integer(row.get_ref(2)?), integer(row.get_ref(9)?));
+        let status = integer(row.get_ref(2)?);
+        let status_at = integer(row.get_ref(9)?);
         drop(rows);
         let info = &mut entry.info;
         if status == PENDING {

@@ -22,8 +22,11 @@ pub(crate) fn apply(
 ) -> Result<u64, Error> {
     let sql = Sql::new(table.name());
     table.write(session, "changing messages", |tx| {
-        let (now, mut loader) = (tx.now.millis, inspector.loader(tx)?);
-        let (mut changed, mut needs_rescan, mut needs_fence) = (0, false, false);
+        let now = tx.now.millis;
+        let mut loader = inspector.loader(tx)?;
+        let mut changed = 0;
+        let mut needs_rescan = false;
+        let mut needs_fence = false;
         for &Target { sequence: seq, id, .. } in targets {
             // Positions are reused after a restore.
             let Some(entry) = loader.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };

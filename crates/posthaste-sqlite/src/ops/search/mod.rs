@@ -26,7 +26,8 @@ pub(crate) fn scan(
             Source::TimeIndex => return scan_by_time(table, inspector, tx, request, cutoff),
             _ => find_matches(table, tx, request, cutoff)?,
         };
-        let (mut loader, mut entries) = (inspector.loader(tx)?, Vec::new());
+        let mut loader = inspector.loader(tx)?;
+        let mut entries = Vec::new();
         for seq in positions {
             entries.extend(loader.entry(seq)?);
         }
@@ -45,8 +46,10 @@ fn find_matches(
     cutoff: Option<i64>,
 ) -> rusqlite::Result<(Vec<i64>, Option<i64>)> {
     let [find_edge, find_matches] = queries(&Sql::new(table.name()), &request.source, request.descending);
-    let (aggregate, key) = (request.aggregate.as_ref(), &request.idempotency_key);
-    let (kind, id) = (aggregate.map(Key::aggregate_type), aggregate.map(Key::aggregate_id));
+    let aggregate = request.aggregate.as_ref();
+    let key = &request.idempotency_key;
+    let kind = aggregate.map(Key::aggregate_type);
+    let id = aggregate.map(Key::aggregate_id);
     let (low, high) = request.sequence_range(None);
     let rows = i64::try_from(request.rows).unwrap_or(i64::MAX);
     let edge = tx.first(&find_edge, params![low, high, kind, id, key, rows], |row| row.get(0))?;

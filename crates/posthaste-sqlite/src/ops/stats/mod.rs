@@ -160,7 +160,8 @@ fn tally(
     mut blockers: Option<&mut Statement<'_>>,
     now: i64,
 ) -> rusqlite::Result<Tally> {
-    let (mut tally, mut scanned) = (Tally::default(), 0);
+    let mut tally = Tally::default();
+    let mut scanned = 0;
     let mut rows = query.query([])?;
     while let Some(row) = rows.next()? {
         if scanned == cap {
@@ -186,7 +187,9 @@ fn tally(
 }
 
 fn is_blocked(first_blocker: &mut Statement<'_>, row: &Row<'_>) -> rusqlite::Result<bool> {
-    let (seq, aggregate_type, aggregate_id) = (row.get_ref(0)?, row.get_ref(1)?, row.get_ref(2)?);
+    let seq = row.get_ref(0)?;
+    let aggregate_type = row.get_ref(1)?;
+    let aggregate_id = row.get_ref(2)?;
     if aggregate_id.as_bytes().is_ok_and(<[u8]>::is_empty) {
         return Ok(false);
     }
