@@ -35,8 +35,9 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) fn new(index: usize, record: &Record, is_fifo: bool) -> Result<Self, PublishError> {
         metadata::check_reserved(record, |name| {
-            [ENCODING, OVERFLOW].iter().any(|it| it.eq_ignore_ascii_case(name))
+            [ENCODING, OVERFLOW].iter().any(|reserved| reserved.eq_ignore_ascii_case(name))
         })?;
+
         let (body, encoding) = match record.payload.as_deref() {
             None => (PLACEHOLDER.to_owned(), None),
             Some([]) => (PLACEHOLDER.to_owned(), Some("empty")),
@@ -45,6 +46,7 @@ impl Entry {
                 _ => (STANDARD.encode(bytes), Some("base64")),
             },
         };
+
         // A record without a key gets a group of its own, so that it waits for no other.
         let group = || metadata::aggregate_key(record).unwrap_or_else(|| record.message_id());
         Ok(Self {
@@ -58,7 +60,8 @@ impl Entry {
 
     /// Sets the group for fair queueing. It only affects scheduling, so a record that has none is still sent.
     pub(crate) fn in_group(self, template: &Template, record: &Record) -> Self {
-        Self { group_id: template.render(record).ok().filter(|group| !group.is_empty()).map(fifo_id), ..self }
+        let group = template.render(record).ok().filter(|group| !group.is_empty());
+        Self { group_id: group.map(fifo_id), ..self }
     }
 
     /// The size as the services count it.
@@ -79,15 +82,19 @@ fn attributes(record: &Record, encoding: Option<&'static str>) -> Vec<(String, S
         .map(|(name, value)| (name.to_owned(), value.into_owned()))
         .chain(added.map(|(name, value)| (name.to_owned(), value.into_owned())))
         .partition(|(name, value)| is_attribute(name, value));
+
     if plain.len() > MAX_ATTRIBUTES || !overflow.is_empty() {
         let spare = spare_attributes(record);
-        // The sort is stable, so the record's own headers, which filter policies use, precede the relay's others.
+        // The sort is stable, so the record's own headers, which filter policies use, precede the relay's headers of
+        // the same rank.
         plain.sort_by_key(|(name, _)| match name.as_str() {
             metadata::MESSAGE_ID | metadata::EVENT_TYPE | metadata::TOMBSTONE | ENCODING | "traceparent" => 0,
             metadata::ATTEMPT => 2,
-            name => spare.iter().position(|it| *it == name).map_or(1, |rank| 3 + rank),
+            name => spare.iter().position(|candidate| *candidate == name).map_or(1, |rank| 3 + rank),
         });
-        overflow.extend(plain.split_off(plain.len().min(MAX_ATTRIBUTES - 1)));
+
+        let kept = plain.len().min(MAX_ATTRIBUTES - 1);
+        overflow.extend(plain.split_off(kept));
         let json = serde_json::json!(BTreeMap::from_iter(overflow)).to_string();
         // JSON escapes the other characters that XML forbids.
         plain.push((OVERFLOW.to_owned(), json.replace('\u{fffe}', r"\ufffe").replace('\u{ffff}', r"\uffff")));
@@ -117,10 +124,12 @@ fn fifo_id(text: String) -> String {
     if is_legal && !text.starts_with(HASH_PREFIX) {
         return text;
     }
-    Sha256::digest(text).iter().fold(HASH_PREFIX.to_owned(), |mut id, byte| {
+
+    let mut id = HASH_PREFIX.to_owned();
+    for byte in Sha256::digest(text) {
         let _ = write!(id, "{byte:02x}");
-        id
-    })
+    }
+    id
 }
 
 #[cfg(test)]

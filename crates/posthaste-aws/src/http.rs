@@ -35,7 +35,7 @@ pub(crate) fn client(proxy: &Proxy, connect_timeout: Duration) -> Result<SharedH
             .tls_provider(TLS);
         connectors.push((server.clone(), connector.build()));
     }
-    // The SDK allows plain HTTP for it only on loopback and link-local addresses.
+    // The SDK allows plain HTTP for container credentials only on loopback and link-local addresses.
     let container_url =
         std::env::var("AWS_CONTAINER_CREDENTIALS_FULL_URI").ok().filter(|url| url.starts_with("http://"));
     let proxies = Arc::new(Proxies { proxy: proxy.clone(), connectors, container_url });
@@ -53,7 +53,7 @@ struct Proxies {
 
 impl Proxies {
     fn choose(&self, request: &HttpRequest) -> Result<Option<&(ProxyServer, Connector)>, posthaste::Error> {
-        // Their addresses can be configured, so they are not always link-local.
+        // The addresses of metadata services can be configured, so they are not always link-local.
         let is_metadata = METADATA_HEADERS.iter().any(|name| request.headers().contains_key(name))
             || request.method() == "GET"
                 && self.container_url.as_ref().is_some_and(|url| request.uri().starts_with(url));
@@ -77,7 +77,8 @@ impl HttpConnector for Router {
             Err(error) => return HttpConnectorFuture::ready(Err(failure(error.to_string()))),
         };
         let is_forwarded = request.uri().starts_with("http:");
-        let (server, response) = (server.clone(), connector.call(request));
+        let server = server.clone();
+        let response = connector.call(request);
         HttpConnectorFuture::new(async move {
             let response = response.await.map_err(|error| failure(server.describe_error(&error)))?;
             match server.describe_status(response.status().as_u16()) {

@@ -18,7 +18,7 @@ const SERVICES: &[Service] = &[
     crate::sqs::SERVICE,
 ];
 
-/// Entries fail singly, so two of one key could leave a gap.
+/// A batch has one record per key. Its entries fail separately, so a key's later record could overtake a failed one.
 const BATCH_LIMITS: Batching = Batching::new(10, BatchKeys::OnePerKey);
 
 /// Validated settings of an [`AwsPublisher`](crate::AwsPublisher).
@@ -171,7 +171,7 @@ impl AwsOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)
@@ -219,7 +219,8 @@ impl AwsOptions {
     }
 }
 
-/// The profile files. A reloading publisher gets their current contents, and any other reads them whenever it loads credentials.
+/// The profile files. A reloading publisher gets their current contents. Any other publisher reads the files whenever
+/// it loads credentials.
 fn watch_profile_files() -> EnvConfigFiles {
     let config = watch_variable_or_home("AWS_CONFIG_FILE", ".aws/config");
     let credentials = watch_variable_or_home("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");

@@ -33,7 +33,7 @@ pub struct AwsPublisher(Arc<Shared>);
 struct Shared {
     options: AwsOptions,
     proxy: Proxy,
-    /// The queue or topic, for reasons.
+    /// The queue or topic, as error messages name it.
     subject: String,
     chain: Chain,
     session: LazyConnection<Session<Box<dyn Client>>>,
@@ -58,11 +58,13 @@ impl AwsPublisher {
         let deadline = start + options.publish_timeout;
         let loaded = timeout_at(deadline, chain.0.get()).await.map_err(|_| self.timed_out(LOADING))??;
         let was_slow_to_load = start.elapsed() > options.publish_timeout / 2;
+
         let open = || async {
             let config = chain.client_config(&loaded, options, proxy)?;
             Ok(Session::new((options.service.client)(&config, &options.resource)))
         };
         let session = session.get(Session::is_usable, open).await?;
+
         let error = match timeout_at(deadline, request(session.clone())).await {
             Ok(Ok(result)) => {
                 chain.0.accepted();
@@ -87,15 +89,20 @@ impl AwsPublisher {
     fn timed_out(&self, activity: &str) -> PublishError {
         let reason = format!("timed out {activity}");
         let server = self.0.proxy.server_for(&self.0.options.likely_endpoint()).ok().flatten();
-        PublishError::unavailable(server.map(|server| server.annotate(&reason)).unwrap_or(reason))
-            .with_timeout()
+        let reason = match server {
+            Some(server) => server.annotate(&reason),
+            None => reason,
+        };
+        PublishError::unavailable(reason).with_timeout()
     }
 
-    /// Encodes the first records that fit in one request. Returns their entries, and for each of those records the reason
-    /// why it has none, if any.
+    /// Encodes the first records that fit in one request. Returns the entries of the valid records, and a list with one
+    /// element per record: its error if it is invalid, and otherwise `None`.
     fn fill_batch(&self, records: &[Arc<Record>]) -> (Vec<Entry>, Vec<Option<PublishError>>) {
         let options = &self.0.options;
-        let (mut entries, mut rejections, mut size) = (Vec::<Entry>::new(), Vec::new(), 0);
+        let mut entries = Vec::<Entry>::new();
+        let mut rejections = Vec::new();
+        let mut size = 0;
         for (index, record) in records.iter().enumerate().take(options.batching.max_records) {
             match encode(index, record, options) {
                 Ok(entry) => {
@@ -122,7 +129,9 @@ pub(crate) fn encode(
     let record = options.overrides.apply(record.clone())?;
     let entry = Entry::new(index, &record, options.resource.is_fifo())?
         .set_some(options.message_group.as_ref(), |entry, template| entry.in_group(template, &record));
-    let (size, limit) = (entry.size(), options.max_message_bytes);
+
+    let size = entry.size();
+    let limit = options.max_message_bytes;
     if size > limit {
         return Err(PublishError::rejected(format!(
             "message too large: {size} bytes with its attributes and encoding, but max_message_bytes is {limit}"
@@ -151,15 +160,17 @@ impl Publisher for AwsPublisher {
                 Err(error) => return BatchOutcome::Failed(error),
             }
         };
+
         let answer = |index: usize| match answers.iter().find(|(id, _)| id.parse() == Ok(index)) {
             Some((_, Ok(()))) => Ok(()),
             Some((_, Err(refusal))) => Err(refusal.classify(&self.0.subject)),
             None => Err(Failure::UnexpectedResponse.classify(&self.0.subject)),
         };
-        let results = rejections.into_iter().enumerate();
-        BatchOutcome::Each(
-            results.map(|(index, rejection)| rejection.map_or_else(|| answer(index), Err)).collect(),
-        )
+        let results = rejections.into_iter().enumerate().map(|(index, rejection)| match rejection {
+            Some(error) => Err(error),
+            None => answer(index),
+        });
+        BatchOutcome::Each(results.collect())
     }
 
     fn timeout_error(&self) -> PublishError {

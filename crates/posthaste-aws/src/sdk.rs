@@ -31,7 +31,8 @@ pub(crate) struct Chain(pub(crate) Arc<Cache<Loaded>>);
 impl Chain {
     pub(crate) fn new(options: AwsOptions, proxy: Proxy) -> Self {
         Self(Arc::new(Cache::new(move || {
-            let (options, proxy) = (options.clone(), proxy.clone());
+            let options = options.clone();
+            let proxy = proxy.clone();
             Box::pin(async move {
                 let limit = credentials_timeout(options.publish_timeout);
                 let loaded = tokio::time::timeout(limit, load(&options, &proxy)).await;
@@ -94,7 +95,7 @@ async fn load(options: &AwsOptions, proxy: &Proxy) -> Result<Grant<Loaded>, Stri
     let provider =
         config.credentials_provider().ok_or("cannot load AWS credentials: there is no provider")?;
     let credentials = provider.provide_credentials().await.map_err(|error| describe(&error))?;
-    // If they seem to have expired already, the service decides: this clock may be wrong.
+    // Credentials that seem to have expired already are still tried, because the local clock may be wrong.
     let lifetime = credentials.expiry().and_then(|expiry| expiry.duration_since(SystemClock.now()).ok());
     Ok(Grant::new(Loaded { config, credentials }, lifetime))
 }

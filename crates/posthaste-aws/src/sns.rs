@@ -60,6 +60,7 @@ impl Client for Topic {
             }
             request = request.publish_batch_request_entries(entry.build()?);
         }
+
         let output = request.send().await?;
         let failed = output.failed.into_iter().flatten().map(|entry| {
             (entry.id, Err(Refusal::of_entry(&entry.code, entry.message.as_deref(), entry.sender_fault)))

@@ -46,7 +46,8 @@ fn parse_queue_url(text: &str) -> Option<Resource> {
     let url = parse_endpoint("", text).ok()?;
     let [scheme, _, host, _account, .., name] = url.split('/').collect::<Vec<_>>()[..] else { return None };
     let region = region_in(&url).or_else(|| (host == "queue.amazonaws.com").then(|| "us-east-1".into()));
-    // The SDK ignores the host of a queue URL. For the default one, AWS_ENDPOINT_URL and the like still apply.
+    // The SDK ignores the host of a queue URL, so an unusual host becomes the endpoint. A default host does not, so
+    // that settings such as AWS_ENDPOINT_URL still apply.
     let is_default = host.ends_with("queue.amazonaws.com")
         || host.starts_with("sqs.") && host.trim_end_matches(".cn").ends_with(".amazonaws.com");
     let endpoint = (!is_default).then(|| format!("{scheme}//{host}"));
@@ -54,7 +55,8 @@ fn parse_queue_url(text: &str) -> Option<Resource> {
 }
 
 fn client(config: &SdkConfig, resource: &Resource) -> Box<dyn Client> {
-    let (name, url) = (resource.name.clone(), OnceCell::new_with(resource.address.clone()));
+    let name = resource.name.clone();
+    let url = OnceCell::new_with(resource.address.clone());
     Box::new(Queue { client: aws_sdk_sqs::Client::new(config), name, url })
 }
 
@@ -95,11 +97,13 @@ impl Client for Queue {
             }
             request = request.entries(entry.build()?);
         }
+
         let output = request.send().await?;
         let failed = output.failed.into_iter().map(|entry| {
             (entry.id, Err(Refusal::of_entry(&entry.code, entry.message.as_deref(), entry.sender_fault)))
         });
-        Ok(failed.chain(output.successful.into_iter().map(|entry| (entry.id, Ok(())))).collect())
+        let accepted = output.successful.into_iter().map(|entry| (entry.id, Ok(())));
+        Ok(failed.chain(accepted).collect())
     }
 
     async fn check(&self) -> Result<(), Failure> {

@@ -7,9 +7,9 @@ use reqwest::RequestBuilder;
 
 use crate::{HttpPublisher, failure};
 
-/// reqwest alone. It repeats the request of the first record, so it does no work for the others.
+/// A publisher that only calls reqwest. It repeats the request of the first record, so it does no work for the others.
 ///
-/// With OAuth or batches, it is the publisher itself.
+/// With OAuth or batches, it delegates to the real publisher.
 pub(crate) struct BareClient {
     publisher: HttpPublisher,
     request: OnceLock<Option<RequestBuilder>>,

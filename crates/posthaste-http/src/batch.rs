@@ -50,28 +50,35 @@ impl Batcher {
             }
             return Ok(None);
         };
+
         let bytes = options.batch_bytes.unwrap_or(DEFAULT_BYTES);
         let linger = options.batch_linger.unwrap_or_default();
-        Err(invalid(if !(1..=MAX_SIZE).contains(&size) {
-            "batch_size must be from 1 to 10000; remove the setting to send plain requests"
-        } else if !(1..=MAX_BYTES).contains(&bytes) {
-            "batch_bytes must be from 1 to 1073741824 (1 GiB)"
-        } else if linger > MAX_LINGER {
-            "batch_linger must be at most one minute"
-        } else if options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type")) {
-            "header content-type cannot be set with batch_size; use default_content_type for the payloads"
-        } else {
-            // A request has one URL.
-            let keys = if target.names.has_key() { BatchKeys::OneRun } else { BatchKeys::Runs };
-            let size = if target.has_id() || headers.has_id() { 1 } else { size };
-            return Ok(Some(Self {
-                batching: Batching::new(size, keys).max_bytes(bytes).linger(linger),
-                cloud_events: options
-                    .cloud_events
-                    .clone()
-                    .map_or_else(|| CloudEvents::new(DEFAULT_SOURCE), Ok)?,
-            }));
-        }))
+        if !(1..=MAX_SIZE).contains(&size) {
+            return Err(invalid(
+                "batch_size must be from 1 to 10000; remove the setting to send plain requests",
+            ));
+        }
+        if !(1..=MAX_BYTES).contains(&bytes) {
+            return Err(invalid("batch_bytes must be from 1 to 1073741824 (1 GiB)"));
+        }
+        if linger > MAX_LINGER {
+            return Err(invalid("batch_linger must be at most one minute"));
+        }
+        if options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type")) {
+            return Err(invalid(
+                "header content-type cannot be set with batch_size; use default_content_type for the payloads",
+            ));
+        }
+
+        // A request has one URL.
+        let keys = if target.names.has_key() { BatchKeys::OneRun } else { BatchKeys::Runs };
+        let size = if target.has_id() || headers.has_id() { 1 } else { size };
+        let batching = Batching::new(size, keys).max_bytes(bytes).linger(linger);
+        let cloud_events = match &options.cloud_events {
+            Some(cloud_events) => cloud_events.clone(),
+            None => CloudEvents::new(DEFAULT_SOURCE)?,
+        };
+        Ok(Some(Self { batching, cloud_events }))
     }
 
     /// Takes the first record, and the following ones while they are valid, have the same URL and headers, and fit.
@@ -85,29 +92,33 @@ impl Batcher {
         let encode = |record: &Arc<Record>| {
             options.check_size(record)?;
             let record = options.overrides.apply(record.clone())?;
-            let (url, event) = (target.url_for(&record)?, event::encode(&record, &self.cloud_events)?);
+            let url = target.url_for(&record)?;
+            let event = event::encode(&record, &self.cloud_events)?;
             Ok((url, headers.rendered(&record)?, event, record))
         };
-        let (url, shared, event, first) = encode(first)?;
+
+        let (url, shared_headers, event, first) = encode(first)?;
         let mut batch =
             Batch { url, body: format!("[{event}"), messages: vec![first.id], invalid: None, first };
         let limit = self.batching.max_bytes;
+
         for record in rest {
-            match encode(record) {
-                // A target's name has only a short hash of a header, so two URLs can share it.
-                Ok((url, own, event, _))
-                    if url == batch.url
-                        && own == shared
-                        && batch.body.len() + event.len() + ",]".len() <= limit =>
-                {
-                    batch.body.extend([",", &event]);
-                    batch.messages.push(record.id);
-                }
-                other => {
-                    batch.invalid = other.err();
+            let (url, own_headers, event, _) = match encode(record) {
+                Ok(encoded) => encoded,
+                Err(error) => {
+                    batch.invalid = Some(error);
                     break;
                 }
+            };
+
+            // A target's name has only a short hash of a header, so two URLs can share it.
+            let is_same_request = url == batch.url && own_headers == shared_headers;
+            let fits = batch.body.len() + event.len() + ",]".len() <= limit;
+            if !is_same_request || !fits {
+                break;
             }
+            batch.body.extend([",", &event]);
+            batch.messages.push(record.id);
         }
         batch.body.push(']');
         Ok(batch)
@@ -116,7 +127,9 @@ impl Batcher {
 
 /// The `webhook-id` of a request, which is the same only for the same messages in the same order.
 pub(crate) fn id(outbox: Option<&str>, messages: &[MessageId]) -> String {
-    let start = Sha256::new_with_prefix(outbox.unwrap_or_default());
-    let hash = messages.iter().fold(start, |hash, id| hash.chain_update(format!("{id},")));
+    let mut hash = Sha256::new_with_prefix(outbox.unwrap_or_default());
+    for id in messages {
+        hash.update(format!("{id},"));
+    }
     format!("batch_{}", URL_SAFE_NO_PAD.encode(hash.finalize()))
 }

@@ -9,8 +9,8 @@ const MAX_BYTES: usize = 64 * 1024;
 const TIMEOUT: Duration = Duration::from_millis(250);
 const EXCERPT_BYTES: usize = 300;
 
-/// Returns the beginning of the body as one line of text, if it is `wanted` and not blank. The status has decided, so a slow or
-/// broken body only costs the connection.
+/// Returns the beginning of the body as one line of text, if it is `wanted` and not blank. The status alone decides the
+/// outcome, so a slow or broken body only prevents the reuse of the connection.
 pub(crate) async fn read(mut response: Response, wanted: bool) -> Option<String> {
     if response.content_length() == Some(0) {
         return None;

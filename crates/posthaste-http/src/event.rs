@@ -107,7 +107,9 @@ fn is_json_type(content_type: &str) -> bool {
 
 /// The deepest nesting of arrays and objects in valid JSON.
 fn depth(json: &str) -> usize {
-    let (mut depth, mut deepest, mut is_in_string) = (0, 0, false);
+    let mut depth = 0;
+    let mut deepest = 0;
+    let mut is_in_string = false;
     let mut bytes = json.bytes();
     while let Some(byte) = bytes.next() {
         match byte {

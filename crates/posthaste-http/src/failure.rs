@@ -16,7 +16,7 @@ pub(crate) const CONNECT_TIMED_OUT: &str = "timed out connecting to the webhook 
 const TLS_FAILED: &str = "TLS failed";
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
 
-/// `forwarder` is a proxy that may have sent the response itself.
+/// Classifies a response by its status. `forwarder` is a proxy that may have sent the response itself.
 pub(crate) fn check_status(
     response: &Response,
     unavailable: &[u16],
@@ -44,7 +44,7 @@ pub(crate) fn check_status(
         401 => denied(reason).with_source(Unauthorized::default()),
         403..=405 | 410 | 501 => denied(reason),
         413 | 414 | 431 if delay.is_none() => PublishError::rejected(reason),
-        // These are about the message. A bad deployment, a proxy or a revoked token can cause any of the others.
+        // These statuses concern the message. A bad deployment, a proxy or a revoked token can cause any other status.
         400 | 409 | 412 | 422 => PublishError::failed(reason),
         300..=399 => denied(format!("{reason}; redirects are not followed")),
         _ => PublishError::failed(reason).with_scope(Unknown),

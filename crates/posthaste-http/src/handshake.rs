@@ -19,7 +19,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Connects to a URL's server, through a tunnel if there is a proxy, and completes the TLS handshake if there is `tls`.
 pub(crate) async fn check(url: &Url, proxy: Option<&ProxyServer>, tls: Option<&Tls>) -> io::Result<()> {
-    let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
+    let host = url.host_str().unwrap_or_default();
+    let port = url.port_or_known_default().unwrap_or_default();
     let name = host.trim_matches(['[', ']']);
     let stream: Box<dyn Stream> = if let Some(proxy) = proxy {
         let stream = Box::new(TcpStream::connect((&*proxy.host, proxy.port)).await?);

@@ -54,14 +54,19 @@ impl Headers {
         if options.headers.len() > MAX_HEADERS {
             return Err(invalid(format!("more than {MAX_HEADERS} headers are configured")));
         }
-        let (mut configured, mut templates) = (HeaderMap::new(), Vec::new());
+
+        let mut configured = HeaderMap::new();
+        let mut templates = Vec::new();
         for (name, value) in &options.headers {
             if is_among(name, &RESERVED) || metadata::is_reserved(name) {
                 return Err(invalid(format!("header {name} is reserved")));
             }
+
             let text = value.expose().trim();
             let (name, mut value) = parse(name, text).map_err(invalid)?;
-            if !options.literal_headers.iter().any(|it| it.eq_ignore_ascii_case(name.as_str())) {
+            let is_literal =
+                options.literal_headers.iter().any(|literal| literal.eq_ignore_ascii_case(name.as_str()));
+            if !is_literal {
                 templates.retain(|(earlier, _)| *earlier != name);
                 templates.push((name.clone(), Template::within_text("configured header", text)));
             }
@@ -91,6 +96,7 @@ impl Headers {
     pub(crate) fn for_record(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, PublishError> {
         metadata::check_reserved(record, |name| is_among(name, &RESERVED) || is_among(name, &ROUTING))?;
         let mut headers = self.build(record, now).map_err(PublishError::rejected)?;
+
         if !self.templates.is_empty() {
             headers.extend(self.rendered(record)?);
         }
@@ -100,7 +106,7 @@ impl Headers {
         Ok(headers)
     }
 
-    /// The configured headers that depend on the record. All records of a request must have the same.
+    /// The configured headers that depend on the record. All records of a request must have the same values.
     pub(crate) fn rendered(&self, record: &Record) -> Result<HeaderMap, PublishError> {
         let render = |(name, template): &(HeaderName, Template)| {
             let text = template.render_with(record, |text, value| text.push_str(&percent_encode(value)))?;
@@ -126,14 +132,19 @@ impl Headers {
     ) -> Result<HeaderMap, PublishError> {
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(BATCH_CONTENT_TYPE))]);
-        let outbox = first.outbox_if_several().map(|name| parse(metadata::OUTBOX, &percent_encode(name)));
-        headers.extend(outbox.transpose().map_err(PublishError::rejected)?);
+        if let Some(outbox) = first.outbox_if_several() {
+            let (name, value) =
+                parse(metadata::OUTBOX, &percent_encode(outbox)).map_err(PublishError::rejected)?;
+            headers.insert(name, value);
+        }
+
         let mut headers = self.complete(headers, id, body, now).map_err(PublishError::rejected)?;
         headers.extend(self.rendered(first)?);
         Ok(headers)
     }
 
-    /// Receivers such as `express.json()` ignore the body and still answer 2xx, so nothing else shows the loss.
+    /// Warns once about JSON without a content type. Receivers such as `express.json()` ignore such a body and still
+    /// answer 2xx, so nothing else shows the loss.
     fn warn_of_untyped_json(&self, record: &Record) {
         if !self.has_warned_of_json.load(Ordering::Relaxed)
             && record.payload.as_deref().is_some_and(is_json_document)
@@ -152,6 +163,7 @@ impl Headers {
         if record.headers.len() > MAX_HEADERS || bytes > MAX_HEADER_BYTES {
             return Err(format!("headers are too large: the limits are {MAX_HEADERS} headers and 64 KiB"));
         }
+
         let mut headers =
             HeaderMap::with_capacity(record.headers.len() + self.configured.len() + OWN_HEADERS);
         for (name, value) in &record.headers {
@@ -159,9 +171,10 @@ impl Headers {
             headers.append(name, value);
         }
         if self.is_forwarded {
-            // It would replace the proxy's credentials, so that one message could cause an outage.
+            // This header would replace the proxy's credentials, so one message could cause an outage.
             headers.remove(PROXY_AUTHORIZATION);
         }
+
         if let Some(content_type) = &record.content_type {
             let value = parse_value(CONTENT_TYPE.as_str(), content_type.trim_matches(' '))?;
             headers.insert(CONTENT_TYPE, value);
@@ -173,7 +186,9 @@ impl Headers {
             let (name, value) = parse(&format!("ce-{name}"), &percent_encode(&value))?;
             headers.insert(name, value);
         }
-        self.complete(headers, &record.message_id(), record.payload.as_deref().unwrap_or_default(), now)
+
+        let body = record.payload.as_deref().unwrap_or_default();
+        self.complete(headers, &record.message_id(), body, now)
     }
 
     /// Adds the headers that every request has.
@@ -232,7 +247,8 @@ fn insert_own(headers: &mut HeaderMap, name: &'static str, value: &str) -> Resul
     Ok(())
 }
 
-/// A misspelled name would leave the intended header's placeholders active.
+/// Checks that `literal_headers` names only configured headers. A misspelled name would leave the intended header's
+/// placeholders active.
 fn check_literal(names: &[String], configured: &HeaderMap) -> Result<(), Error> {
     for name in names {
         let name = HeaderName::try_from(name)
@@ -244,7 +260,7 @@ fn check_literal(names: &[String], configured: &HeaderMap) -> Result<(), Error> 
     Ok(())
 }
 
-/// It does not quote the value, which may be a secret.
+/// The warning about a mistyped placeholder. It does not quote the header's value, which may be a secret.
 fn mistyped_placeholder(name: &HeaderName) -> Finding {
     let message =
         format!("header {name} has what looks like a mistyped placeholder, which is sent as written");

@@ -35,7 +35,7 @@ const SETTINGS: &[Setting] = &[
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
     let options = HttpOptions::from_settings(spec.url, spec.settings)?.publish_timeout(spec.publish_timeout);
-    // It connects only when it is used.
+    // The publisher connects only when it is used.
     Ok(Box::new(HttpPublisher::without_logging(options)?))
 }
 
@@ -43,7 +43,7 @@ fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
     let mut settings = spec.settings;
     let headers_file = settings.take("headers_file");
     remove_credentials(&mut settings);
-    // Its values can be templates.
+    // The preview keeps a readable headers file, because its values can be templates.
     if let Some(path) =
         headers_file.filter(|path| !is_stream(path.as_ref()) && Secret::from_file(path).is_ok())
     {
@@ -51,7 +51,7 @@ fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
     }
 
     let mut options = HttpOptions::from_settings(spec.url, settings)?;
-    // The others may be secrets that are absent here.
+    // `literal_headers` may name secret headers that the preview has not loaded.
     options
         .literal_headers
         .retain(|literal| options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(literal)));

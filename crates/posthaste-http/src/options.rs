@@ -148,7 +148,7 @@ impl HttpOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)
@@ -227,7 +227,8 @@ impl HttpOptions {
 
     /// Rejects a payload that exceeds `max_message_bytes`.
     pub(crate) fn check_size(&self, record: &Record) -> Result<(), PublishError> {
-        let (size, limit) = (record.payload.as_deref().unwrap_or_default().len(), self.max_message_bytes);
+        let size = record.payload.as_deref().unwrap_or_default().len();
+        let limit = self.max_message_bytes;
         if size > limit {
             let reason = format!("payload is too large: {size} bytes, and max_message_bytes is {limit}");
             return Err(PublishError::rejected(reason));

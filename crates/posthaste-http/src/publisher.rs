@@ -23,8 +23,8 @@ use crate::{body, failure};
 /// Posts each record's payload, or [batches](HttpOptions::batch_size) of records, to a URL.
 /// A record counts as published on a 2xx response.
 ///
-/// Each URL can fail alone. `docs/webhooks.md` lists the failure classes. Redirects
-/// are not followed. Clones share one pool of HTTP/1.1 connections, and one OAuth token.
+/// An outage can affect a single URL. `docs/webhooks.md` lists the failure classes. Redirects are not followed. Clones
+/// share one pool of HTTP/1.1 connections, and one OAuth token.
 ///
 /// # Cancel safety
 /// A publish may be dropped at any time. The receiver may still process it; a repeat has the same message id.
@@ -66,17 +66,19 @@ impl HttpPublisher {
         if let Some(credentials) = target.authorization.take() {
             options.headers.insert(0, ("authorization".to_owned(), credentials));
         }
-        if options.oauth.is_some()
-            && options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(AUTHORIZATION.as_str()))
-        {
+        let has_authorization =
+            options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(AUTHORIZATION.as_str()));
+        if options.oauth.is_some() && has_authorization {
             return Err(invalid(
                 "oauth_token_url cannot be combined with token, credentials in the URL or an Authorization header",
             ));
         }
-        // With placeholders, only one of many URLs is gone.
+
+        // 410 Gone is an outage only for a fixed URL. With placeholders, only one of many URLs is gone.
         if target.is_fixed() {
             options.unavailable_statuses.push(StatusCode::GONE.as_u16());
         }
+
         let network = Network {
             proxy: Proxy::or_default(options.proxy.as_ref()),
             tls: &options.tls,
@@ -89,8 +91,10 @@ impl HttpPublisher {
         if !uses_tls && options.tls != TlsOptions::default() {
             return Err(invalid("ca_file, cert_file and key_file need an https:// URL"));
         }
+
         let headers = Headers::new(&options, transport.forwarder().is_some())?;
-        let (batcher, tokens) = (Batcher::new(&options, &target, &headers)?, endpoint.map(Tokens::new));
+        let batcher = Batcher::new(&options, &target, &headers)?;
+        let tokens = endpoint.map(Tokens::new);
         Ok(Self(Arc::new(Inner { options, target, headers, batcher, transport, tokens })))
     }
 
@@ -108,11 +112,12 @@ impl HttpPublisher {
 
     async fn post_payload(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = &*self.0.options.overrides.apply(record)?;
-        let response = self.post(self.request(record)?).await?;
+        let request = self.request(record)?;
+        let response = self.post(request).await?;
         self.check(response, record).await
     }
 
-    /// The request for one record, unless it is invalid, or requests have a token or a batch.
+    /// The request for one record. Returns `None` if the record is invalid, or if the publisher uses OAuth or batches.
     pub(crate) fn plain_request(&self, record: Arc<Record>) -> Option<RequestBuilder> {
         if self.0.tokens.is_some() || self.0.batcher.is_some() {
             return None;
@@ -133,18 +138,22 @@ impl HttpPublisher {
     async fn post_batch(&self, batcher: &Batcher, records: &[Arc<Record>]) -> BatchOutcome {
         let Inner { options, target, headers, .. } = &*self.0;
         let Some((first, rest)) = records.split_first() else { return BatchOutcome::Accepted };
+
         let Batch { first, url, body, messages, invalid } =
             match batcher.fill(first, rest, options, (target, headers)) {
                 Ok(batch) => batch,
                 Err(error) => return BatchOutcome::prefix(0, Some(error)),
             };
         let sent = messages.len();
+
         let post = async {
             let id = batch::id(first.outbox_if_several(), &messages);
             let headers = headers.for_batch(&first, &id, body.as_bytes(), SystemClock.now())?;
             let request = self.0.transport.post_with_headers(url, headers).body(body);
-            self.check(self.post(request).await?, &first).await
+            let response = self.post(request).await?;
+            self.check(response, &first).await
         };
+
         match post.await {
             Ok(()) if sent == records.len() => BatchOutcome::Accepted,
             Ok(()) => BatchOutcome::prefix(sent, invalid),
@@ -168,12 +177,17 @@ impl HttpPublisher {
         Tokens { cache: tokens, .. }: &Tokens,
     ) -> Result<Response, PublishError> {
         let is_refused = |response: &Response| response.status() == StatusCode::UNAUTHORIZED;
-        let (token, repeat) = (tokens.get().await?, request.try_clone());
+        let token = tokens.get().await?;
+        let repeat = request.try_clone();
         let response = self.send(authorize(request, &token)).await?;
-        let Some(repeat) = repeat.filter(|_| is_refused(&response)) else { return Ok(response) };
+        if !is_refused(&response) {
+            return Ok(response);
+        }
+        let Some(repeat) = repeat else { return Ok(response) };
         if !tokens.discard(&token) {
             return Ok(response);
         }
+
         drop(response);
         let token = tokens.get().await?;
         let response = self.send(authorize(repeat, &token)).await?;
@@ -198,10 +212,13 @@ impl HttpPublisher {
         if result.as_ref().is_err_and(|error| error.scope().is_some()) {
             transport.reconnect_soon();
         }
+
         let excerpt = body::read(response, options.keep_error_body && result.is_err()).await;
-        result.map_err(|error| {
-            target.names.confine(excerpt.as_deref().into_iter().fold(error, PublishError::with_detail), first)
-        })
+        let Err(mut error) = result else { return Ok(()) };
+        if let Some(excerpt) = excerpt.as_deref() {
+            error = error.with_detail(excerpt);
+        }
+        Err(target.names.confine(error, first))
     }
 }
 
@@ -247,10 +264,10 @@ impl Publisher for HttpPublisher {
     }
 
     fn trace_address(&self, _record: &Record) -> TraceAddress {
-        // The path is often a credential.
+        // The address omits the path, which is often a credential.
         let url = &self.0.target.url;
-        let (host, port) =
-            (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
+        let host = url.host_str().unwrap_or_default();
+        let port = url.port_or_known_default().unwrap_or_default();
         TraceAddress::named(format!("{host}:{port}")).server(host, port)
     }
 
@@ -268,15 +285,17 @@ impl fmt::Debug for HttpPublisher {
 
 fn check_limits(options: &HttpOptions) -> Result<(), Error> {
     let mut timeouts = options.connect_timeout.into_iter().chain([options.publish_timeout]);
-    Err(invalid(if timeouts.any(|timeout| timeout.is_zero() || timeout > MAX_DELAY) {
-        "connect_timeout and publish_timeout must be positive and at most ten years"
-    } else if options.max_message_bytes == 0 {
-        "max_message_bytes must be at least 1"
-    } else if options.unavailable_statuses.iter().any(|status| !(300..600).contains(status)) {
-        "unavailable_statuses must be from 300 to 599"
-    } else if options.tls.server_name.is_some() {
-        "webhooks do not support a TLS server name other than the URL's host"
-    } else {
-        return Ok(());
-    }))
+    if timeouts.any(|timeout| timeout.is_zero() || timeout > MAX_DELAY) {
+        return Err(invalid("connect_timeout and publish_timeout must be positive and at most ten years"));
+    }
+    if options.max_message_bytes == 0 {
+        return Err(invalid("max_message_bytes must be at least 1"));
+    }
+    if options.unavailable_statuses.iter().any(|status| !(300..600).contains(status)) {
+        return Err(invalid("unavailable_statuses must be from 300 to 599"));
+    }
+    if options.tls.server_name.is_some() {
+        return Err(invalid("webhooks do not support a TLS server name other than the URL's host"));
+    }
+    Ok(())
 }

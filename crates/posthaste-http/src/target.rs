@@ -19,7 +19,7 @@ pub(crate) struct Target {
     /// The `Authorization` value for the URL's credentials.
     pub(crate) authorization: Option<Secret>,
     path_and_query: Template,
-    /// They contain no secrets.
+    /// The names of the targets, which contain no secrets.
     pub(crate) names: TargetNames,
 }
 

@@ -14,10 +14,11 @@ use crate::{failure, handshake};
 
 /// Many servers close an idle connection after 5 s, which would race with the next request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Busy connections would otherwise stay on an address that the host name no longer has.
+/// The age at which connections are replaced. Busy ones would otherwise stay on an address that the host name no longer
+/// has.
 const MAX_POOL_AGE: Duration = Duration::from_mins(1);
 const MAX_POOL_AGE_AFTER_ERROR: Duration = Duration::from_secs(1);
-/// Longer, because one failing path must not keep the others reconnecting.
+/// Longer than after a network error, because one failing path must not make the other paths reconnect constantly.
 const MAX_POOL_AGE_AFTER_STATUS: Duration = Duration::from_secs(5);
 
 /// The settings that the receiver and the token endpoint share.
@@ -55,7 +56,8 @@ impl Transport {
             connect_timeout: network.connect_timeout,
             request_timeout: network.request_timeout,
         };
-        Ok(Self { client: Mutex::new((route.build_client()?, Instant::now())), route })
+        let client = route.build_client()?;
+        Ok(Self { client: Mutex::new((client, Instant::now())), route })
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
@@ -69,7 +71,10 @@ impl Transport {
 
     /// Adds the name of the proxy, if there is one, to the reason for a failure.
     pub(crate) fn annotate(&self, reason: &str) -> String {
-        self.route.proxy.as_ref().map_or_else(|| reason.to_owned(), |proxy| proxy.annotate(reason))
+        match &self.route.proxy {
+            Some(proxy) => proxy.annotate(reason),
+            None => reason.to_owned(),
+        }
     }
 
     pub(crate) fn post(&self, url: Url) -> RequestBuilder {
@@ -84,7 +89,12 @@ impl Transport {
     }
 
     pub(crate) async fn send(&self, request: RequestBuilder) -> reqwest::Result<Response> {
-        request.send().await.inspect_err(|_| drop(self.client(MAX_POOL_AGE_AFTER_ERROR)))
+        let result = request.send().await;
+        if result.is_err() {
+            // This replaces the client unless it is new, so that the host name is resolved again.
+            self.client(MAX_POOL_AGE_AFTER_ERROR);
+        }
+        result
     }
 
     /// Reports a response that suggests a broken server, whose name may lead to another one by now.
@@ -98,6 +108,7 @@ impl Transport {
         if let Some(proxy) = self.forwarder() {
             return self.probe_through(proxy).await;
         }
+
         let connect = handshake::check(url, proxy.as_ref(), tls.as_ref());
         match timeout(*connect_timeout.min(request_timeout), connect).await {
             Ok(result) => result.map_err(|error| self.outage(error)),
@@ -113,11 +124,14 @@ impl Transport {
         url.set_query(None);
         let response = self.send(self.client(MAX_POOL_AGE).request(Method::OPTIONS, url)).await;
         let status = response.map_err(|error| self.outage(error.without_url()))?.status();
-        proxy.describe_status(status.as_u16()).map_or(Ok(()), |reason| Err(PublishError::unavailable(reason)))
+        match proxy.describe_status(status.as_u16()) {
+            Some(reason) => Err(PublishError::unavailable(reason)),
+            None => Ok(()),
+        }
     }
 
-    /// The failure of a webhook request. One to connect affects every URL. Once the request is sent, it may be the
-    /// request's fault.
+    /// Classifies the failure of a webhook request. A failure to connect affects every URL. A later failure may be the
+    /// fault of the request itself.
     pub(crate) fn classify(&self, error: reqwest::Error) -> PublishError {
         match (error.is_connect(), error.is_timeout()) {
             (true, true) => {
@@ -164,6 +178,7 @@ impl Route {
             let parsed = reqwest::Proxy::all(proxy.url().expose());
             builder = builder.proxy(parsed.map_err(|_| invalid(format!("invalid proxy address {proxy}")))?);
         }
+
         let builder = if let Some(tls) = &self.tls {
             builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config()))
         } else {

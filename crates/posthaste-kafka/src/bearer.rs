@@ -18,7 +18,7 @@ use posthaste_http::{OAuthOptions, TokenEndpoint};
 /// A command may have to start an interpreter and assume a role.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
-/// For a token whose expiry is unknown. One for Amazon MSK lasts 15 minutes.
+/// How often a token is replaced if its expiry is unknown. A token for Amazon MSK lasts 15 minutes.
 const OPAQUE_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Where the tokens for SASL OAUTHBEARER come from. See [`KafkaOptions::oauth_bearer`](crate::KafkaOptions::oauth_bearer).
@@ -175,7 +175,8 @@ impl OAuthBearer {
         if parameters.get("token_command").is_some() {
             return Err(invalid("token_command cannot be part of a URL; set it as a configuration key"));
         }
-        let (client, proxy) = (OAuthOptions::take_from(parameters)?, Proxy::take_from(parameters)?);
+        let client = OAuthOptions::take_from(parameters)?;
+        let proxy = Proxy::take_from(parameters)?;
         let mut tls = TlsOptions::default();
         tls.ca_file = parameters.take("oauth_ca_file").map(Into::into);
         if client.is_none() && (proxy.is_some() || tls.ca_file.is_some()) {
@@ -227,7 +228,8 @@ fn unusable(source: &str, cause: &str) -> String {
     unavailable(format!("the token from {source} {cause}"))
 }
 
-/// Checks a token and finds its lifetime. A stated one comes first, because it does not depend on this clock.
+/// Checks a token and finds its lifetime. A stated lifetime takes precedence, because it does not depend on the local
+/// clock.
 fn grant(text: &str, stated: Option<Duration>) -> Result<Grant<Secret>, &'static str> {
     let token = text.trim().trim_start_matches("Bearer ");
     if token.is_empty() || token.contains(|c: char| !c.is_ascii_graphic() || c == '"') {

@@ -66,6 +66,7 @@ impl Mapping {
             None if record.is_adopted() => record.key().map(|key| key.aggregate_id().to_owned()),
             None => record.key().map(|key| format!("{}/{}", key.aggregate_type(), key.aggregate_id())),
         };
+
         Ok(key.map(|key| match self.key_format {
             KeyFormat::String => key,
             KeyFormat::Json => serde_json::Value::String(key).to_string(),
@@ -77,8 +78,10 @@ impl Mapping {
     }
 
     pub(crate) fn headers(&self, record: &Record) -> Result<OwnedHeaders, PublishError> {
-        let adds_id = self.is_debezium && !(record.is_adopted() && record.headers.contains_key("id"));
+        let has_own_id = record.is_adopted() && record.headers.contains_key("id");
+        let adds_id = self.is_debezium && !has_own_id;
         metadata::check_reserved(record, |name| adds_id && name == "id")?;
+
         let add = |headers: OwnedHeaders, key: &str, value: &str| {
             headers.insert(Header { key, value: Some(value) })
         };
@@ -95,14 +98,20 @@ impl Mapping {
             metadata::check_reserved(record, |own| own.eq_ignore_ascii_case(&name))?;
             headers = add(headers, &name, &value);
         }
-        Ok(record.headers.iter().fold(headers, |headers, (name, value)| add(headers, name, value)))
+
+        for (name, value) in &record.headers {
+            headers = add(headers, name, value);
+        }
+        Ok(headers)
     }
 }
 
 pub(crate) fn parse_topic(template: &str) -> Result<Template, Error> {
-    Some(Template::parse("topic", template)?)
-        .filter(|topic| is_valid_topic(&topic.sample()))
-        .ok_or_else(|| invalid(format!("invalid topic: {TOPIC_RULE}")))
+    let topic = Template::parse("topic", template)?;
+    if !is_valid_topic(&topic.sample()) {
+        return Err(invalid(format!("invalid topic: {TOPIC_RULE}")));
+    }
+    Ok(topic)
 }
 
 fn is_valid_topic(topic: &str) -> bool {

@@ -136,7 +136,8 @@ impl KafkaOptions {
         self.checked()
     }
 
-    /// Logs in with SASL OAUTHBEARER. A publish may wait for a token for half of its timeout before that begins.
+    /// Logs in with SASL OAUTHBEARER. A publish may first wait for a token, for up to half of the publish timeout. That
+    /// wait does not count towards the timeout.
     ///
     /// # Errors
     /// There is a password too.
@@ -164,7 +165,7 @@ impl KafkaOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)

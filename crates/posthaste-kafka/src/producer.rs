@@ -67,12 +67,14 @@ impl ClientContext for Context {
 
     fn error(&self, error: KafkaError, reason: &str) {
         let is_security = match code(&error) {
-            // It follows the error that has the cause.
+            // This error follows the one that names the cause, and must not replace it.
             RDKafkaErrorCode::AllBrokersDown => return,
             code => matches!(code, RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SSL),
         };
+
         // The timing at the end would make each occurrence a different reason.
-        let text = self.without_token(reason.rsplit_once(" (after ").map_or(reason, |(text, _)| text));
+        let without_timing = reason.rsplit_once(" (after ").map_or(reason, |(text, _)| text);
+        let text = self.without_token(without_timing);
         let mut state = self.lock();
         state.last_error = Some(ConnectionError { text, is_security });
         state.was_login_refused |= code(&error) == RDKafkaErrorCode::Authentication;

@@ -170,7 +170,9 @@ impl Properties {
     /// Enables TLS.
     pub(crate) fn set_tls(&mut self, tls: &TlsOptions) -> Result<(), Error> {
         let mut others = tls.clone();
-        (others.ca_file, others.cert_file, others.key_file) = (None, None, None);
+        others.ca_file = None;
+        others.cert_file = None;
+        others.key_file = None;
         if others != TlsOptions::default() {
             return Err(invalid(
                 "Kafka takes only ca_file, cert_file and key_file; set the rest as ssl.* properties",
@@ -191,8 +193,8 @@ impl Properties {
         Ok(())
     }
 
-    /// Has the files watched. librdkafka reads them whenever a producer is created, when they may be half-written, so it
-    /// gets their contents where it accepts that.
+    /// Registers the files for reloading. librdkafka would read them whenever a producer is created, when they may be
+    /// half-written. It therefore gets their contents instead of their paths where it supports that.
     fn record_files(&mut self) -> Result<(), Error> {
         for (location, pem) in PEM_FILES {
             let Some(path) = self.values.get(location).map(Secret::expose) else { continue };
@@ -248,7 +250,7 @@ impl Properties {
             config.set(name, value);
         }
         if self.values.contains_key("reconnect.backoff.ms") {
-            // It may exceed the maximum in `DEFAULTS`.
+            // The configured backoff may exceed the maximum in `DEFAULTS`.
             config.remove("reconnect.backoff.max.ms");
         } else if self.values.contains_key("sasl.mechanism")
             && !self.values.contains_key("reconnect.backoff.max.ms")

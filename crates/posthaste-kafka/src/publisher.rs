@@ -89,6 +89,7 @@ impl KafkaPublisher {
         if let Some(login) = &self.0.login {
             login.ready(self.0.options.publish_timeout).await?;
         }
+
         let producer = self.producer(Batching::On).await?;
         // librdkafka's own wait blocks a thread and cannot be cancelled.
         let poll = async {
@@ -119,12 +120,14 @@ impl KafkaPublisher {
             if batching == Batching::Off {
                 config.set("batch.num.messages", "1");
             }
+
             let producer = Arc::new(producer::create(&config, context.clone())?);
             if let Some(login) = login {
-                let (supply, shared) =
-                    (login.clone().supply(Arc::downgrade(&producer)), Arc::downgrade(&self.0));
+                let supply = login.clone().supply(Arc::downgrade(&producer));
+                let shared = Arc::downgrade(&self.0);
                 tokio::spawn(async move {
-                    // It would keep logging in with the expired token. Each publish reports why there is no other.
+                    // Drop a producer whose token has expired, because it would keep logging in with that token. Each
+                    // publish reports why there is no new one.
                     if supply.await.is_err() {
                         tokio::task::spawn_blocking(move || {
                             shared.upgrade()?.slot(batching).reset().map(drop)
@@ -134,11 +137,10 @@ impl KafkaPublisher {
             }
             Ok(producer)
         };
-        self.0
-            .slot(batching)
-            .get(|producer| producer::is_usable(producer), create)
-            .await
-            .map(Arc::unwrap_or_clone)
+
+        let slot = self.0.slot(batching);
+        let current = slot.get(|producer| producer::is_usable(producer), create).await?;
+        Ok(Arc::unwrap_or_clone(current))
     }
 
     async fn deliver(&self, record: &Record, route: &Route) -> Result<(), PublishError> {
@@ -150,14 +152,15 @@ impl KafkaPublisher {
         report.map_err(|code| self.classify(code, record, route))
     }
 
-    /// Fails if the partition is offline. It waits for a lookup only if the topic is new or was offline, and no longer
-    /// than the record's expiry leaves of the publish timeout.
+    /// Fails if the partition is offline. It waits for a lookup only if the topic is new or was offline. The wait is
+    /// short, so that a queued record still expires within the publish timeout.
     async fn check_leader(&self, route: &Route) -> Result<(), PublishError> {
         let producer = self.producer(Batching::On).await?;
         if !route.topic.is_new() && !route.is_offline() {
             route.topic.refresh(&producer, &route.name, METADATA_MAX_AGE);
             return Ok(());
         }
+
         route.topic.refresh(&producer, &route.name, METADATA_RETRY_INTERVAL);
         let _ = timeout(self.0.options.publish_timeout / 10, route.topic.refreshed()).await;
         if route.is_offline() { Err(route.outage(NO_LEADER)) } else { Ok(()) }
@@ -172,6 +175,7 @@ impl KafkaPublisher {
     ) -> Result<Result<(), Code>, PublishError> {
         let headers = self.0.options.mapping.headers(record)?;
         let producer = self.producer(batching).await?;
+
         let (sender, report) = oneshot::channel();
         let mut message = BaseRecord::with_opaque_to(&route.name, Box::new(sender)).headers(headers);
         message.key = route.key.as_deref();
@@ -182,6 +186,7 @@ impl KafkaPublisher {
             }
             code => self.classify(code, record, route),
         })?;
+
         // Giving up frees the relay's slot. The record stays queued, so a leader that returns soon gets it twice.
         let goes_offline = async {
             while !route.is_offline() {
@@ -190,6 +195,7 @@ impl KafkaPublisher {
                 route.topic.refreshed().await;
             }
         };
+
         tokio::select! {
             biased;
             report = report => Ok(report.unwrap_or(Err(Code::BrokerDestroy))),
@@ -226,7 +232,7 @@ impl KafkaPublisher {
             Code::LeaderNotAvailable | Code::NotLeaderForPartition => route.outage(NO_LEADER),
             Code::KafkaStorageError | Code::RequestTimedOut => route.outage(code),
             Code::MessageTimedOut => self.timed_out(route),
-            // It may be one broker of several, or its answer about one topic.
+            // The failure may concern only one broker or one topic.
             _ if route.is_cluster_up() => {
                 self.unavailable(format!("Kafka topic {topic:?} is unavailable: {code}")).with_scope(Unknown)
             }
@@ -247,11 +253,11 @@ impl KafkaPublisher {
     fn unavailable(&self, reason: String) -> PublishError {
         let last_error = self.0.context.last_error();
         // librdkafka reports a repeated refusal only twice a minute.
-        if let Some(login) =
-            self.0.login.as_ref().filter(|_| last_error.as_ref().is_some_and(|error| error.is_security))
-        {
+        let is_security_error = last_error.as_ref().is_some_and(|error| error.is_security);
+        if is_security_error && let Some(login) = &self.0.login {
             login.tokens.doubt();
         }
+
         PublishError::unavailable(match last_error {
             Some(error) => format!("{reason}; last error: {}", error.text),
             None => reason,
@@ -264,10 +270,11 @@ impl Publisher for KafkaPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = self.0.options.overrides.apply(record)?;
         let Shared { options, topics, login, .. } = &*self.0;
-        // This precedes the timeout, which must outlast a queued record.
+        // The wait for a token is outside the timeout below, which must outlast a queued record.
         if let Some(login) = login {
             login.ready(options.publish_timeout / 2).await?;
         }
+
         let route = Route::of(&record, options, topics)?;
         let result = timeout(options.publish_timeout, self.deliver(&record, &route)).await;
         result.unwrap_or_else(|_| Err(self.timed_out(&route)))

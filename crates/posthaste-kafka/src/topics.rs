@@ -38,12 +38,14 @@ struct State {
 impl Topics {
     pub(crate) fn get_or_insert(&self, name: &str) -> Topic {
         let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        topics.get(name).cloned().unwrap_or_else(|| {
-            if topics.len() >= MAX_TOPICS {
-                topics.clear();
-            }
-            topics.entry(name.to_owned()).or_default().clone()
-        })
+        if let Some(topic) = topics.get(name) {
+            return topic.clone();
+        }
+
+        if topics.len() >= MAX_TOPICS {
+            topics.clear();
+        }
+        topics.entry(name.to_owned()).or_default().clone()
     }
 }
 
@@ -53,14 +55,16 @@ impl Topic {
         (count > 0).then(|| partitioner::partition(key.as_bytes(), count))
     }
 
-    /// Whether the key's partition has no leader. For a record whose partition is unknown, whether none has one.
+    /// Whether the key's partition has no leader. Without a key, whether no partition has a leader.
     pub(crate) fn is_offline(&self, key: Option<&str>) -> bool {
         let has_leader = &self.0.borrow().has_leader;
-        has_leader.contains(&false)
-            && match key {
-                Some(key) => !has_leader[partitioner::partition(key.as_bytes(), has_leader.len())],
-                None => !has_leader.contains(&true),
-            }
+        if !has_leader.contains(&false) {
+            return false;
+        }
+        match key {
+            Some(key) => !has_leader[partitioner::partition(key.as_bytes(), has_leader.len())],
+            None => !has_leader.contains(&true),
+        }
     }
 
     pub(crate) fn is_new(&self) -> bool {
@@ -77,20 +81,32 @@ impl Topic {
     pub(crate) fn refresh(&self, producer: &Arc<Producer>, name: &str, max_age: Duration) {
         let is_due =
             |state: &State| !state.is_looking_up && state.looked_up.is_none_or(|at| at.elapsed() >= max_age);
-        let claim = |state: &mut State| is_due(state) && !std::mem::replace(&mut state.is_looking_up, true);
+        let claim = |state: &mut State| {
+            if !is_due(state) {
+                return false;
+            }
+            state.is_looking_up = true;
+            true
+        };
         if !is_due(&self.0.borrow()) || !self.0.send_if_modified(claim) {
             return;
         }
-        let (topic, producer, name, began) =
-            (self.clone(), producer.clone(), name.to_owned(), Instant::now());
+
+        let topic = self.clone();
+        let producer = producer.clone();
+        let name = name.to_owned();
+        let began = Instant::now();
         tokio::task::spawn_blocking(move || {
             let has_leader = look_up(&producer, &name);
             topic.0.send_modify(|state| {
-                (state.is_looking_up, state.looked_up) = (false, Some(Instant::now()));
-                match has_leader {
-                    Some(has_leader) => (state.has_leader, state.answered) = (has_leader, Some(began)),
+                state.is_looking_up = false;
+                state.looked_up = Some(Instant::now());
+                if let Some(has_leader) = has_leader {
+                    state.has_leader = has_leader;
+                    state.answered = Some(began);
+                } else {
                     // Old information must not keep records from being tried.
-                    None => state.has_leader.fill(true),
+                    state.has_leader.fill(true);
                 }
             });
         });
@@ -98,7 +114,7 @@ impl Topic {
 
     /// Waits until no lookup is running.
     pub(crate) async fn refreshed(&self) {
-        // It cannot fail, because this is a sender.
+        // The wait cannot fail, because `self` keeps the channel open.
         let _ = self.0.subscribe().wait_for(|state| !state.is_looking_up).await;
     }
 }

@@ -133,7 +133,7 @@ impl Connection {
                         return NoReply::Forbidden;
                     }
                     if text.contains("Violation for Subscription") {
-                        // The client subscribes only once for each connection.
+                        // The client subscribes only once for each connection, so only a new connection can try again.
                         self.is_discarded.store(true, Ordering::Relaxed);
                         return unavailable(
                             "no permission to subscribe to NATS replies; check inbox_prefix".into(),

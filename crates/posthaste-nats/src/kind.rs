@@ -37,7 +37,7 @@ fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
 fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
     let mut endpoint = Endpoint::parse(&merge_urls(spec.url), spec.settings)?;
     remove_credentials(&mut endpoint.parameters);
-    // TLS would load the system's certificates.
+    // A preview does not connect, and TLS would load the system's certificates.
     endpoint.scheme = "nats".into();
     let mut options = NatsOptions::from_endpoint(endpoint)?;
 

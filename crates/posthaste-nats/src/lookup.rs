@@ -1,7 +1,7 @@
 //! Finds out whether a stream captures a subject.
 //!
 //! Messages cross leaf node connections, but `$JS.API` reaches only the server's own JetStream domain. Its answer "no
-//! such stream" is therefore final only on a server that is no leaf node and has none.
+//! such stream" is therefore final only on a server without leaf node connections in either direction.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -22,7 +22,7 @@ const ACCOUNT_STATISTICS: &str = "$SYS.REQ.ACCOUNT.PING.STATZ";
 pub(crate) enum Stream {
     Found,
     Missing,
-    /// No reachable server has it, but one behind a leaf node connection that is down may.
+    /// No reachable server has the stream. It may be behind a leaf node connection that is down.
     Disconnected,
     /// The lookup cannot reach every server that a message can.
     Unknown(Blocker),
@@ -44,8 +44,10 @@ pub(crate) struct Lookup {
 
 impl Lookup {
     pub(crate) fn new(options: &NatsOptions) -> Self {
-        let prefix =
-            options.domain.as_ref().map_or_else(|| "$JS".to_owned(), |domain| format!("$JS.{domain}"));
+        let prefix = match &options.domain {
+            Some(domain) => format!("$JS.{domain}"),
+            None => "$JS".to_owned(),
+        };
         Self {
             domain: options.domain.clone(),
             subject: format!("{prefix}.API.STREAM.NAMES"),
@@ -74,7 +76,7 @@ impl Lookup {
         }
     }
 
-    /// An error means that JetStream is unavailable.
+    /// Looks up the stream that captures a subject. An error means that JetStream is unavailable.
     pub(crate) async fn stream(
         &self,
         connection: &Connection,
@@ -112,6 +114,7 @@ impl Lookup {
         if self.domain.is_some() {
             return local;
         }
+
         let may_be_leaf =
             local.is_err() || connection.has_domain() || self.has_seen_leaf_nodes.load(Ordering::Relaxed);
         match self.has_leaf_connections(connection).await? {
@@ -138,7 +141,7 @@ impl Lookup {
     }
 }
 
-/// Streams in another domain, or with a leader of their own, may still work.
+/// An outage of this target only. Streams in another domain, or with a leader of their own, may still work.
 fn outage(reason: String) -> PublishError {
     PublishError::unavailable(reason).with_scope(FailureScope::Target)
 }

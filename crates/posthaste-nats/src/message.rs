@@ -12,6 +12,7 @@ pub(crate) fn subject(record: &Record, options: &NatsOptions) -> Result<String, 
     let subject = options.subject.render(record)?;
     let reject = |cause| PublishError::rejected(format!("subject {:?} {cause}", format!("{subject:.100}")));
     check_subject(&subject).map_err(reject)?;
+
     // Message data must not reach the server's API, such as $JS.API.STREAM.DELETE.
     if subject.starts_with('$') && !options.subject.sample().starts_with('$') {
         return Err(reject("begins with $, which is reserved for the server"));
@@ -23,19 +24,23 @@ pub(crate) fn headers(record: &Record, options: &NatsOptions) -> Result<HeaderMa
     metadata::check_reserved(record, |name| {
         name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
     })?;
+
     let mut headers = HeaderMap::new();
-    // The idempotency keys of a single outbox also deduplicate against what its producers publish directly.
+    // With a single outbox the message id is sent unchanged, so that an idempotency key also deduplicates against
+    // messages that producers publish to NATS directly.
     let is_own_id = record.outbox_if_several().is_none()
         && record.destination_if_shared().is_none()
         && !record.is_adopted();
     let id = if is_own_id { record.message_id() } else { metadata::deduplication_id(record) };
     headers.insert(NATS_MESSAGE_ID, header_value("Nats-Msg-Id", &id)?);
+
     for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
         headers.insert(HeaderName::from_static(name), header_value(name, &value)?);
     }
     for (name, value) in &record.headers {
         headers.insert(header_name(name)?, header_value(name, value)?);
     }
+
     if let Some(cloud_events) = &options.cloud_events {
         let content_type =
             record.content_type.as_deref().map(|value| ("datacontenttype", CloudEvents::string(value)));

@@ -181,7 +181,7 @@ impl NatsOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)

@@ -43,7 +43,8 @@ struct Shared {
 impl NatsPublisher {
     /// Creates a publisher, which connects on first use. It does not create streams.
     pub fn new(options: NatsOptions) -> Self {
-        let (lookup, unroutable) = (Lookup::new(&options), UnroutablePolicy::new(&options.subject));
+        let lookup = Lookup::new(&options);
+        let unroutable = UnroutablePolicy::new(&options.subject);
         let targets = TargetNames::new(options.subject.clone(), String::push_str);
         Self(Arc::new(Shared { options, connection: LazyConnection::default(), lookup, unroutable, targets }))
     }
@@ -76,6 +77,7 @@ impl NatsPublisher {
             // An ordinary subscriber keeps the server from reporting that the subject has no responders.
             Ok(Stream::Missing) = async { sleep(LOOKUP_DELAY).await; look_up().await } => Err(NoReply::NoResponders),
         };
+
         let cause = match reply {
             Ok(Response::Ok(ack)) if !ack.stream.is_empty() => {
                 self.0.lookup.acknowledged_by(&ack.domain);
@@ -95,6 +97,7 @@ impl NatsPublisher {
                 "did not acknowledge: an ordinary subscriber replied"
             }
         };
+
         let silent = format!("the stream of subject {subject:?} {cause}");
         Err(match look_up().await? {
             Stream::Found => PublishError::unavailable(silent).with_scope(Target),
@@ -107,13 +110,14 @@ impl NatsPublisher {
         })
     }
 
-    /// For a stream that is either missing or unreachable. It counts no attempt, and does not stop other subjects.
+    /// The error for a stream that is either missing or unreachable. It counts no attempt, and does not stop other
+    /// subjects.
     fn possible_outage(&self, reason: String) -> PublishError {
-        match self.0.options.subject.as_literal() {
+        let error = match self.0.options.subject.as_literal() {
             Some(_) => PublishError::unavailable(reason),
             None => PublishError::backpressure(SLOW_RETRY_DELAY, reason),
-        }
-        .with_scope(Target)
+        };
+        error.with_scope(Target)
     }
 }
 
@@ -125,6 +129,7 @@ impl Publisher for NatsPublisher {
         let subject = message::subject(&record, &self.0.options)?;
         let headers = message::headers(&record, &self.0.options)?;
         let request = Request::new().headers(headers).payload(record.payload.clone().unwrap_or_default());
+
         let connection =
             timeout_at(deadline, self.connection()).await.map_err(|_| self.timeout_error())??;
         let result = match timeout_at(deadline, self.deliver(&connection, &record, &subject, request)).await {
@@ -135,6 +140,7 @@ impl Publisher for NatsPublisher {
             }
             Err(_) => Err(self.timeout_error()),
         };
+
         if result.as_ref().is_err_and(|error| error.class() == FailureClass::Unavailable) {
             connection.discard_if_old();
         }
@@ -147,15 +153,16 @@ impl Publisher for NatsPublisher {
 
     fn latency_limit(&self) -> Option<Duration> {
         // A stream that stops answering must not take up every slot.
-        self.0.options.subject.as_literal().is_none().then_some(self.0.options.publish_timeout)
+        let has_placeholders = self.0.options.subject.as_literal().is_none();
+        has_placeholders.then_some(self.0.options.publish_timeout)
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
         let Shared { options, lookup, .. } = &*self.0;
         let check = async {
             let connection = self.connection().await?;
-            match (lookup.stream(&connection, &options.subject.sample()).await?, options.subject.as_literal())
-            {
+            let stream = lookup.stream(&connection, &options.subject.sample()).await?;
+            match (stream, options.subject.as_literal()) {
                 (Stream::Missing, Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
                 (Stream::Disconnected, Some(subject)) => {
                     Err(PublishError::unavailable(disconnected(subject)))
@@ -208,6 +215,8 @@ fn disconnected(subject: &str) -> String {
     format!("{}, or the leaf node connection that leads to it is down", no_stream(subject))
 }
 
+/// Fails if an acknowledgement does not mean that the message is stored.
+///
 /// Stored messages have sequences from 1. A replicated stream of nats-server 2.10 records a `Nats-Msg-Id` with sequence 0
 /// before it stores the message, and keeps that record if it then refuses the message. It accepts the id again when
 /// the record expires. Sending another id would be faster, but would defeat deduplication.

@@ -11,7 +11,7 @@ use reqwest::{RequestBuilder, redirect, retry};
 use crate::options::PubSubOptions;
 use crate::response::Response;
 
-/// Far more than the ids of a full batch.
+/// The limit on a response, which is far more than the ids of a full batch need.
 const MAX_BODY_BYTES: usize = 1024 * 1024;
 
 pub(crate) struct Client {
@@ -35,15 +35,17 @@ impl Client {
             let parsed = reqwest::Proxy::all(proxy.url().expose());
             builder = builder.proxy(parsed.map_err(|_| format!("invalid proxy address {proxy}"))?);
         }
+
         let url = options.url();
-        if tls.is_none() && (url.starts_with("https:") || proxy.as_ref().is_some_and(|proxy| proxy.uses_tls))
-        {
+        let uses_tls = url.starts_with("https:") || proxy.as_ref().is_some_and(|proxy| proxy.uses_tls);
+        if tls.is_none() && uses_tls {
             tls = Some(Tls::new(TlsOptions::default()).map_err(|error| error.to_string())?);
         }
         let builder = match tls {
             Some(tls) => builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config())),
             None => builder.tls_certs_only([]),
         };
+
         let path = options.topic.replace('%', "%25").replace('+', "%2B");
         Ok(Self {
             http: builder.build().map_err(|error| format!("cannot create the HTTP client: {error}"))?,
@@ -78,11 +80,16 @@ impl Client {
                 None => network_cause(&error),
             })
         };
+
         let mut response = request.send().await.map_err(unreachable)?;
-        let forwarder = self.proxy.as_ref().filter(|_| is_plain);
-        if let Some(cause) = forwarder.and_then(|proxy| proxy.describe_status(response.status().as_u16())) {
+        // A proxy can answer a request itself only if it is not encrypted.
+        if is_plain
+            && let Some(proxy) = &self.proxy
+            && let Some(cause) = proxy.describe_status(response.status().as_u16())
+        {
             return Err(outage(cause));
         }
+
         let mut body = Vec::new();
         while body.len() <= MAX_BODY_BYTES
             && let Some(chunk) = response.chunk().await.map_err(unreachable)?

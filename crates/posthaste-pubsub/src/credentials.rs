@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 pub(crate) const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
-/// In the home directory.
+/// The path of the credentials file, relative to the home directory.
 pub(crate) const DEFAULT_FILE: &str = ".config/gcloud/application_default_credentials.json";
 const SCOPES: [&str; 1] = ["https://www.googleapis.com/auth/pubsub"];
 const MALFORMED: &str = "is malformed or of an unknown type";
@@ -64,7 +64,7 @@ impl Login {
             Ok(Authorization { headers, credentials })
         };
         let result = timeout(limit, authorize).await.unwrap_or_else(|_| Err(self.timed_out()));
-        // Their token has expired, and the library cannot replace it.
+        // The token of these credentials has expired, and the library cannot replace it.
         if let Some(credentials) = used.filter(|_| result.is_err()) {
             self.cache.discard(&credentials);
         }
@@ -124,7 +124,7 @@ fn load(contents: Option<&Secret>) -> Result<Credentials, String> {
     loaded.map_err(|cause| format!("cannot load Google credentials: the file {cause}; check {FILE_VARIABLE}"))
 }
 
-/// Does what [`Builder`] does with a file. That takes no contents.
+/// Builds credentials from the contents of a file. [`Builder`] can only read the file itself.
 fn parse(text: &str) -> Option<Credentials> {
     let json: Value = serde_json::from_str(text).ok()?;
     let quota_project = std::env::var("GOOGLE_CLOUD_QUOTA_PROJECT").ok();

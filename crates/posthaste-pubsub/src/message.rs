@@ -30,15 +30,17 @@ pub(crate) fn encode(record: &Record) -> Result<String, PublishError> {
     Ok(message.to_string())
 }
 
-/// A hash has no slash, so it differs from every key that is not hashed.
+/// The key itself, or its hash if it is too long. A hash has no slash, so it differs from every key that is not hashed.
 fn ordering_key(key: String) -> String {
     if key.len() <= MAX_KEY_BYTES {
         return key;
     }
-    Sha256::digest(key).iter().fold("sha256:".to_owned(), |mut hash, byte| {
+
+    let mut hash = "sha256:".to_owned();
+    for byte in Sha256::digest(key) {
         let _ = write!(hash, "{byte:02x}");
-        hash
-    })
+    }
+    hash
 }
 
 fn attributes(record: &Record) -> Result<BTreeMap<String, String>, PublishError> {
@@ -52,6 +54,7 @@ fn attributes(record: &Record) -> Result<BTreeMap<String, String>, PublishError>
                 && value.len() <= MAX_VALUE_BYTES
         });
     let mut overflow = BTreeMap::from_iter(overflow);
+
     let mut spare = Vec::new();
     for wanted in spare_attributes(record) {
         spare.extend(plain.extract_if(.., |(name, _)| name == wanted));
@@ -63,7 +66,7 @@ fn attributes(record: &Record) -> Result<BTreeMap<String, String>, PublishError>
     let mut pieces = fit(&mut plain, &mut overflow, essential)?;
 
     if !spare.is_empty() {
-        // If they need another piece and no place is free, it takes that of the attempt.
+        // If the spare attributes need another overflow piece and no attribute is free, the attempt makes room for it.
         plain.sort_by_key(|(name, _)| name == metadata::ATTEMPT);
         plain.extend(spare);
         pieces = fit(&mut plain, &mut overflow, essential - 1)?;
@@ -82,7 +85,8 @@ fn fit(
         let room = MAX_ATTRIBUTES.saturating_sub(pieces.len());
         if plain.len() <= room {
             return Ok(pieces);
-        } else if room < essential {
+        }
+        if room < essential {
             return Err(PublishError::rejected(
                 "the headers are too large for the 100 attributes of Pub/Sub",
             ));

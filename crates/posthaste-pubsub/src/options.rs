@@ -25,7 +25,8 @@ pub struct PubSubOptions {
     endpoint: Option<String>,
     region: Option<String>,
     authenticate: Option<bool>,
-    /// The credentials file's contents, for a reloading publisher. Any other reads the file whenever it loads them.
+    /// The contents of the credentials file, for a reloading publisher. Any other publisher reads the file whenever it
+    /// loads credentials.
     pub(crate) credentials: Option<Secret>,
     pub(crate) tls: Option<Tls>,
     pub(crate) proxy: Option<Proxy>,
@@ -79,7 +80,8 @@ impl PubSubOptions {
         Ok(options.watch_credentials())
     }
 
-    /// Publishes to the endpoint of a region. Order needs the same one for all relays. Default: the global endpoint.
+    /// Publishes to the endpoint of a region. Keys stay in order only if all relays use the same region. Default: the
+    /// global endpoint.
     ///
     /// # Errors
     /// It is not the code of a region.
@@ -138,7 +140,7 @@ impl PubSubOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)

@@ -61,12 +61,15 @@ impl PubSubPublisher {
         let deadline = Instant::now() + options.publish_timeout;
         let open = || async { Client::new(options, proxy.clone()?).map(Session::new) };
         let session = session.get(Session::is_usable, open).await?;
-        let (mut request, mut authorized) = (request(&session.client), None);
+
+        let mut request = request(&session.client);
+        let mut authorized = None;
         if let Some(login) = login {
             let authorization = login.authorize(options.publish_timeout).await?;
             request = request.headers(authorization.headers.clone());
             authorized = Some((login, authorization));
         }
+
         let response = timeout_at(deadline, session.client.send(request))
             .await
             .unwrap_or_else(|_| Err(self.timeout_error()));
@@ -79,14 +82,20 @@ impl PubSubPublisher {
     /// Encodes the first records that fit in one request. Also returns the error of the next one, if it can never be sent.
     fn fill_batch(&self, records: &[Arc<Record>]) -> (Vec<String>, Option<PublishError>) {
         let options = &self.0.options;
-        let (mut messages, mut size, limit) = (Vec::new(), ENVELOPE_BYTES, options.max_message_bytes);
+        let limit = options.max_message_bytes;
+        let mut messages = Vec::new();
+        let mut size = ENVELOPE_BYTES;
+
         let run = records.iter().take(options.batching.max_records);
         for record in run.take_while(|record| record.key() == records[0].key()) {
-            let message = match options.overrides.apply(record.clone()).and_then(|it| message::encode(&it)) {
+            let encoded = options.overrides.apply(record.clone()).and_then(|record| message::encode(&record));
+            let message = match encoded {
                 Ok(message) => message,
                 Err(error) => return (messages, Some(error)),
             };
-            size += message.len() + usize::from(!messages.is_empty());
+
+            let separator_bytes = usize::from(!messages.is_empty());
+            size += message.len() + separator_bytes;
             if size > limit {
                 let reason =
                     format!("message too large: {size} bytes as a request, but max_message_bytes is {limit}");
@@ -130,12 +139,16 @@ impl Publisher for PubSubPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        self.0.login.as_ref().and_then(Login::timeout_error).unwrap_or_else(|| {
-            let reason = "timed out waiting for Pub/Sub";
-            let proxy = self.0.proxy.iter().flatten().next();
-            PublishError::unavailable(proxy.map_or_else(|| reason.to_owned(), |proxy| proxy.annotate(reason)))
-                .with_timeout()
-        })
+        if let Some(error) = self.0.login.as_ref().and_then(Login::timeout_error) {
+            return error;
+        }
+
+        let reason = "timed out waiting for Pub/Sub";
+        let reason = match &self.0.proxy {
+            Ok(Some(proxy)) => proxy.annotate(reason),
+            _ => reason.to_owned(),
+        };
+        PublishError::unavailable(reason).with_timeout()
     }
 
     fn latency_limit(&self) -> Option<Duration> {

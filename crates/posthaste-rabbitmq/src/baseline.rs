@@ -17,7 +17,7 @@ use crate::failure::Fault;
 /// A benchmark's queue has no consumer, so it drops old messages.
 const BENCHMARK_QUEUE_LENGTH: i32 = 1_000;
 
-/// lapin alone, with the properties that the publisher sends.
+/// A publisher that only calls lapin, with the properties that the real publisher sends.
 pub(crate) struct BareClient {
     options: RabbitOptions,
     connection: Connection,
@@ -84,8 +84,8 @@ impl Publisher for BareClient {
             .with_timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
         let channel = &self.channels[self.next.fetch_add(1, Ordering::Relaxed) % self.channels.len()];
         let mandatory = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
-        let (queue, payload) =
-            (self.options.routing_key.as_str(), record.payload.as_deref().unwrap_or_default());
+        let queue = self.options.routing_key.as_str();
+        let payload = record.payload.as_deref().unwrap_or_default();
         let confirm = async {
             channel.basic_publish("".into(), queue.into(), mandatory, payload, properties).await?.await
         };

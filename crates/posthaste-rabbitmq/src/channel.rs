@@ -54,9 +54,13 @@ pub(crate) async fn run(link: Arc<Link>, requests: UnboundedReceiver<Request>) {
         fault = link.ended() => fault,
         () = task.work() => link.ended().await,
     };
+
     let lost = task.in_flight.take_all();
-    link.suspects.add_all(lost.iter().filter(|_| fault.caused_by_message).map(|publish| publish.id));
+    if fault.caused_by_message {
+        link.suspects.add_all(lost.iter().map(|publish| publish.id));
+    }
     fail_all(lost, &fault);
+
     task.requests.close();
     while let Ok(request) = task.requests.try_recv() {
         refuse(request, &fault);
@@ -116,6 +120,7 @@ impl ChannelTask {
                     Event::Expired
                 })
             });
+
             let end = match event.await {
                 Event::Settled(settled) => self.settle(settled),
                 Event::Expired => self.expire(),
@@ -130,11 +135,13 @@ impl ChannelTask {
     fn poll(&mut self, cx: &mut Context<'_>, channel: &Arc<Channel>) -> Poll<Event> {
         // The first request wakes this task before other callers have queued theirs. Yielding once batches them: they are
         // sent in one write, and confirmed together.
-        if !std::mem::replace(&mut self.has_yielded, true) && !self.requests.is_empty() {
+        if !self.has_yielded && !self.requests.is_empty() {
+            self.has_yielded = true;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         self.has_yielded = false;
+
         while let Poll::Ready(request) = self.requests.poll_recv(cx) {
             let Some(request) = request else { return Poll::Ready(Event::QueueClosed) };
             if request.reply.is_closed() {
@@ -163,16 +170,20 @@ impl ChannelTask {
                     continue;
                 }
             };
+
             self.link.record_settled(1);
             self.link.record_confirm(publish.sent_at);
             self.link.suspects.remove(publish.id);
             publish.complete(result);
         }
+
         let cause = cause?;
         lost.extend(self.in_flight.take_all());
-        let (count, is_only_publish) = (lost.len(), lost.len() == 1 && self.link.in_flight() == 1);
+        let count = lost.len();
+        let is_only_publish = count == 1 && self.link.in_flight() == 1;
         let end = self.handle_close(lost, is_only_publish, cause);
-        // Publishes lost with the connection stay counted. Otherwise the last channel's would appear to be the only one.
+        // Publishes that were lost with the connection stay counted. Otherwise a publish on the channel that closes
+        // last would appear to have been the only one.
         if matches!(end, End::Channel) {
             self.link.record_settled(count);
         }
@@ -184,12 +195,14 @@ impl ChannelTask {
     fn handle_close(&self, mut lost: Vec<Publish>, is_only_publish: bool, cause: lapin::Error) -> End {
         let close_code = reply_code(&cause);
         let connected = self.link.is_connected();
+
         // For a publish, 404 can only mean a missing exchange.
         if close_code == Some(404) {
             self.link.set_exchange_missing(true);
             fail_all(lost, &Fault::EXCHANGE_MISSING.with_source(cause));
             return End::Channel;
         }
+
         let is_channel_error = matches!(close_code, Some(311 | 313 | 403 | 405 | 406)) && connected;
         if is_channel_error {
             match (close_code, lost.as_mut_slice()) {
@@ -201,10 +214,12 @@ impl ChannelTask {
             }
             return End::Channel;
         }
+
         if close_code.is_none() && connected {
             fail_all(lost, &Fault::CHANNEL_CLOSED.with_source(cause));
             return End::Channel;
         }
+
         let fault = Fault::from_connection(cause.clone());
         match (close_code, lost.as_mut_slice()) {
             (Some(code), [culprit]) if is_only_publish && fault.caused_by_message => {
@@ -234,8 +249,11 @@ impl ChannelTask {
 
     /// Fails the publishes whose deadline has passed.
     fn expire(&mut self) -> Option<End> {
-        let (now, min_wait) = (Instant::now(), self.link.settings.publish_timeout / 2);
-        let (blocked, is_responsive) = (self.link.is_blocked(), self.link.is_responsive());
+        let now = Instant::now();
+        let min_wait = self.link.settings.publish_timeout / 2;
+        let blocked = self.link.is_blocked();
+        let is_responsive = self.link.is_responsive();
+
         for publish in self.in_flight.awaited().filter(|publish| publish.deadline <= now) {
             // A publish that spent most of its timeout waiting for a connection gave the broker little time.
             let waited_long_enough = now.duration_since(publish.sent_at) >= min_wait;
@@ -243,19 +261,23 @@ impl ChannelTask {
                 self.link.end(Fault::TIMEOUT);
                 return Some(End::Link);
             }
-            publish.complete(Err(if blocked {
+
+            let refusal: Refusal = if blocked {
                 Fault::BLOCKED.unavailable().into()
             } else if waited_long_enough && self.link.has_confirmed_later_publish(publish.sent_at) {
                 // The broker confirms later publishes, so the problem is this one's queue.
                 Refusal::NotConfirmed
             } else {
                 Fault::TIMEOUT.unavailable().into()
-            }));
+            };
+            publish.complete(Err(refusal));
         }
+
         let abandoned = self.in_flight.len() - self.in_flight.awaited().count();
         if blocked || abandoned < MAX_ABANDONED {
             return None;
         }
+
         self.link.record_settled(self.in_flight.len());
         fail_all(self.in_flight.take_all(), &Fault::CHANNEL_CLOSED);
         Some(End::Channel)

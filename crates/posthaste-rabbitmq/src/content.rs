@@ -15,7 +15,7 @@ use crate::typed_headers::{convert, encoded_size};
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
-/// The broker takes an array in this header for its own record of dead-lettering, so it stays text.
+/// The broker treats an array in this header as its own record of dead-lettering, so the header is always sent as text.
 const DEATH_HISTORY: &str = "x-death";
 
 /// The AMQP message for a record.
@@ -31,13 +31,16 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    /// Rejects a record that exceeds AMQP's limits, before it can affect the connection.
+    /// Converts a record. A record that exceeds AMQP's limits is rejected before it can affect the connection.
     pub(crate) fn of(record: &Record, settings: &Settings) -> Result<Self, PublishError> {
         let mut content = Self::new(record, &settings.routing_key, settings.persistent)?;
         if settings.typed_headers {
             content = content.with_types(record)?;
         }
-        settings.header_properties.iter().try_fold(content, |content, it| content.with_property(*it, record))
+        for property in &settings.header_properties {
+            content = content.with_property(*property, record)?;
+        }
+        Ok(content)
     }
 
     pub(crate) fn new(
@@ -58,6 +61,7 @@ impl Content {
         if let Ok(since_epoch) = record.enqueued_at.duration_since(UNIX_EPOCH) {
             properties = properties.with_timestamp(since_epoch.as_secs());
         }
+
         Ok(Self {
             id: record.id,
             message_id,
@@ -100,6 +104,7 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
         _ => AMQPValue::LongLongInt(record.attempt().into()),
     };
     table.insert(ATTEMPT.into(), attempt);
+
     for (name, value) in &record.headers {
         match name.as_str() {
             ATTEMPT | AGGREGATE_KEY | AGGREGATE_TYPE if !record.is_adopted() => {
@@ -118,6 +123,7 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
         }
         table.insert(short("header name", name.clone())?, long(value));
     }
+
     for (name, value) in key_headers(record).chain(outbox(record)) {
         table.insert(name.into(), long(&value));
     }
@@ -141,10 +147,9 @@ fn properties_size(record: &Record) -> usize {
     let headers: usize = record.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
     let outbox = outbox(record).map_or(0, |(name, value)| name.len() + value.len() + 8);
     // The few short strings have at most 255 bytes each.
-    headers
-        + outbox
-        + 4 * 256
-        + 2 * (record.aggregate.aggregate_type().len() + record.aggregate.aggregate_id().len())
+    let short_strings = 4 * 256;
+    let key = record.aggregate.aggregate_type().len() + record.aggregate.aggregate_id().len();
+    headers + outbox + short_strings + 2 * key
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ impl HeaderProperty {
     ) -> Result<BasicProperties, PublishError> {
         let values =
             record.headers.iter().filter(|(name, _)| is_same_name(name, self.name())).map(|(_, value)| value);
-        // SQL producers write it for a column that is NULL.
+        // SQL producers write `null` for a column that is NULL.
         let mut values = values.filter(|value| *value != "null");
         let Some(value) = values.next() else { return Ok(properties) };
         let reject = |rule: &str| PublishError::rejected(format!("header {} {rule}", self.name()));

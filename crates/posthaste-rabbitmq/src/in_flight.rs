@@ -100,6 +100,7 @@ impl Publish {
                 }
             }
         }
+
         let Stage::Waiting(confirm) = &mut self.stage else { return false };
         let Poll::Ready(result) = Pin::new(confirm).poll(cx) else { return false };
         let (outcome, message) = match result {
@@ -109,7 +110,8 @@ impl Publish {
             Ok(Confirmation::NotRequested) => (Outcome::Lost(lapin::ErrorKind::FutureCompleted.into()), None),
             Err(error) => (Outcome::Lost(error), None),
         };
-        (self.stage, self.state.carried_return) = (Stage::Done(outcome), message.is_some());
+        self.stage = Stage::Done(outcome);
+        self.state.carried_return = message.is_some();
         messages.extend(message);
         true
     }
@@ -132,7 +134,7 @@ impl Publish {
     }
 }
 
-/// Several outboxes can have the same message id.
+/// The header that names a message's outbox. Messages of different outboxes can have the same id.
 fn outbox_of(properties: &BasicProperties) -> Option<&AMQPValue> {
     properties.headers().as_ref()?.inner().get(metadata::OUTBOX)
 }
@@ -150,10 +152,12 @@ impl InFlight {
     pub(crate) fn send(&mut self, channel: Arc<Channel>, settings: &Settings, request: Request) {
         let Content { id, message_id, routing_key, properties, payload, .. } = request.content;
         let options = BasicPublishOptions { mandatory: settings.mandatory, ..BasicPublishOptions::default() };
-        let (exchange, key) = (settings.exchange.clone(), routing_key.clone());
+        let exchange = settings.exchange.clone();
+        let key = routing_key.clone();
         let outbox = outbox_of(&properties).cloned();
         let sending =
             async move { channel.basic_publish(exchange, key, options, &payload, properties).await }.boxed();
+
         let state = self.returns.publish();
         let waker = self.wakers.waker(state.number);
         self.wakers.mark_woken(state.number);
@@ -173,12 +177,15 @@ impl InFlight {
 
     /// Removes the publishes whose outcome is final, in sending order.
     pub(crate) fn poll_settled(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Publish>> {
-        let (mut progressed, mut messages) = (false, Vec::new());
+        let mut progressed = false;
+        let mut messages = Vec::new();
         self.wakers.register(cx);
         while let Some(woken) = self.wakers.take_woken() {
             for number in woken {
-                // It may be settled already.
-                if let Ok(index) = self.publishes.binary_search_by_key(&number, |it| it.state.number) {
+                // A publish that is not found is settled already.
+                if let Ok(index) =
+                    self.publishes.binary_search_by_key(&number, |publish| publish.state.number)
+                {
                     progressed |= self.publishes[index].poll_confirm(&mut messages);
                 }
             }
@@ -186,19 +193,23 @@ impl InFlight {
         if !progressed {
             return Poll::Pending;
         }
+
         for message in messages {
             self.match_return(&message);
         }
+
         let has_unconfirmed_return =
             self.publishes.iter().any(|publish| publish.state.returned && !publish.is_settled());
         let lost = self.publishes.iter().find_map(Publish::error).cloned();
         let returns = &self.returns;
         let is_final = |publish: &mut Publish| {
-            if !publish.is_settled()
-                || returns.is_certain(&publish.state, has_unconfirmed_return || lost.is_some())
-            {
-                return publish.is_settled();
+            if !publish.is_settled() {
+                return false;
             }
+            if returns.is_certain(&publish.state, has_unconfirmed_return || lost.is_some()) {
+                return true;
+            }
+
             // The channel is lost, so no later confirmation can resolve the uncertainty.
             if let Some(error) = &lost {
                 publish.stage = Stage::Done(Outcome::Lost(error.clone()));
@@ -211,9 +222,9 @@ impl InFlight {
 
     fn match_return(&mut self, message: &BasicReturnMessage) {
         // The same message may be in flight twice. Returns arrive in sending order.
-        if let Some(publish) =
-            self.publishes.iter_mut().find(|publish| !publish.state.returned && publish.matches(message))
-        {
+        let returned =
+            self.publishes.iter_mut().find(|publish| !publish.state.returned && publish.matches(message));
+        if let Some(publish) = returned {
             self.returns.set_returned(&mut publish.state);
         } else {
             tracing::debug!("the broker returned a message that is no longer in flight");

@@ -59,6 +59,7 @@ impl Link {
             (0..settings.channels).map(|_| unbounded_channel()).unzip();
         let (isolation_channel, receiver) = unbounded_channel();
         requests.push(receiver);
+
         let link = Self {
             settings,
             connection,

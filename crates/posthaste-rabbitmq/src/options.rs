@@ -42,8 +42,8 @@ pub struct RabbitOptions {
     /// The exchange name, at most 255 bytes. Default: the default exchange (an empty name), which routes to the queue
     /// named by the routing key.
     pub exchange: String,
-    /// The routing key template. The placeholders are `{event_type}`, `{aggregate_type}`, `{aggregate_id}` and
-    /// `{header.NAME}`. Write `{{` and `}}` for literal braces. Default: `{event_type}`.
+    /// The routing key, as a [template](posthaste_connect::Template) with placeholders such as `{event_type}`,
+    /// `{aggregate_id}` and `{header.NAME}`. Write `{{` and `}}` for literal braces. Default: `{event_type}`.
     pub routing_key: String,
     /// Whether an unroutable message counts as a failure. If `false`, the broker drops it and it counts as published.
     /// Default: `true`.
@@ -214,7 +214,7 @@ impl RabbitOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)
@@ -305,7 +305,7 @@ impl RabbitOptions {
         Ok(Settings { tls, ..settings })
     }
 
-    /// Validates the other options. The result must not be used to connect.
+    /// Validates all options except those for TLS. The result must not be used to connect.
     pub(crate) fn into_settings_without_tls(self) -> Result<Settings, Error> {
         let uri = self.amqp_uri()?;
         check_name("the exchange's name", &self.exchange)?;

@@ -77,6 +77,7 @@ impl RabbitPublisher {
         })?;
         let unroutable_grace = options.unroutable_grace;
         let settings = Arc::new(options.into_settings()?);
+
         let (state_sender, state) = watch::channel(State::Connecting);
         let (stop, stop_receiver) = watch::channel(false);
         runtime.spawn(supervisor::run(settings.clone(), state_sender, stop_receiver));
@@ -137,16 +138,20 @@ impl RabbitPublisher {
             let reason = format!("headers exceed the broker's frame size ({})", link.frame_max());
             return Err(PublishError::rejected(reason).into());
         }
+
         let is_suspect = link.suspects.contains(content.id);
         let (reply, result) = oneshot::channel();
         let request = Request { content, deadline, reply };
+
         // Held until the result arrives, so that one suspect is in flight at a time.
         let mut isolation_guard = None;
         let sent = if is_suspect {
-            isolation_guard.insert(link.isolation_channel.lock().await).send(request)
+            let channel = isolation_guard.insert(link.isolation_channel.lock().await);
+            channel.send(request)
         } else {
             link.next_channel().send(request)
         };
+
         let result = match sent {
             Ok(()) => result.await.unwrap_or_else(|_| Err(Fault::LOST.unavailable().into())),
             Err(_) => Err(link.check().err().unwrap_or(Fault::LOST).unavailable().into()),
@@ -162,11 +167,14 @@ impl Publisher for RabbitPublisher {
         let settings = &self.0.settings;
         let record = settings.overrides.apply(record)?;
         let content = Content::of(&record, settings)?;
+
         let deadline = Instant::now() + settings.publish_timeout;
         match timeout_at(deadline + TIMEOUT_MARGIN, self.send(content, deadline)).await {
-            Ok(result) => result.map_err(|refusal| {
-                self.0.targets.confine(refusal.classify(&record, self.0.unroutable_grace), &record)
-            }),
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(refusal)) => {
+                let error = refusal.classify(&record, self.0.unroutable_grace);
+                Err(self.0.targets.confine(error, &record))
+            }
             Err(_elapsed) => Err(self.timeout_error()),
         }
     }
@@ -177,7 +185,8 @@ impl Publisher for RabbitPublisher {
 
     fn latency_limit(&self) -> Option<Duration> {
         // A queue that stops confirming must not take up every slot.
-        self.0.settings.routing_key.as_literal().is_none().then_some(self.0.settings.publish_timeout)
+        let has_placeholders = self.0.settings.routing_key.as_literal().is_none();
+        has_placeholders.then_some(self.0.settings.publish_timeout)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

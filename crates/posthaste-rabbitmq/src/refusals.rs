@@ -34,7 +34,8 @@ impl Refusal {
             Self::Nacked => backpressure("nacked"),
             Self::NotConfirmed => backpressure("not confirmed in time").with_timeout(),
             Self::Unroutable if unroutable_grace.is_zero() => PublishError::failed(UNROUTABLE),
-            // The period starts with the later of the message and the routing key's first failure.
+            // The grace period starts when the message was enqueued or when its routing key first failed, whichever is
+            // later.
             Self::Unroutable => {
                 let age = SystemClock.now().duration_since(record.enqueued_at).unwrap_or(Duration::MAX);
                 let error = if age < unroutable_grace {

@@ -44,7 +44,8 @@ struct Supervisor {
 /// Runs until the publisher is closed or dropped.
 pub(crate) async fn run(settings: Arc<Settings>, state: watch::Sender<State>, stop: watch::Receiver<bool>) {
     let mut supervisor = Supervisor { settings, state, stop, last_logged: None };
-    let (suspects, mut failures) = (Arc::default(), 0_u32);
+    let suspects = Arc::default();
+    let mut failures = 0_u32;
     loop {
         let was_stable = supervisor.run_connection(&suspects).await;
         failures = if was_stable { 0 } else { failures.saturating_add(1) };
@@ -105,7 +106,8 @@ impl Supervisor {
     }
 
     fn log_fault(&mut self, message: &str, fault: &Fault) {
-        let (host, reason) = (&self.settings.uri.authority.host, fault.reason);
+        let host = &self.settings.uri.authority.host;
+        let reason = fault.reason;
         let source = fault.source.as_ref().map(ToString::to_string).unwrap_or_default();
         if self.last_logged.replace(reason) == Some(reason) {
             tracing::debug!(%host, reason, source, "{message}");
@@ -119,7 +121,9 @@ impl Supervisor {
 async fn monitor(link: &Link) -> Fault {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut blocked, mut missing, mut checks) = (false, false, 0_u32);
+    let mut blocked = false;
+    let mut missing = false;
+    let mut checks = 0_u32;
     let mut exchange = link.watch_exchange_missing();
     loop {
         tokio::select! {

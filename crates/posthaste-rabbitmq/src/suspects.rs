@@ -17,7 +17,8 @@ impl Suspects {
         let mut ids = self.ids();
         for id in suspects {
             if ids.len() >= MAX_SUSPECTS {
-                // Most have moved to other relays. A culprit that is published here again becomes a suspect again.
+                // Most of these messages have moved to other relays. A culprit that is published here again becomes a
+                // suspect again.
                 ids.clear();
             }
             ids.insert(id);

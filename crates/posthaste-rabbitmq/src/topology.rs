@@ -100,7 +100,8 @@ impl Topology {
             let durable = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
             channel.queue_declare(name.clone(), durable, arguments).await?;
             for key in &queue.bindings {
-                let (options, arguments) = (QueueBindOptions::default(), FieldTable::default());
+                let options = QueueBindOptions::default();
+                let arguments = FieldTable::default();
                 channel.queue_bind(name.clone(), exchange.clone(), short(key), options, arguments).await?;
             }
         }

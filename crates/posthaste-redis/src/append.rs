@@ -24,19 +24,20 @@ impl Appender<'_> {
     /// Sends the commands of the entries. Returns the results of the first ones, as for `BatchOutcome::Each`.
     pub(crate) async fn append(&self, entries: &mut [Entry]) -> Result<Results, PublishError> {
         let previous = previous_of_key(entries);
-        if self.connection.has_transactions && previous.iter().any(Option::is_some) {
+        let repeats_key = previous.iter().any(Option::is_some);
+        if self.connection.has_transactions && repeats_key {
             self.in_transaction(entries).await
         } else {
             Ok(self.in_rounds(entries, &previous).await)
         }
     }
 
-    /// One round trip, in which no gap is possible:
+    /// Appends the entries in one transaction and one round trip. No entry is written after a refused one:
     ///
     /// - What can change between two commands (`OOM`, `BUSY`, `LOADING`, `READONLY`, `MOVED`, an ACL) is checked when a
     ///   command is queued and again at `EXEC`, and discards the whole transaction.
-    /// - No other command runs during `EXEC`, so `WRONGTYPE` and `NOMKSTREAM` refuse every entry of the stream, and
-    ///   exhausted ids every remaining one.
+    /// - No other command runs during `EXEC`. `WRONGTYPE` and `NOMKSTREAM` therefore refuse every entry of the stream,
+    ///   and a stream that runs out of ids refuses every remaining entry.
     /// - The client writes a pipeline in one piece, so no command of another publish gets between `MULTI` and `EXEC`.
     async fn in_transaction(&self, entries: &mut [Entry]) -> Result<Results, PublishError> {
         // `Pipeline::atomic` would hide the replies that say why a transaction was discarded.
@@ -45,15 +46,17 @@ impl Appender<'_> {
         for entry in &mut *entries {
             pipeline.add_command(mem::take(&mut entry.command));
         }
+
         let replies = self.connection.send(pipeline.cmd("EXEC")).await;
         let mut replies = replies.map_err(|error| self.connection.unavailable(&error))?.into_iter();
         let replies = match (replies.next(), replies.next_back()) {
             (Some(Value::Okay), Some(Value::Array(replies))) if replies.len() == entries.len() => replies,
             (Some(Value::Okay), Some(Value::ServerError(abort))) => {
                 let refusal = replies.find_map(|reply| reply.extract_error().err());
-                return Err(self.classify(&entries[0], &refusal.unwrap_or_else(|| cause_of(abort.into()))));
+                let error = refusal.unwrap_or_else(|| cause_of(abort.into()));
+                return Err(self.classify(&entries[0], &error));
             }
-            // The permission has been revoked, so each XADD ran alone. The next connection will know.
+            // The permission for MULTI has been revoked, so each XADD ran alone. A new connection checks it again.
             (Some(Value::ServerError(_)), _) => {
                 self.connection.discard();
                 replies.collect()
@@ -63,7 +66,8 @@ impl Appender<'_> {
         Ok(entries.iter().zip(replies).map(|(entry, reply)| self.check(entry, reply)).collect())
     }
 
-    /// Each round trip has the next entry of every key whose previous entry was accepted.
+    /// Appends the entries without a transaction. Each round trip has the next entry of every key whose previous entry
+    /// was accepted.
     async fn in_rounds(&self, entries: &mut [Entry], previous: &[Option<usize>]) -> Results {
         // WAIT may need three quarters of the timeout.
         let deadline = Instant::now() + self.options.publish_timeout / 8;
@@ -71,16 +75,22 @@ impl Appender<'_> {
         loop {
             let is_due = |&index: &usize| {
                 results[index].is_none()
-                    && previous[index].is_none_or(|it| matches!(results[it], Some(Ok(()))))
+                    && previous[index].is_none_or(|earlier| matches!(results[earlier], Some(Ok(()))))
             };
             let round: Vec<_> = (0..entries.len()).filter(is_due).collect();
-            if round.is_empty() || results[0].is_some() && Instant::now() >= deadline {
+            if round.is_empty() {
                 break;
             }
+            let is_first_round = results[0].is_none();
+            if !is_first_round && Instant::now() >= deadline {
+                break;
+            }
+
             let mut pipeline = Pipeline::with_capacity(round.len());
             for &index in &round {
                 pipeline.add_command(mem::take(&mut entries[index].command));
             }
+
             let mut replies = self.connection.send(&pipeline).await.map(Vec::into_iter);
             for index in round {
                 results[index] = Some(match replies.as_mut().map(Iterator::next) {
@@ -90,24 +100,27 @@ impl Appender<'_> {
                 });
             }
         }
-        results.truncate(results.iter().rposition(Option::is_some).map_or(0, |last| last + 1));
+
+        let last_sent = results.iter().rposition(Option::is_some);
+        results.truncate(last_sent.map_or(0, |last| last + 1));
         let not_sent = || Err(PublishError::backpressure(Duration::ZERO, "left for the next batch to Redis"));
         results.into_iter().map(|result| result.unwrap_or_else(not_sent)).collect()
     }
 
     fn check(&self, entry: &Entry, reply: Value) -> Result<(), PublishError> {
-        Err(match reply {
-            Value::ServerError(error) => self.classify(entry, &error.into()),
+        match reply {
+            Value::ServerError(error) => Err(self.classify(entry, &error.into())),
             Value::Nil if !self.options.create_stream => {
-                self.unroutable(entry, "it does not exist, and create_stream is false")
+                Err(self.unroutable(entry, "it does not exist, and create_stream is false"))
             }
-            reply if is_entry_id(&reply) => return Ok(()),
-            _ => self.connection.unexpected_reply(),
-        })
+            reply if is_entry_id(&reply) => Ok(()),
+            _ => Err(self.connection.unexpected_reply()),
+        }
     }
 
     fn classify(&self, entry: &Entry, error: &RedisError) -> PublishError {
-        let (connection, text) = (self.connection, describe(error));
+        let connection = self.connection;
+        let text = describe(error);
         match error.code() {
             Some("OOM" | "BUSY") => {
                 connection.discard_if_old();
@@ -137,7 +150,12 @@ impl Appender<'_> {
 /// For each entry, the index of the one before it that has the same key.
 fn previous_of_key(entries: &[Entry]) -> Vec<Option<usize>> {
     let mut last = HashMap::with_capacity(entries.len());
-    entries.iter().enumerate().map(|(index, entry)| last.insert(entry.record.key()?, index)).collect()
+    let mut previous = Vec::with_capacity(entries.len());
+    for (index, entry) in entries.iter().enumerate() {
+        let earlier = entry.record.key().and_then(|key| last.insert(key, index));
+        previous.push(earlier);
+    }
+    previous
 }
 
 /// The error that an `EXECABORT` quotes if Redis refused `EXEC` itself.

@@ -23,7 +23,8 @@ pub(crate) async fn run(
     let hello: HashMap<String, Value> =
         connection.query(redis::cmd("HELLO").arg(2)).await.unwrap_or_default();
     let field = |name| hello.get(name).and_then(|value| String::from_redis_value_ref(value).ok());
-    let (mode, is_replica) = (field("mode").unwrap_or_default(), field("role").as_deref() == Some("replica"));
+    let mode = field("mode").unwrap_or_default();
+    let is_replica = field("role").as_deref() == Some("replica");
     if mode == "sentinel" {
         return Err(PublishError::unavailable(
             "the server is a Redis Sentinel; use the address of the primary",
@@ -59,7 +60,8 @@ pub(crate) async fn run(
     Ok(findings)
 }
 
-/// A failover can promote any replica, so an entry is safe only once all of them have it.
+/// Checks that `wait` covers all replicas. A failover can promote any replica, so an entry is safe only once all of
+/// them have it.
 async fn check_replicas(connection: &Connection, wait: u16) -> Option<Finding> {
     let info = match connection.query::<InfoDict>(redis::cmd("INFO").arg("replication")).await {
         Ok(info) => info,

@@ -38,8 +38,8 @@ impl Connection {
         if options.batch_size == 1 {
             return Ok(connection);
         }
-        // An empty transaction, because without MULTI the commands of a real one would run singly. HELLO excludes
-        // Redis 5, which refuses MULTI while it is busy or loading.
+        // The trial transaction is empty, because its commands would run one by one if MULTI were refused. HELLO
+        // excludes Redis 5, which refuses MULTI while it is busy or loading.
         let mut trial = Pipeline::new();
         trial.cmd("HELLO").arg(2).cmd("MULTI").cmd("EXEC");
         let replies = timeout(options.publish_timeout / 4, connection.send(&trial)).await;
@@ -101,7 +101,8 @@ impl Connection {
         self.is_discarded.store(true, Ordering::Relaxed);
     }
 
-    /// For a server that answers but takes nothing: it may be a primary that has been replaced without knowing it.
+    /// Discards the connection unless it is new. A server that answers but refuses writes may be a primary that has
+    /// been replaced without knowing it.
     pub(crate) fn discard_if_old(&self) {
         if self.opened.elapsed() >= MAX_AGE_AFTER_REFUSAL {
             self.discard();

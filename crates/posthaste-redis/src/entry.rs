@@ -24,6 +24,7 @@ impl Entry {
         if stream.is_empty() {
             return Err(PublishError::rejected("the stream name is empty"));
         }
+
         let mut command = Cmd::with_capacity(24 + 2 * record.headers.len(), record.size() + 256);
         begin_xadd(&mut command, &stream, options);
         command.arg("*");
@@ -34,6 +35,7 @@ impl Entry {
         if let Some(payload) = &record.payload {
             command.arg(PAYLOAD).arg(&payload[..]);
         }
+
         let entry = Self { record, stream, command };
         entry.check_size("max_message_bytes", options.max_message_bytes)?;
         Ok(entry)
@@ -48,12 +50,12 @@ impl Entry {
 
     /// Rejects an entry that exceeds the limit called `setting`.
     pub(crate) fn check_size(&self, setting: &str, limit: usize) -> Result<(), PublishError> {
-        match self.size() {
-            size if size > limit => Err(PublishError::rejected(format!(
-                "message too large: {size} bytes, but {setting} is {limit}"
-            ))),
-            _ => Ok(()),
+        let size = self.size();
+        if size > limit {
+            let reason = format!("message too large: {size} bytes, but {setting} is {limit}");
+            return Err(PublishError::rejected(reason));
         }
+        Ok(())
     }
 }
 

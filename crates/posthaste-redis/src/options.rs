@@ -197,7 +197,7 @@ impl RedisOptions {
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
     ///
     /// # Errors
-    /// It is not a MIME type.
+    /// `content_type` is not a MIME type.
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.overrides.set_content_type(content_type)?;
         Ok(self)
@@ -226,7 +226,8 @@ impl RedisOptions {
 
     /// A warning if `wait_timeout` is too long for the publish timeout.
     pub(crate) fn wait_timeout_warning(&self) -> Option<Finding> {
-        let (used, publish) = (self.wait_limit(), self.publish_timeout);
+        let used = self.wait_limit();
+        let publish = self.publish_timeout;
         let configured = self.wait_timeout.filter(|configured| *configured > used)?;
         let message = format!(
             "wait_timeout ({configured:?}) is reduced to {used:?}, three quarters of the publish timeout ({publish:?})"

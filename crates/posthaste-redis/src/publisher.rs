@@ -69,9 +69,11 @@ impl RedisPublisher {
         })
     }
 
-    /// The entries of the first records that are valid, have one stream and fit, and the error of the next record.
+    /// Encodes the first records, as long as they are valid, go to the same stream and fit in one batch. Also returns
+    /// the error of the next record, if it is invalid.
     fn entries(&self, records: &[Arc<Record>]) -> (Vec<Entry>, Option<PublishError>) {
-        let (mut entries, mut bytes) = (Vec::<Entry>::with_capacity(records.len()), 0);
+        let mut entries = Vec::<Entry>::with_capacity(records.len());
+        let mut bytes = 0;
         for record in records {
             let entry = match Entry::new(record.clone(), &self.0.options) {
                 Ok(entry) => entry,
@@ -92,23 +94,30 @@ impl RedisPublisher {
         connection: Arc<Connection>,
         mut entries: Vec<Entry>,
     ) -> Result<Vec<Result<(), PublishError>>, PublishError> {
-        let (Shared { options, unroutable, .. }, start) = (&*self.0, connection.replication.start());
+        let Shared { options, unroutable, .. } = &*self.0;
+        let start = connection.replication.start();
         if let [entry] = &entries[..]
             && entry.size() > MIN_SERVER_LIMIT
         {
             for setting in SERVER_LIMITS {
-                entry.check_size(setting, connection.setting(setting).await.unwrap_or(usize::MAX))?;
+                let limit = connection.setting(setting).await.unwrap_or(usize::MAX);
+                entry.check_size(setting, limit)?;
             }
         }
-        // Otherwise every retry would append another copy for as long as WAIT times out or is refused.
+
+        // Check replication before appending. Otherwise every retry would append another copy for as long as WAIT times
+        // out or is refused.
         if !connection.replication.is_working() {
             connection.wait(start, options).await.inspect_err(|_| connection.discard_if_old())?;
         }
-        let mut results =
-            Appender { connection: &connection, options, unroutable }.append(&mut entries).await?;
+
+        let appender = Appender { connection: &connection, options, unroutable };
+        let mut results = appender.append(&mut entries).await?;
         if results.iter().all(Result::is_err) {
+            // Nothing needs replicating, so return the first error at once.
             results.swap_remove(0)?;
         }
+
         connection.wait(start, options).await?;
         Ok(results)
     }
@@ -133,12 +142,17 @@ impl Publisher for RedisPublisher {
         if count == 0 {
             return BatchOutcome::prefix(0, invalid);
         }
+
         match self.run(|connection| self.deliver(connection, entries)).await {
             Ok(results) if results.len() == records.len() && results.iter().all(Result::is_ok) => {
                 BatchOutcome::Accepted
             }
             Ok(mut results) => {
-                results.extend(invalid.filter(|_| results.len() == count).map(Err));
+                if results.len() == count
+                    && let Some(error) = invalid
+                {
+                    results.push(Err(error));
+                }
                 BatchOutcome::Each(results)
             }
             Err(error) if count == 1 => BatchOutcome::prefix(0, Some(error)),

@@ -30,8 +30,9 @@ impl Replication {
 
     /// Waits until `required` replicas have every write that was answered before this call.
     ///
-    /// `WAIT` blocks the connection, so callers share the first one that starts after their call. A publish that has
-    /// already waited for one that timed out fails with it, because a second one would not fit in the publish timeout.
+    /// `WAIT` blocks the connection, so callers share the first `WAIT` that starts after their call. If a `WAIT` has
+    /// timed out since a publish began, that publish fails too, because another `WAIT` would not fit in the publish
+    /// timeout.
     pub(crate) async fn wait<F: Future<Output = Result<u16, PublishError>>>(
         &self,
         start: Start,
@@ -48,6 +49,7 @@ impl Replication {
             self.completed.store(number, Ordering::SeqCst);
             self.is_working.store(*acknowledged >= required, Ordering::Relaxed);
         }
+
         if *acknowledged < required {
             let reason = format!("WAIT timed out: {acknowledged} of {required} Redis replicas acknowledged");
             return Err(PublishError::unavailable(reason).with_timeout());

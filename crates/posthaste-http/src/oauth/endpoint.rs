@@ -66,7 +66,8 @@ impl TokenEndpoint {
     pub(crate) fn new(options: &OAuthOptions, network: &Network<'_>) -> Result<Self, Error> {
         let url = parse_url(options.token_url.expose())
             .map_err(|cause| invalid(format!("invalid oauth_token_url: {cause}")))?;
-        let (id, secret) = (options.client_id.expose(), options.client_secret.expose());
+        let id = options.client_id.expose();
+        let secret = options.client_secret.expose();
         if id.is_empty() || secret.is_empty() {
             return Err(invalid("oauth_client_id and oauth_client_secret must not be empty"));
         }
@@ -107,7 +108,8 @@ impl TokenEndpoint {
         let mut response = response.map_err(|error| self.unreachable(error))?;
         let body = read_body(&mut response).await.map_err(|error| self.unreachable(error))?;
         let json = without_bom(&body).ok().and_then(|text| serde_json::from_slice(text).ok());
-        let (status, json): (_, Value) = (response.status(), json.unwrap_or_default());
+        let status = response.status();
+        let json: Value = json.unwrap_or_default();
         let mut cause = match parse_grant(&json) {
             _ if status.is_redirection() => format!("{}; redirects are not followed", status_text(status)),
             _ if !status.is_success() => status_text(status),

@@ -79,8 +79,8 @@ impl OAuthOptions {
     #[doc(hidden)]
     pub fn take_from(settings: &mut Parameters) -> Result<Option<Self>, Error> {
         let url = settings.take("oauth_token_url");
-        let (id, secret) =
-            (settings.take_secret("oauth_client_id")?, settings.take_secret("oauth_client_secret")?);
+        let id = settings.take_secret("oauth_client_id")?;
+        let secret = settings.take_secret("oauth_client_secret")?;
         let methods =
             [("basic", false), ("body", true), ("client_secret_basic", false), ("client_secret_post", true)];
         let method = settings.take("oauth_client_auth");
