@@ -71,20 +71,28 @@ fn checked_in(directory: &str, name: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../sql/{directory}/{name}.sql"))
 }
 
+fn assert_current(directory: &str, name: &str, arguments: &[&str]) {
+    let printed = run(bare_command(arguments), b"").succeeded();
+    let path = checked_in(directory, name);
+    if std::env::var_os("POSTHASTE_TEST_UPDATE_SQL").is_some() {
+        std::fs::write(&path, &printed).unwrap();
+    }
+    assert!(
+        std::fs::read_to_string(path).unwrap() == printed,
+        "sql/{directory}/{name}.sql is outdated; run `POSTHASTE_TEST_UPDATE_SQL=1 ./test checked_in_files_are`"
+    );
+}
+
 #[test]
 fn the_checked_in_files_are_current() {
     for (directory, options) in DIRECTORIES {
         for (name, flags) in [("install", &[][..]), ("uninstall", &["--uninstall"])] {
-            let arguments = [&["migrate", "--print", "--portable"], options, flags].concat();
-            let (printed, path) =
-                (run(bare_command(&arguments), b"").succeeded(), checked_in(directory, name));
-            if std::env::var_os("POSTHASTE_TEST_UPDATE_SQL").is_some() {
-                std::fs::write(&path, &printed).unwrap();
+            let plain = [&["migrate", "--print"], options, flags].concat();
+            let portable = [&plain[..], &["--portable"]].concat();
+            assert_current(directory, name, &portable);
+            if directory == "postgres" {
+                assert_current(directory, &format!("{name}.plain"), &plain);
             }
-            assert!(
-                std::fs::read_to_string(path).unwrap() == printed,
-                "sql/{directory}/{name}.sql is outdated; run `POSTHASTE_TEST_UPDATE_SQL=1 ./test checked_in_files_are`"
-            );
         }
     }
 }
