@@ -228,8 +228,8 @@ fn unusable(source: &str, cause: &str) -> String {
     unavailable(format!("the token from {source} {cause}"))
 }
 
-/// Checks a token and finds its lifetime. A stated lifetime takes precedence, because it does not depend on the local
-/// clock.
+/// Checks a token and finds its lifetime: the shorter of the stated one and the time until its `exp` claim. A token that
+/// seems to have expired is still accepted if its lifetime is stated, because the local clock may be wrong.
 fn grant(text: &str, stated: Option<Duration>) -> Result<Grant<Secret>, &'static str> {
     let token = text.trim().trim_start_matches("Bearer ");
     if token.is_empty() || token.contains(|c: char| !c.is_ascii_graphic() || c == '"') {

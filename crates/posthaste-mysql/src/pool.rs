@@ -12,7 +12,7 @@ use crate::options::MySqlOptions;
 /// A bounded set of connections to one server, for any number of outboxes in any of its databases. Clones share them.
 /// They are opened on demand, and closed when the pool and all of its stores are dropped.
 ///
-/// Each outbox holds at most four connections at a time, and waits for them in FIFO order. A fifth of the pool is reserved
+/// Each outbox holds only a share of the connections, and waits for them in FIFO order. A fifth of the pool is reserved
 /// for leases. A statement waits at most 1 s for a lock, and outboxes whose last statement timed out share a minority of
 /// the connections, so a locked table does not delay the others. Connections from
 /// [`MySqlStore::client`](crate::MySqlStore::client) belong to the caller and do not count.

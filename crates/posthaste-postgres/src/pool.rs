@@ -15,7 +15,7 @@ const DATABASE_URL: &str = "the database URL";
 /// A bounded set of connections to one database, and one `LISTEN` connection, for any number of outboxes. Clones share
 /// them. They are opened on demand, and closed when the pool and all of its stores are dropped.
 ///
-/// Each outbox holds at most four connections at a time, and waits for them in FIFO order. A fifth of the pool is reserved
+/// Each outbox holds only a share of the connections, and waits for them in FIFO order. A fifth of the pool is reserved
 /// for leases. A statement waits at most 250 ms for a lock, and outboxes whose last statement timed out share a minority
 /// of the connections, so a locked table does not delay the others. Connections from
 /// [`PostgresStore::client`](crate::PostgresStore::client) belong to the caller and do not count.

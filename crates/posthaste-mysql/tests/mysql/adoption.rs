@@ -104,7 +104,7 @@ async fn new_outbox_uses_redundant_rows_and_adopted_one_can_be_converted() {
         let store = MySqlStore::new(database.options()).unwrap();
         store.migrate().await.unwrap();
         assert_eq!(database.value::<String>(format).await, "dynamic", "{server:?}");
-        // This is the statement from docs/mysql.md.
+        // This is the statement from docs/migrating.md.
         let lock = if server == Server::MariaDb { "SHARED" } else { "NONE" };
         let alter = format!("ALTER TABLE outbox ROW_FORMAT=REDUNDANT, ALGORITHM=INPLACE, LOCK={lock}");
         database.execute(&alter).await;
