@@ -14,10 +14,11 @@ use crate::failure::Failure;
 use crate::numbers::connections;
 use crate::outboxes::select::Reach;
 
-/// A transactional outbox: publishes committed events at least once, in order per key.
+/// A transactional outbox that publishes events at least once, in order per key.
 #[derive(Debug, Parser)]
 #[command(name = "posthaste", version, max_term_width = 100, arg_required_else_help = true)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = format!("{EXAMPLES}\n\n{MORE_HELP}"))]
+#[command(after_long_help = format!("{EXAMPLES}\n\n{DETAILS}\n\n{MORE_HELP}"))]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -28,63 +29,82 @@ pub(crate) struct Cli {
 
 const EXAMPLES: &str = "\
 Examples:
-  posthaste demo                                       run a self-contained demo
+  posthaste demo
   export POSTHASTE_DATABASE_URL=sqlite:outbox.db
-  posthaste migrate                                    create the tables (and the SQLite file)
-  posthaste enqueue --event-type order.created --payload '{\"id\":7}' --content-type application/json
-  posthaste relay --to http://localhost:8080/events    publish messages to a webhook
-  posthaste tail --payload                             watch new messages without taking them
-  posthaste status                                     count ready, waiting and dead messages
-  posthaste redrive --all                              requeue all dead letters
-  posthaste status --outboxes 'tenant_*.outbox'        show one outbox per schema, unhealthy ones first
+  posthaste migrate
+  posthaste enqueue --event-type order.created --payload hello
+  posthaste relay --to http://localhost:8080/events";
+
+const DETAILS: &str = "\
+Terms:
+  key          the aggregate type and id of a message, such as order/7
+  dead letter  a message that was rejected, cancelled or ran out of attempts
+  lane         a shard of the outbox; relays divide the lanes between them
+  target       one URL, topic or queue of a destination
+  fan-out      sending each message to several destinations
+  branch       with fan-out, the table that holds one destination's copies
 
 Exit codes:
   0  success
   1  database or destination failure, or the requested item was not found
   2  bad usage or bad input; nothing was changed";
 
+const MORE_HELP: &str = "\
+Run `posthaste COMMAND -h` for the everyday options of a command.
+Run `posthaste COMMAND --help` for all options and details.";
+
 /// Options that every command accepts.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Global {
     #[arg(long, global = true, value_name = "URL", env = "POSTHASTE_DATABASE_URL", hide_env_values = true)]
     #[arg(help_heading = "Global options", allow_hyphen_values = true)]
-    #[arg(help = "Database URL: sqlite:PATH, postgres://USER@HOST/DATABASE[?schema=SCHEMA] or \
+    #[arg(help = "sqlite:PATH, postgres://USER@HOST/DB or mysql://USER@HOST/DB")]
+    #[arg(long_help = "Database URL: sqlite:PATH, postgres://USER@HOST/DATABASE[?schema=SCHEMA] or \
      mysql://USER@HOST/DATABASE[?ssl-mode=MODE]. Use the environment variable if it contains a password")]
     pub(crate) database_url: Option<String>,
 
     /// Read the database URL from a file
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_DATABASE_URL_FILE")]
-    #[arg(help_heading = "Global options")]
+    #[arg(help_heading = "Global options", hide_short_help = true)]
     database_url_file: Option<String>,
 
     /// A shell command that prints the database password, such as an IAM token. It runs for each new connection
     #[arg(long, global = true, value_name = "COMMAND", env = "POSTHASTE_DATABASE_PASSWORD_COMMAND")]
-    #[arg(help_heading = "Global options", hide_env_values = true)]
+    #[arg(help_heading = "Global options", hide_env_values = true, hide_short_help = true)]
     database_password_command: Option<String>,
 
-    /// Outbox table name, or SCHEMA.TABLE on PostgreSQL and MySQL. Also the prefix of the side tables
+    /// The outbox table.
+    ///
+    /// PostgreSQL and MySQL also accept SCHEMA.TABLE. The names of the outbox's other tables begin with this name. With
+    /// many outboxes, setting this on the command line, even to its default, selects that one table.
     #[arg(long, global = true, value_name = "TABLE", default_value = "outbox", env = "POSTHASTE_TABLE")]
     #[arg(help_heading = "Global options")]
     pub(crate) table: String,
 
-    /// Work on every outbox that matches [SCHEMA.]TABLE, with the wildcards * and ?, as in 'tenant_*.outbox'.
-    /// Repeatable. The configuration file can also list outboxes as [outboxes.NAME]
+    /// Use the outboxes that match a pattern, such as 'tenant_*.outbox'.
+    ///
+    /// The pattern is [SCHEMA.]TABLE, with the wildcards * and ?. The option may be repeated. The configuration file
+    /// can also list outboxes as [outboxes.NAME].
     #[arg(long, global = true, value_name = "PATTERN", env = "POSTHASTE_OUTBOXES", value_delimiter = ',')]
     #[arg(help_heading = "Global options")]
     outboxes: Vec<String>,
 
-    /// Work on only this one of many outboxes: its name in the configuration file, or its table if a pattern finds it
+    /// Select one of many outboxes.
+    ///
+    /// Give its name in the configuration file. For an outbox that a pattern finds, give its table.
     #[arg(long, global = true, value_name = "NAME", env = "POSTHASTE_OUTBOX", allow_hyphen_values = true)]
     #[arg(help_heading = "Global options")]
     outbox: Option<String>,
 
-    /// Maximum connections per database, which its outboxes share, from 2 to 1024
-    /// [default: 16 with many outboxes]
+    /// Maximum number of connections per database, from 2 to 1024. The outboxes of a database share them. A single
+    /// outbox uses such a pool only if this is set [default: 16 with many outboxes]
     #[arg(long, global = true, value_name = "N", env = "POSTHASTE_MAX_CONNECTIONS", value_parser = connections)]
-    #[arg(help_heading = "Global options", allow_hyphen_values = true)]
+    #[arg(help_heading = "Global options", allow_hyphen_values = true, hide_short_help = true)]
     max_connections: Option<usize>,
 
-    /// Configuration file; see `posthaste config check --help`
+    /// Configuration file.
+    ///
+    /// It is a TOML file. `posthaste config check` validates it.
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_CONFIG")]
     #[arg(help_heading = "Global options")]
     config: Option<PathBuf>,
@@ -163,14 +183,14 @@ impl Cli {
     }
 }
 
-/// The subcommands.
+/// The subcommands. Each also needs a group in [`crate::help`].
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a demo with injected failures and verify the delivery guarantees
+    /// Verify delivery in a temporary database, with injected failures
     Demo(demo::Args),
     /// Create or upgrade the tables
     Migrate(migrate::Args),
-    /// Forward an existing outbox table into this outbox, without changing its producers
+    /// Forward the rows of an existing outbox table into this outbox
     Adopt(Box<adopt::Args>),
     /// Enqueue one message, or many from newline-delimited JSON
     Enqueue(enqueue::Args),
@@ -178,7 +198,7 @@ pub(crate) enum Command {
     Relay(Box<relay::Args>),
     /// Check the configuration of a relay, or the route of a message
     Config(config::Args),
-    /// Show how many messages are ready, waiting and dead, and which relays run
+    /// Show message counts, lag and the running relays
     Status(status::Args),
     /// Serve the web dashboard
     Ui(ui::Args),
@@ -196,28 +216,28 @@ pub(crate) enum Command {
     Tail(tail::Args),
     /// Show one message with its headers and payload
     Show(show::Args),
-    /// Explain why a message or a key is stuck, and how to resolve it
+    /// Explain why a message or a key is stuck, and how to free it
     Explain(explain::Args),
-    /// Withdraw pending messages; redrive restores them
+    /// Withdraw pending messages by making them dead letters
     #[command(after_help = repair::help::CANCEL)]
     Cancel(repair::Args),
-    /// Make waiting messages due now
+    /// End the delay or retry backoff of waiting messages
     #[command(after_help = repair::help::RETRY)]
     Retry(repair::Args),
-    /// Publish processed messages again
+    /// Send published messages again
     #[command(after_help = repair::help::REPLAY)]
     Replay(repair::Args),
-    /// Make dead messages pending again
+    /// Queue dead letters for publishing again
     #[command(after_help = repair::help::REDRIVE)]
     Redrive(repair::Args),
-    /// Delete dead messages
+    /// Delete dead letters permanently
     #[command(after_help = repair::help::DISCARD)]
     Discard(repair::DiscardArgs),
     /// Delete published messages by age or filter
     Purge(purge::Args),
     /// Delete old messages periodically, without a relay
     Cleanup(cleanup::Args),
-    /// Create future partitions and drop expired ones (PostgreSQL, MySQL)
+    /// Create future partitions and drop old ones (PostgreSQL, MySQL)
     Partitions(partitions::Args),
     /// Benchmark throughput and latency against a plain SQL baseline
     Bench(bench::Args),

@@ -13,6 +13,7 @@ mod demo;
 mod destinations;
 mod durations;
 mod failure;
+mod help;
 mod http;
 mod logging;
 mod ndjson;
@@ -28,7 +29,7 @@ mod warnings;
 
 use std::process::ExitCode;
 
-use clap::error::ContextValue;
+use clap::error::{ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use posthaste::internal::text::is_invisible;
@@ -57,7 +58,7 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), ExitError> {
     let arguments: Vec<_> = std::env::args_os().collect();
-    let (matches, config) = config::parse(&Cli::command(), &arguments)?;
+    let (matches, config) = config::parse(&help::lay_out(Cli::command()), &arguments)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(ExitError::Usage)?;
     cli.resolve(&config.sources)?;
     if config.sources.get("log_format").is_none_or(|format| format.text != "json") {
@@ -177,8 +178,13 @@ fn shows_password(matches: &ArgMatches, id: &str) -> bool {
 
 /// Prints help, the version or a usage error. The error quotes the invalid argument, which may contain a password.
 fn usage_error(error: &clap::Error) -> ExitCode {
-    let (is_help, text) = (!error.use_stderr(), error.to_string());
-    if !is_help && error.context().any(|(_, value)| is_unprintable(value)) {
+    let is_help = !error.use_stderr();
+    let text = error.to_string();
+    if error.kind() == ErrorKind::MissingSubcommand && std::env::args_os().len() == 1 {
+        // Without arguments, clap prints the help only if no environment variable sets an option.
+        let summary = help::lay_out(Cli::command()).render_help().to_string();
+        note(summary.trim_end());
+    } else if !is_help && error.context().any(|(_, value)| is_unprintable(value)) {
         note(&sanitize(&text));
     } else if !is_help && has_password(&text) {
         note(redact(&text).trim_end());

@@ -19,7 +19,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TABLE")]
     from: String,
 
-    /// Import the unsent rows first [default if the table has a status]
+    /// Also import the existing rows that were not sent yet [default if the table records which rows were sent]
     #[arg(long)]
     backlog: bool,
 
@@ -40,7 +40,9 @@ pub(crate) struct Args {
     #[arg(allow_hyphen_values = true)]
     wait: Duration,
 
-    /// Print the SQL, and change nothing. It connects, to read the table's columns
+    /// Print the SQL, and change nothing.
+    ///
+    /// The command still connects, because it reads the table's columns.
     #[arg(long, conflicts_with_all = ["dry_run", "json"])]
     print: bool,
 
@@ -61,8 +63,8 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-A trigger enqueues each new row in the producer's transaction, so producers need no change. Stop a polling \
-relay first. If the command is interrupted, run it again. See docs/migrating.md.
+A trigger enqueues each new row in the producer's transaction, so producers need no change. If another relay polls \
+the table, stop it first. If this command is interrupted, run it again. See docs/migrating.md.
 
 Examples:
   posthaste adopt --from outboxevent --layout debezium

@@ -21,7 +21,7 @@ const DEFAULT_LIMIT: usize = 10_000;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// How long to keep published and dead messages (units: s, m, h, d)
+    /// How long to keep published messages, and dead letters with --include-dead (units: s, m, h, d)
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
     retention: Duration,
 
@@ -36,7 +36,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) schedule: Schedule,
 
-    /// MySQL: name of the lock that serializes instances [default: outbox:cleanup:TABLE]
+    /// MySQL: name of the lock that lets only one cleanup run at a time [default: outbox:cleanup:TABLE]
     #[arg(long, value_name = "NAME", conflicts_with = "all_outboxes")]
     lock_name: Option<String>,
 
@@ -45,13 +45,21 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-A running relay already deletes published messages (see `posthaste relay --retain`). Runs until \
-SIGTERM or Ctrl-C, unless --once is given. It never deletes pending messages, or dead messages that \
-park their key. On MySQL it needs only SELECT and DELETE on the table. For a partitioned outbox, use \
+A running relay already deletes published messages (see `posthaste relay --retain`). For a partitioned outbox, use \
 `posthaste partitions`.
 
-With --json, each line has: deleted, dead (how many of those), locked, limit_reached, expired_remain, postponed \
-(another instance was running) and error. With many outboxes it also has outbox. A run that cannot start has no counts.
+The command runs until SIGTERM or Ctrl-C, unless --once is given. It never deletes pending messages, or dead \
+letters that block their key. On MySQL it needs only SELECT and DELETE on the table.
+
+With --json, each line has these fields. A run that cannot start has only error and outbox.
+  deleted         the number of deleted messages
+  dead            how many of the deleted messages were dead letters
+  locked          messages skipped because another transaction locked them
+  limit_reached   whether the run deleted --limit messages
+  expired_remain  whether the limit left expired messages in the table
+  postponed       whether another cleanup was running
+  error           the reason for a failure, or null
+  outbox          the outbox's name, if there are many
 
 Examples:
   posthaste cleanup --retention 168h

@@ -26,7 +26,7 @@ impl Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Validate a relay's configuration, and print every setting with its source
+    /// Validate a relay's configuration, and print its settings with their sources
     Check(Box<Check>),
     /// Show the route that a message would take, and where each destination would send it
     Route(Box<route::Args>),

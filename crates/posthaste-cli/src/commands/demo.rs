@@ -24,7 +24,7 @@ pub(crate) struct Args {
     #[arg(allow_hyphen_values = true)]
     messages: NonZeroU64,
 
-    /// Number of keys to spread them over
+    /// Number of ordering keys that the messages use
     #[arg(long, value_name = "N", default_value = "50", value_parser = at_least_one_u64)]
     #[arg(allow_hyphen_values = true)]
     keys: NonZeroU64,

@@ -28,7 +28,7 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
 
-    /// Warn about transactions that have been open for longer
+    /// Warn about transactions that have been open for longer than this
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = durations::parse_wait)]
     #[arg(allow_hyphen_values = true)]
     max_transaction_age: Duration,
@@ -43,9 +43,9 @@ database user. It changes no data and publishes nothing.
 
 The exit code is 1 if there is an error, and 0 if there are only warnings.
 
-With many outboxes it checks each of them, and the destinations once. Findings that differ only in the outbox are merged. With \
---json, each finding also has `outbox` (null if it is about no single one), and outboxes[] has name, ok, errors and \
-warnings.
+With many outboxes, the command checks each outbox, and checks the destinations that they share once. A finding \
+that applies to several outboxes is printed once. With --json, each finding has `outbox`, which is null for a \
+general finding. The array outboxes[] has name, ok, errors and warnings.
 
 Examples:
   posthaste doctor

@@ -55,11 +55,13 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[group(id = "single", multiple = true)]
 struct Single {
-    /// The ordering key; split at the first slash, so the id may contain slashes
+    /// The ordering key, such as order/7.
+    ///
+    /// The type ends at the first slash, so the id may contain slashes.
     #[arg(long, value_name = "TYPE/ID", value_parser = aggregate, allow_hyphen_values = true)]
     aggregate: Option<(String, String)>,
 
-    /// The payload [without a payload, the message is a tombstone]
+    /// The payload. A message without one is a tombstone
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true, conflicts_with = "payload_file")]
     payload: Option<String>,
 
@@ -79,7 +81,9 @@ struct Single {
     #[arg(long, value_name = "FILE")]
     headers_file: Option<PathBuf>,
 
-    /// Published as the message's id; a key that was already used is refused
+    /// A unique key that consumers see as the message's id.
+    ///
+    /// A second message with this key is refused until the key expires; see `posthaste relay --keep-idempotency-keys`.
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     idempotency_key: Option<String>,
 
@@ -95,10 +99,12 @@ struct Single {
 const EXAMPLES: &str = "\
 Prints the message's id, or with --ndjson the number of messages enqueued.
 
-Each --ndjson line needs event_type, and may have aggregate_type, aggregate_id (a string or integer), \
-content_type, headers (an object of strings), idempotency_key, delay (\"30s\", or seconds), id, and \
-payload or payload_base64. The output of `relay --to stdout` is valid input. Other fields are errors. \
-If any line fails, nothing is enqueued. A line is limited to six times --max-payload-bytes plus 2 MiB.
+If any line of --ndjson fails, nothing is enqueued. A line is limited to six times --max-payload-bytes plus 2 MiB. \
+The output of `relay --to stdout` is valid input, but with many outboxes you must remove its field `outbox`.
+
+Each line needs event_type. It may have aggregate_type, aggregate_id (a string or integer), content_type, headers \
+(an object of strings), idempotency_key, delay (\"30s\", or seconds) and id. An unknown field is an error. The \
+payload is in one of these fields:
   payload         a string: the payload itself
                   an object or array: its JSON text, byte for byte; the default content type
                   is application/json

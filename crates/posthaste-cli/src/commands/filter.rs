@@ -40,11 +40,13 @@ struct Conditions {
     ids: Vec<MessageId>,
 
     /// A message id; may be repeated
-    #[arg(long, value_name = "ID", value_parser = message_id, value_delimiter = ',')]
+    #[arg(long, value_name = "ID", value_parser = message_id, value_delimiter = ',', hide_short_help = true)]
     id: Vec<MessageId>,
 
-    /// The state. Pending is ready or waiting, waiting includes blocked, dead includes cancelled, and published is
-    /// the same as processed
+    /// The message's state.
+    ///
+    /// `pending` means ready or waiting. `waiting` includes blocked messages, and `dead` includes cancelled ones.
+    /// `published` and `processed` mean the same.
     #[arg(long, value_name = "STATE", value_parser = state(), ignore_case = true)]
     state: Option<StateFilter>,
 
@@ -52,15 +54,21 @@ struct Conditions {
     #[arg(long, value_name = "TYPE/ID", value_parser = parse_aggregate)]
     aggregate: Option<Key>,
 
-    /// A pattern for the event type: * matches any characters, ? matches one
+    /// The event type, with the wildcards * and ?.
+    ///
+    /// The wildcard * matches any characters, and ? matches one.
     #[arg(long, value_name = "GLOB")]
     event_type: Option<String>,
 
-    /// The id that consumers see: the idempotency key, or the id of a message without one
+    /// The id that consumers see.
+    ///
+    /// This is the idempotency key, or the message id if the message has no such key.
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
 
-    /// Enqueued at or after this time: an age (2h), yesterday, a date, or RFC 3339. UTC unless it has an offset
+    /// Enqueued at or after this time, such as 2h or yesterday.
+    ///
+    /// Give an age, `yesterday`, a date, or an RFC 3339 timestamp. A time without an offset is in UTC.
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     since: Option<SystemTime>,
 
@@ -68,12 +76,14 @@ struct Conditions {
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     until: Option<SystemTime>,
 
-    /// The last error contains this text, ignoring case; * and ? are wildcards
+    /// The last error contains this text.
+    ///
+    /// Case is ignored, and * and ? are wildcards.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     error: Option<String>,
 
     /// The last error is exactly this text
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", hide_short_help = true)]
     exact_error: Option<String>,
 }
 
@@ -167,7 +177,9 @@ async fn outboxes_without(
 /// The time limit of a search.
 #[derive(Debug, clap::Args)]
 pub(super) struct Timeout {
-    /// Stop a search that has to scan the table after this time (or `forever`), and report the result as incomplete
+    /// Time limit for scanning the table, or `forever`.
+    ///
+    /// A search that reaches the limit reports its result as incomplete.
     #[arg(long, alias = "time-limit", value_name = "TIME", default_value = "5s")]
     #[arg(value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
     timeout: OrForever,

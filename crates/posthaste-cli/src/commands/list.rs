@@ -58,8 +58,8 @@ With --json, each line has: id, state, event_type, aggregate_type, aggregate_id,
 enqueued_at, next_attempt_at, settled_at, last_error. Absent values are null. A group has: error, \
 count, first_at, last_at, example_id. With fan-out, a message is listed for each destination, and has `destination`.
 
-With many outboxes it merges their messages by time, and each line also has its outbox. It exits with 1 if one \
-cannot be read.
+With many outboxes, the messages are merged by enqueue time, and each line names its outbox. The exit code is 1 if \
+an outbox cannot be read.
 
 Examples:
   posthaste list --aggregate order/7

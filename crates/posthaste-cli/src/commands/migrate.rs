@@ -24,17 +24,22 @@ use crate::output::{print_line, print_script};
 #[command(after_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct Args {
-    /// Print repeatable SQL for another migration tool, without connecting. The URL selects the dialect [default: SQLite]
+    /// Print the SQL for another migration tool, and change nothing.
+    ///
+    /// The SQL is safe to run more than once. The database URL selects the dialect, which is SQLite if there is no URL.
+    /// The command connects only with --grant.
     #[arg(long, conflicts_with = "check")]
     print: bool,
 
-    /// With --print, omit TABLE_enqueue; on MySQL it needs a tool that supports DELIMITER
+    /// With --print, omit the routine TABLE_enqueue. On MySQL, creating it needs a tool that supports DELIMITER
     #[arg(long, requires = "print", conflicts_with = "add")]
     #[expect(clippy::doc_markdown, reason = "it is help text")]
     no_enqueue_function: bool,
 
-    /// With --print, separate the statements by empty lines, and keep comments, semicolons and placeholder characters
-    /// out of them where the database allows. A mariadb:// URL also avoids DELIMITER
+    /// With --print, write SQL for tools that split a script into statements themselves.
+    ///
+    /// Empty lines separate the statements. Where the database allows it, no statement contains comments, semicolons or
+    /// placeholder characters. With a mariadb:// URL, the script also avoids DELIMITER.
     #[arg(long, requires = "print")]
     portable: bool,
 
@@ -43,8 +48,10 @@ pub(crate) struct Args {
     #[arg(long, requires = "print", conflicts_with_all = ["add", "no_enqueue_function", "inbox_only"])]
     uninstall: bool,
 
-    /// With --print, print only the GRANT statements that the database user NAME needs as migrator, producer, relay,
-    /// consumer, viewer, operator, cleaner or partitioner. Repeatable. It connects to find every table of every outbox
+    /// With --print, print the GRANT statements that the database user NAME needs for a role, such as relay or viewer.
+    ///
+    /// The roles are migrator, producer, relay, consumer, viewer, operator, cleaner and partitioner. The option may be
+    /// repeated. The command connects to find the tables of the selected outboxes and their branches.
     #[arg(long, value_name = "ROLE=NAME", value_parser = grants::parse, requires = "print")]
     #[arg(conflicts_with_all = ["add", "uninstall", "check", "dry_run", "remove_branch"])]
     grant: Vec<(Role, String)>,
@@ -57,8 +64,10 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["print", "check"])]
     dry_run: bool,
 
-    /// Also apply an optional schema addition; older versions keep working. Indexes are built online, except on SQLite;
-    /// `sequence` blocks producers
+    /// Also add an optional index, column or routine.
+    ///
+    /// Indexes are built without blocking producers, except on SQLite. Adding `sequence` blocks producers. Older
+    /// versions of Posthaste keep working with these additions.
     #[arg(long, value_name = "NAME", value_parser = ADDITIONS, conflicts_with = "inbox_only")]
     add: Vec<String>,
 
@@ -70,25 +79,34 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Safe to repeat and to run concurrently. Creates a missing SQLite file or PostgreSQL schema. --partition, \
---payload and --lanes apply only when the outbox is created. On MySQL, --payload binary is recommended, and \
-an existing velmie/outbox table is adopted by adding columns and indexes; --dry-run lists them.
+The command is safe to repeat and to run concurrently. It creates a missing SQLite file or PostgreSQL schema. \
+--partition, --payload and --lanes apply only when the outbox is created.
 
-New MySQL outboxes are ordered by a sequence. Older and adopted ones are ordered by time and id until \
---add sequence converts them, which locks and copies the table.
+Two additions are installed without --add:
+  relay-health      the column in which relays report outages
+  enqueue-function  the routine TABLE_enqueue for SQL producers (not on SQLite)
+If one of them cannot be installed, the command only warns. Name it with --add to make that an error. With \
+--print, naming it prints only its SQL.
 
-On PostgreSQL and MySQL it also installs or repairs TABLE_enqueue for SQL producers, and warns if it cannot. With \
---add enqueue-function that is an error instead, and --print prints only this routine. Likewise \
-it adds relay-health, the column in which relays report outages.
+MySQL and MariaDB:
+  Use --payload binary for a new outbox, so that payloads keep their bytes.
 
-With many outboxes it migrates or checks all of them, and creates the outbox in each schema that matches \
---outboxes and has none. One that fails does not stop the others. --print needs --outbox NAME, except with --grant.
+  If the table belongs to the Go library velmie/outbox, the command adopts it by adding columns and indexes. \
+--dry-run lists these changes.
+
+  A new outbox orders its messages by a sequence number. An adopted or older table without that column orders them \
+by time and id. --add sequence adds the column, which locks and copies the table.
+
+Many outboxes:
+  The command migrates or checks each outbox. A failure in one does not stop the others. If --outboxes names a \
+table, as in 'tenant_*.outbox', that table is created in each matching schema that lacks it. --print needs \
+--outbox NAME, except with --grant.
 
 Examples:
   posthaste migrate --database-url sqlite:outbox.db
-  posthaste migrate --database-url postgres://migrator@host/shop --table billing.outbox
   posthaste migrate --database-url mysql://migrator@host/shop --payload binary
   posthaste migrate --dry-run
+  posthaste migrate --database-url postgres://migrator@host/shop --table billing.outbox
   posthaste migrate --outboxes 'tenant_*.outbox'
   posthaste migrate --add-branch rabbit,audit
   posthaste migrate --partition day --lanes 128

@@ -38,7 +38,7 @@ pub(crate) struct Args {
     #[arg(long, visible_alias = "period", value_enum, value_name = "LENGTH")]
     partition: Option<Period>,
 
-    /// Name of the lock that serializes instances [MySQL; default: outbox:partitions:TABLE]
+    /// MySQL: name of the lock that lets only one instance work at a time [default: outbox:partitions:TABLE]
     #[arg(long, value_name = "NAME", conflicts_with = "all_outboxes")]
     lock_name: Option<String>,
 
@@ -54,19 +54,32 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-For a PostgreSQL or MySQL outbox created with `posthaste migrate --partition`. Runs until SIGTERM or \
-Ctrl-C, unless --once is given. Several instances can run; one works at a time. With --all-outboxes it skips the outboxes that have no partitions.
+This command maintains an outbox that was created with `posthaste migrate --partition`. It runs until SIGTERM or \
+Ctrl-C, unless --once is given. If several instances run, one works at a time. With --all-outboxes, it skips the \
+outboxes that have no partitions.
 
-A partition is dropped only if all its messages are published (or dead, with --include-dead). To avoid \
-blocking producers, a change is postponed if its lock is not granted within 300 ms (MySQL: 1 s). It is \
-retried a minute later; --once exits with 1 instead. MySQL drops expired partitions under a short LOCK \
-TABLES, and keeps them all if any contains a pending message. It also postpones creating partitions while \
-the last one, pmax, holds more than 10,000 rows or 16 MiB, unless --allow-blocking is given.
+A partition with a pending message is never dropped. On PostgreSQL, a partition with a dead letter is dropped only \
+with --include-dead. The branches of an outbox with fan-out are not partitioned, so the command deletes their rows \
+after the same retention.
 
-The copies that an outbox keeps for several destinations are not partitioned. They are deleted after the same retention.
+To avoid blocking producers, a change is postponed if its lock is not granted within 300 ms (MySQL: 1 s). The \
+command tries again within a minute. With --once, it exits with code 1 instead.
 
-With --json, each line has: created[], dropped[], kept[], postponed[], deleted (copies), dead (how many of those), locked, \
-skipped (the reason, or null) and error. With many outboxes it also has outbox.
+On MySQL, expired partitions are dropped under a short LOCK TABLES. If one of them contains a pending message, all \
+are kept. New partitions are split off the last partition, pmax. While pmax holds more than 10,000 rows or 16 MiB, \
+this needs --allow-blocking.
+
+With --json, each line has these fields:
+  created[]    the new partitions
+  dropped[]    the dropped partitions
+  kept[]       expired partitions that contain unpublished messages
+  postponed[]  the postponed changes
+  deleted      the number of messages deleted from branches
+  dead         how many of the deleted messages were dead letters
+  locked       messages skipped because another transaction locked them
+  skipped      why the outbox was skipped, or null
+  error        the reason for a failure, or null
+  outbox       the outbox's name, if there are many
 
 Examples:
   posthaste partitions

@@ -16,7 +16,9 @@ use crate::outboxes::Outboxes;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, override_usage = "posthaste purge [OPTIONS] <--older-than <TIME> | ID... | FILTER>")]
 pub(crate) struct Args {
-    /// Only messages that were settled longer ago than this (units: s, m, h, d). Required without a filter
+    /// Only messages that were published or became dead letters longer ago than this.
+    ///
+    /// The units are s, m, h and d. The option is required if there is no filter.
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
     #[arg(required_unless_present = FILTER)]
     older_than: Option<Duration>,
@@ -25,7 +27,9 @@ pub(crate) struct Args {
     #[arg(long)]
     include_dead: bool,
 
-    /// Maximum number of messages to delete in each outbox, the oldest that match. Each copy of a message counts
+    /// Maximum number of messages per outbox.
+    ///
+    /// The oldest matching messages are deleted first. With fan-out, each copy counts as one message.
     #[arg(long, value_name = "N", default_value = "10000", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     limit: NonZeroUsize,

@@ -37,7 +37,9 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = super::filter::FILTER)]
     all: bool,
 
-    /// Change at most this many messages in each outbox and branch, the oldest that match
+    /// Maximum number of messages per outbox and branch.
+    ///
+    /// The oldest matching messages are changed first.
     #[arg(long, value_name = "N", value_parser = at_least_one, allow_hyphen_values = true)]
     limit: Option<NonZeroUsize>,
 

@@ -35,8 +35,8 @@ The filter must match exactly one message. With many outboxes it searches all of
 With --json, the object has the fields of `posthaste list --json`, and: lane, content_type, \
 headers, idempotency_key, blocked_by (the earlier message of its key that it waits for), and \
 the payload as `payload` (its text) or `payload_base64` (where it is not UTF-8). A tombstone \
-has neither. With fan-out, destinations[] has the fields of `list` for each destination, and the other fields are those of the copy \
-that is furthest from being published.
+has neither. With fan-out, destinations[] has the fields of `list --json` for each destination. The other fields describe one \
+copy, chosen by its state in this order: dead, waiting, ready, published.
 
 Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057

@@ -40,28 +40,40 @@ A count that ends in + is a lower bound. Counts stop at 10000. With more than 10
 smaller counts and the lag can be lower bounds too. A lag is `unknown` if its lower bound is zero.
 
 With --json:
-  ready, waiting, blocked, dead  counts (waiting includes blocked)
-  capped, cap                    the counts that are lower bounds, and the limit
-  oldest_ready_age_seconds       how long the oldest ready message has waited; 0 if there is none
-  lag_seconds                    how long the oldest undelivered message has been overdue, across retries
-  lag_capped                     whether lag_seconds is a lower bound; then even 0 is not a sign of health
-  lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
-  unrouted                       messages that match no route (a lower bound)
-  destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes,
-                                 lag_seconds, lag_capped, backlog, shared (whether they include messages
-                                 that may be for other destinations), dead (null if unknown),
-                                 state, outage, failing_targets, targets[], failing_relays[], and with
-                                 fan-out the counts of its branch
-  in_flight                      publishes in flight at the relays' last reports (null if unknown)
-  published, published_capped    published messages that are retained, and whether that is a lower bound
-  unsettled[]                    id and reason of messages whose row the database refuses to update
-  relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds
-                                 (null if expired)
+  ready, waiting, blocked, dead
+      Message counts. The waiting messages include the blocked ones.
+  capped[], cap
+      The names of the counts that are lower bounds, and the limit at which counting stops.
+  oldest_ready_age_seconds
+      How long the oldest ready message has waited, or 0 if there is none.
+  lag_seconds
+      How long the oldest undelivered message has been overdue. A retry does not reset it.
+  lag_capped
+      Whether lag_seconds is a lower bound. If so, messages may be late even if the lag is 0.
+  lanes.total, lanes.leased
+      The number of lanes (shards), and how many of them running relays hold.
+  unrouted
+      A lower bound on the messages that match no route.
+  destinations[]
+      Each has name, state, paused_for_seconds (null if not paused), relays, lanes, lag_seconds, lag_capped, backlog, \
+      dead (null if unknown), outage, failing_targets, targets[] and failing_relays[]. `shared` is true if the backlog \
+      includes messages that may be for other destinations. With fan-out, `branch` has the counts of the \
+      destination's branch.
+  in_flight
+      The publishes in flight when the relays last reported, or null if unknown.
+  published, published_capped
+      The published messages that are still stored, and whether that count is a lower bound.
+  unsettled[]
+      The messages whose row the database refuses to update. Each has id and reason.
+  relays[]
+      Each has id, name, lanes, destinations, unrouted and lease_left_seconds (null if expired).
 
-With many outboxes it prints one line for each, with the unhealthy ones first, and exits with 1 if one cannot \
-be read. --outbox NAME shows the details of one. With --json:
-  outboxes[]                     name, and either problems[] and the fields above, or error
-  missing[]                      the outboxes that schemas matching --outboxes do not have yet
+With many outboxes, the command prints one line for each, with the unhealthy ones first. --outbox NAME shows the \
+details of one outbox. The exit code is 1 if an outbox cannot be read. With --json:
+  outboxes[]
+      Each has name, problems[] and the fields above. An unreadable outbox has only name and error.
+  missing[]
+      The outboxes that do not exist yet, although their schema matches --outboxes.
 
 Examples:
   posthaste status

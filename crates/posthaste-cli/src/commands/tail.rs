@@ -47,14 +47,16 @@ pub(crate) struct Args {
 }
 
 const HELP: &str = "\
-It prints each message that commits after the line `watching ...` on stderr, once, until Ctrl-C. It only reads, and needs \
-a viewer's grants. The filter applies when a message is first seen. Use `posthaste list` for earlier messages.
+The command prints `watching ...` on stderr, and then the messages that commit from then on, until Ctrl-C. Use \
+`posthaste list` for earlier messages. The filter is applied once to each message, when the command first sees it. \
+The command only reads, so the grants of the viewer role are enough.
 
 With --json, each line has the fields of `list --json`. --payload adds content_type, headers, idempotency_key, and \
 `payload` (a string) or `payload_base64` (if it is not UTF-8).
 
-It polls, so it misses a message that is deleted first, as with retain = \"delete\". On a large PostgreSQL table without \
-the addition time-index, it can miss a message whose producer supplied an old or random id. docs/operations.md has all limits.
+The command polls, so it misses a message that is deleted before the next poll, as with `relay --retain delete`. \
+On a large PostgreSQL table, it can also miss a message whose producer supplied an old or random id. `posthaste \
+migrate --add time-index` prevents that. See docs/operations.md for the other limits.
 
 Examples:
   posthaste tail

@@ -38,7 +38,7 @@ const FIRST_SEARCH_WAIT: Duration = Duration::from_secs(3);
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Interval between database samples, shared by all open tabs
+    /// How often the dashboard reads statistics from the database. Open tabs share these reads
     #[arg(long, value_name = "TIME", default_value = "5s", env = "POSTHASTE_UI_REFRESH")]
     #[arg(value_parser = durations::parse_wait, allow_hyphen_values = true)]
     refresh: Duration,
@@ -79,7 +79,8 @@ pub(crate) struct ServerArgs {
     #[arg(long, alias = "user", value_name = "NAME", default_value = "admin", env = "POSTHASTE_UI_USERNAME")]
     username: String,
 
-    /// Require this password. Prefer the variable or a file: other users can read command lines
+    /// Require this password. Prefer the environment variable or --password-file, because other users of this machine
+    /// can read command lines
     #[arg(long, value_name = "PASSWORD", env = "POSTHASTE_UI_PASSWORD", hide_env_values = true)]
     #[arg(allow_hyphen_values = true)]
     password: Option<Secret>,
@@ -105,10 +106,11 @@ pub(crate) struct ServerArgs {
 }
 
 const EXAMPLES: &str = "\
-The dashboard works on the database, so it shows all relays and needs none to be running. It logs \
-every change. It serves plain HTTP: for remote access, use an SSH tunnel or a TLS proxy. \
-With many outboxes, its first page lists them, the unhealthy ones first. \
-For probes, /healthz answers without a password, at the root and below the base path.
+The dashboard reads the database, so it shows all relays and also works while no relay runs. With many outboxes, \
+its first page lists them, with the unhealthy ones first. Changes made in the dashboard are logged.
+
+The server uses plain HTTP. For remote access, use an SSH tunnel or a TLS proxy. For health checks, /healthz \
+answers without a password, both at the root and below --base-path.
 
 Examples:
   posthaste ui

@@ -30,7 +30,7 @@ pub(crate) struct SchemaArgs {
     #[arg(long, value_enum, value_name = "LENGTH", conflicts_with = "inbox_only")]
     pub(crate) partition: Option<Period>,
 
-    /// How payloads are stored: as JSON, which MySQL rewrites, or as bytes [MySQL; default: json]
+    /// MySQL: how payloads are stored. `json` rewrites them, and `binary` keeps their bytes [default: json]
     #[arg(long, value_enum, value_name = "LAYOUT", conflicts_with = "inbox_only")]
     pub(crate) payload: Option<Layout>,
 

@@ -31,7 +31,10 @@ pub(crate) enum Reach {
 /// The option of the commands that change something.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AllOutboxes {
-    /// Work on every outbox of --outboxes and the configuration file. A broken one does not stop the others
+    /// Work on all configured outboxes.
+    ///
+    /// These are the outboxes that match --outboxes, and those in the configuration file. A failure in one outbox does
+    /// not stop the work on the others.
     #[arg(long)]
     all_outboxes: bool,
 }

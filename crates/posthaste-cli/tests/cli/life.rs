@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use self::accounts::Engine;
 use self::team::{Shape, Team};
+use crate::help::listed_commands;
 use crate::mysql_server::Kind;
 use crate::support::{bare_command, run};
 
@@ -39,10 +40,7 @@ const EXEMPT: [(&str, &str); 5] = [
 /// Every command of the binary.
 fn commands() -> BTreeSet<String> {
     let help = run(bare_command(&["--help"]), b"").succeeded();
-    let listed =
-        help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-    let first_lines = listed.filter(|line| !line.starts_with("   "));
-    first_lines.map(|line| line.split_whitespace().next().unwrap().to_owned()).collect()
+    listed_commands(&help).into_iter().map(str::to_owned).collect()
 }
 
 fn live(engine: Engine, shape: Shape) {

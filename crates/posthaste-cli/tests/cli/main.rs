@@ -27,6 +27,7 @@ mod enqueue;
 mod everywhere;
 mod fan_out;
 mod grants;
+mod help;
 mod http;
 mod invisible;
 mod lag;

@@ -32,9 +32,9 @@ pub(super) enum Kind {
     Idle(IdleArgs),
     /// Measure the load on the database server at fixed message rates, with and without a relay
     Load(LoadArgs),
-    /// Compare enqueue, drain, search and cleanup with a week of history, and with ten times as many messages
+    /// Measure how retained messages slow down enqueue, drain, search and cleanup
     History(HistoryArgs),
-    /// Run all benchmarks at several sizes, and write a report with charts
+    /// Run a set of benchmarks at several sizes, and write a report with charts
     Suite(Suite),
 }
 
@@ -100,7 +100,7 @@ pub(super) struct IdleArgs {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct HistoryArgs {
-    /// Number of retained messages in the smaller table, rounded up to thousands
+    /// Number of retained messages, rounded up to thousands. The benchmark compares this with ten times as many
     #[arg(long, value_name = "N", default_value = "100000", allow_hyphen_values = true)]
     pub(super) history: u64,
 
@@ -109,9 +109,11 @@ pub(super) struct HistoryArgs {
 }
 
 const EXAMPLES: &str = "\
-Uses a temporary schema (PostgreSQL), database (MySQL) or file (SQLite), which is removed afterwards, also \
-on Ctrl-C. A lost, duplicated or reordered message is an error. Ratios compare with a baseline, the same work \
-without an outbox, measured in the same run.
+A benchmark uses a temporary schema (PostgreSQL), database (MySQL) or file (SQLite). This is removed at the end, \
+and after Ctrl-C. A lost, duplicated or reordered message is an error.
+
+A ratio compares a result with its baseline. The baseline is the same work without an outbox, measured in the same \
+run.
 
 Examples:
   posthaste --database-url sqlite:bench.db bench drain
@@ -134,7 +136,7 @@ pub(super) struct LoadArgs {
     #[arg(value_parser = positive::<NonZeroU64>, allow_hyphen_values = true)]
     rates: Vec<NonZeroU64>,
 
-    /// Duration of each measurement, after a warm-up of a fifth of it
+    /// Duration of each measurement. A warm-up of one fifth of this time comes first
     #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = durations::parse)]
     #[arg(allow_hyphen_values = true)]
     duration: Duration,

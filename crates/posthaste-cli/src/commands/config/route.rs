@@ -22,7 +22,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TYPE", allow_hyphen_values = true)]
     event_type: String,
 
-    /// Its ordering key; split at the first slash
+    /// The message's ordering key, such as order/7
     #[arg(long, value_name = "TYPE/ID", value_parser = aggregate, allow_hyphen_values = true)]
     aggregate: Option<(String, String)>,
 
@@ -30,11 +30,11 @@ pub(crate) struct Args {
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header, allow_hyphen_values = true)]
     headers: Vec<(String, String)>,
 
-    /// Its idempotency key
+    /// The message's idempotency key
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     idempotency_key: Option<String>,
 
-    /// Its id, a UUID of version 7 [default: a new one]
+    /// The message's id, a UUID of version 7 [default: a new one]
     #[arg(long, value_name = "UUID", allow_hyphen_values = true)]
     id: Option<MessageId>,
 

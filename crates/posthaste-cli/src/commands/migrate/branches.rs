@@ -13,11 +13,14 @@ use crate::failure::{Failure, diagnostic};
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Fan-out (see docs/fan-out.md)")]
 pub(super) struct BranchArgs {
-    /// Create the branch of this destination. The routes of --config imply the branches that they need
+    /// Create the table (branch) for this destination's copies.
+    ///
+    /// The branches that the routes in --config need are created without this option.
     #[arg(long, value_name = "DESTINATION", value_delimiter = ',', value_parser = name, conflicts_with = "inbox_only")]
     add_branch: Vec<String>,
 
-    /// Create the branches that the relay's --route needs, instead of those of the file's routes
+    /// Create the branches that these routes need, and ignore the routes in the configuration file. Give the same value
+    /// as for `posthaste relay --route`
     #[arg(long = "route", value_name = "ROUTE", env = "POSTHASTE_ROUTE", value_delimiter = ',')]
     branch_routes: Vec<String>,
 

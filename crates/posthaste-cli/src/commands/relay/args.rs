@@ -22,8 +22,10 @@ pub(crate) struct Args {
     #[command(flatten)]
     until: ExitArgs,
 
-    /// With --drain, exit with 1 if a message is dead-lettered during the drain, has no route, waits for a retry or is
-    /// blocked by a dead letter
+    /// Make --drain exit with code 1 if a message could not be delivered.
+    ///
+    /// This covers messages that become dead letters during the drain, have no route, wait for a retry, or are blocked
+    /// by a dead letter.
     #[arg(long, help_heading = EXIT)]
     strict: bool,
 
@@ -39,12 +41,17 @@ const DESTINATIONS: &str = "Destinations and routes (see docs/relay.md)";
 const EXIT: &str = "When to exit [default: on SIGTERM or Ctrl-C]";
 const STARTUP: &str = "Startup";
 
-/// The settings of a relay. Each also has a key in the configuration file.
+/// The settings of a relay, which `doctor` and `config` also accept.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = DESTINATIONS)]
 pub(crate) struct RelayArgs {
-    /// Destination: a webhook or broker URL (see docs/destinations.md), `stdout` (JSON lines, unacknowledged) or `null` (discards
-    /// messages). Without it, `relay` warns before using stdout, or asks for confirmation on a terminal
+    /// A webhook or broker URL, `stdout` or `null`.
+    ///
+    /// `stdout` prints JSON lines, and `null` discards the messages. Both mark the messages as published. See
+    /// docs/destinations.md for the URLs.
+    ///
+    /// If no destination is set, the relay asks on a terminal before it uses stdout, and otherwise logs a warning. An
+    /// explicit `--to stdout` skips that question and warning.
     #[arg(
         long,
         env = "POSTHASTE_TO",
@@ -58,8 +65,10 @@ pub(crate) struct RelayArgs {
     #[arg(long, env = "POSTHASTE_TO_FILE", value_name = "FILE")]
     to_file: Option<String>,
 
-    /// The name that --to has in the routes of relays with fan-out, so that this relay can publish its branch [default:
-    /// recognized by its address]
+    /// After a rollback from fan-out, the name that the --to destination had in the routes.
+    ///
+    /// The relay then also publishes the messages that remain in that destination's branch. By default it finds the
+    /// branch by the destination's address.
     #[arg(long, env = "POSTHASTE_TO_NAME", value_name = "NAME")]
     to_name: Option<String>,
 
@@ -90,8 +99,10 @@ pub(super) struct RoutingArgs {
     #[arg(long, value_name = "NAME", env = "POSTHASTE_SERVE", value_delimiter = ',')]
     pub(super) serve: Vec<String>,
 
-    /// Replace the file's routes: `EVENT_TYPE=DESTINATION` or `EVENT_TYPE@AGGREGATE_TYPE=DESTINATION`. Patterns may
-    /// contain * and ?. The first match wins. `EVENT_TYPE=A,B` sends each message to both
+    /// Use these routes instead of those in the configuration file.
+    ///
+    /// Write `EVENT_TYPE=DESTINATION` or `EVENT_TYPE@AGGREGATE_TYPE=DESTINATION`. The types may contain the wildcards *
+    /// and ?. The first matching route applies. `EVENT_TYPE=A,B` sends each message to both A and B.
     #[arg(long, value_name = "ROUTE", env = "POSTHASTE_ROUTE", value_delimiter = ',')]
     route: Vec<String>,
 
@@ -99,7 +110,10 @@ pub(super) struct RoutingArgs {
     #[arg(long, env = "POSTHASTE_SEND_POSITION")]
     send_position: bool,
 
-    /// Set a key of the --to destination (KEY=VALUE) or of a named one (destinations.NAME.KEY=VALUE)
+    /// Change a setting of a destination.
+    ///
+    /// Write KEY=VALUE for the --to destination, or destinations.NAME.KEY=VALUE for a named destination. The option may
+    /// be repeated. The end of `posthaste relay --help` lists the keys.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 }
@@ -109,16 +123,21 @@ pub(super) struct RoutingArgs {
 #[group(multiple = false)]
 #[command(next_help_heading = EXIT)]
 struct ExitArgs {
-    /// After one round, which publishes up to 2,048 messages. It does not wait for an unavailable destination
+    /// Exit after one round, which publishes up to 2,048 messages.
+    ///
+    /// The relay does not wait for an unavailable destination.
     #[arg(long)]
     once: bool,
 
-    /// When no message can be published. It waits out an outage, but delayed, blocked, paused and unrouted messages stay
-    /// pending, as do those that wait for a retry. The summary names failed and unrouted messages by event type
+    /// Exit when no more messages can be published.
+    ///
+    /// The relay waits for an unavailable destination. It does not wait for messages that are delayed, blocked, paused,
+    /// without a route or due for a later retry. These stay pending. The final summary counts the failed and unrouted
+    /// messages by event type.
     #[arg(long)]
     drain: bool,
 
-    /// After this time (units: ms, s, m, h, d)
+    /// Exit after this time (units: ms, s, m, h, d)
     #[arg(long = "for", value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
     for_time: Option<Duration>,
 }
@@ -151,13 +170,16 @@ pub(crate) struct Limits {
     #[arg(default_value = "67108864", value_parser = at_least_one, allow_hyphen_values = true)]
     window_bytes: NonZeroUsize,
 
-    /// Maximum number of outcomes recorded per transaction
+    /// Maximum number of publish results that one database transaction records
     #[arg(long, value_name = "N", env = "POSTHASTE_SETTLE_BATCH")]
     #[arg(default_value = "1000", value_parser = at_least_one, allow_hyphen_values = true)]
     settle_batch: NonZeroUsize,
 
-    /// Time to wait for more outcomes before recording a batch. Unless this is set, outcomes that nothing waits for
-    /// are collected for four times --poll-interval instead
+    /// How long to collect publish results before recording them in the database.
+    ///
+    /// By default this time applies only to urgent results, such as a failure that needs a retry. Other results are
+    /// collected for up to four times --poll-interval, which saves transactions. Setting this, even to its default,
+    /// applies it to every result.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_SETTLE_LINGER")]
     #[arg(default_value = "2ms", value_parser = durations::parse, allow_hyphen_values = true)]
     settle_linger: Duration,
@@ -165,7 +187,8 @@ pub(crate) struct Limits {
     #[arg(skip)]
     settle_linger_is_set: bool,
 
-    /// Lease duration. After a crash, another relay takes over within this time
+    /// How long a relay keeps its share of the outbox without renewing its lease. After a crash, another relay takes
+    /// over when the lease expires
     #[arg(long, value_name = "TIME", env = "POSTHASTE_LEASE")]
     #[arg(default_value = "10s", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) lease: Duration,
@@ -175,18 +198,25 @@ pub(crate) struct Limits {
     #[arg(default_value = "10s", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) publish_timeout: Duration,
 
-    /// Time to wait for in-flight messages at shutdown. With --once or --drain, also how long database calls may fail
+    /// How long to wait for in-flight messages at shutdown.
+    ///
+    /// With --once or --drain, the relay also exits with code 1 if database calls keep failing for this long.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_DRAIN_TIMEOUT")]
     #[arg(default_value = "30s", value_parser = durations::parse, allow_hyphen_values = true)]
     drain_timeout: Duration,
 
-    /// Polling interval while messages are arriving; --idle-poll caps it. A longer one puts less load on the database,
-    /// and 2ms removes most of the wait
+    /// Polling interval while messages are arriving.
+    ///
+    /// A longer interval puts less load on the database. A shorter one, such as 2ms, lowers the latency. If --idle-poll
+    /// is shorter, the relay uses that instead.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_POLL_INTERVAL")]
     #[arg(default_value = "25ms", value_parser = durations::parse, allow_hyphen_values = true)]
     poll_interval: Duration,
 
-    /// Polling interval while idle. Unless this is set, it is 10ms per outbox if that is longer
+    /// Polling interval while no messages arrive.
+    ///
+    /// With more than 50 outboxes, the default is 10ms times their number. Setting this, even to its default, fixes the
+    /// interval for any number of outboxes.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_IDLE_POLL")]
     #[arg(default_value = "500ms", value_parser = durations::parse, allow_hyphen_values = true)]
     idle_poll: Duration,
@@ -208,17 +238,26 @@ pub(crate) struct Limits {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Retries and retention")]
 struct RetryArgs {
-    /// Dead-letter a message after this many failed attempts. Outages and backpressure do not count. Setting this also
-    /// disables --grace-period and the grace period for unroutable messages
+    /// Failed attempts after which a message becomes a dead letter.
+    ///
+    /// Outages and throttling do not count as attempts.
+    ///
+    /// Setting this, even to its default, turns the grace period off: neither --grace-period nor the grace period for
+    /// messages that a broker cannot route applies.
     #[arg(long, value_name = "N", env = "POSTHASTE_MAX_ATTEMPTS")]
     #[arg(default_value = "5", value_parser = at_least_one_u32, allow_hyphen_values = true)]
+    #[arg(help = "Failed attempts after which a message becomes a dead letter. \
+     Setting this, even to its default, turns the grace period off")]
     max_attempts: NonZeroU32,
 
     #[arg(skip)]
     max_attempts_is_set: bool,
 
-    /// How long a destination or target may fail every message, as with HTTP 401, 404 or 500, before those failures
-    /// count as attempts. May be 0s
+    /// How long a destination may fail every message before failures count as attempts.
+    ///
+    /// This keeps an expired token or a bad deployment, which cause errors such as HTTP 401, 404 or 500, from turning
+    /// the backlog into dead letters. It also applies to a single URL, topic or queue of a destination. To turn it off,
+    /// give 0s or set --max-attempts.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_GRACE_PERIOD")]
     #[arg(default_value = "24h", value_parser = durations::parse_delay_or_zero, allow_hyphen_values = true)]
     grace_period: Duration,
@@ -242,8 +281,9 @@ struct RetryArgs {
     #[arg(long, value_enum, value_name = "POLICY", env = "POSTHASTE_ON_DEAD", default_value = "skip")]
     on_dead: OnDead,
 
-    /// Retention of published messages: a duration, `forever`, or `delete` to delete them immediately. If it is set,
-    /// --drain deletes expired messages before it exits
+    /// How long to keep published messages. Setting this, even to its default, makes --drain delete expired ones.
+    ///
+    /// Give a duration, `forever`, or `delete` to delete each message as soon as it is published.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETAIN")]
     #[arg(default_value = "7d", value_parser = retain, allow_hyphen_values = true)]
     retain: Retain,
@@ -251,12 +291,12 @@ struct RetryArgs {
     #[arg(skip)]
     retain_is_set: bool,
 
-    /// Retention of idempotency keys, during which duplicates are detected
+    /// How long to keep idempotency keys. During this time, a message with the same key is a duplicate
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_IDEMPOTENCY_KEYS")]
     #[arg(default_value = "30d", value_parser = durations::parse, allow_hyphen_values = true)]
     keep_idempotency_keys: Duration,
 
-    /// Retention of inbox entries: a duration or `forever`
+    /// How long to keep the inbox entries with which consumers detect duplicates: a duration or `forever`
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_INBOX")]
     #[arg(default_value = "30d", value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
     keep_inbox: durations::OrForever,
@@ -264,36 +304,47 @@ struct RetryArgs {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum OnDead {
-    /// They are published without it
+    /// Publish the later messages
     Skip,
-    /// They wait until it is redriven or discarded
+    /// Block the later messages until the dead letter is redriven or discarded
     Park,
 }
 
 const EXAMPLES: &str = "\
-Messages are published at least once, and in enqueue order per key (aggregate type and id). Several \
-relays can share a table; on SQLite one works and the others stand by. On PostgreSQL, producers wake \
-an idle relay. Through a connection pooler that needs --listen-url; otherwise the relay polls.
+Delivery:
+  Messages are published at least once, and in enqueue order per key (aggregate type and id). Several relays can \
+share an outbox. On SQLite, one of them works and the others stand by.
 
-Options override environment variables, which override the --config file. `posthaste config check` \
-prints the result. See docs/relay.md.
+  On PostgreSQL, producers wake an idle relay. If the database URL points to a connection pooler, set --listen-url \
+to receive these notifications. Without them, the relay polls.
 
-The first SIGTERM or Ctrl-C finishes in-flight messages and exits. A second one abandons them, and the \
-next relay publishes them again. The relay waits for an unreachable destination unless --fail-fast or --once is \
-set. It waits for the database too, except with --fail-fast, --once, --drain or --for.
+Configuration (see docs/relay.md):
+  Options override environment variables, which override the --config file. `posthaste config check` prints the \
+result.
 
-To watch messages, use `posthaste tail`. Use stdout only to export them: a line counts as published once it is written, even if \
-the reader never handles it. Each line has id, idempotency_key, event_type, aggregate_type, \
-aggregate_id, content_type, headers, attempt, enqueued_at, and `payload` (a string) or `payload_base64` \
-(if it is not UTF-8). A tombstone has neither. With several outboxes it also has `outbox`. If stdout is closed, the relay exits with code 1 and \
-unwritten messages stay pending.
+Starting and stopping:
+  The relay waits for an unreachable destination, except with --fail-fast or --once. At startup it also waits for \
+an unreachable database, except with --fail-fast, --once, --drain or --for.
+
+  After SIGTERM or Ctrl-C, the relay finishes the messages in flight and exits. A second signal abandons them, and \
+the next relay publishes them again.
+
+Exporting with --to stdout:
+  A message counts as published once its line is written, even if the reader never handles it. To only watch \
+messages, use `posthaste tail`. If stdout is closed, the relay exits with code 1, and unwritten messages stay \
+pending.
+
+  Each line has id, idempotency_key, event_type, aggregate_type, aggregate_id, content_type, headers, attempt and \
+enqueued_at. The payload is in `payload`, or in `payload_base64` if it is not UTF-8. A message without a payload \
+has neither field. With many outboxes, each line also has `outbox`.
 
 Examples:
-  posthaste relay --to https://shop.example/hooks --set secret_file=/run/secrets/webhook
+  posthaste relay --to http://localhost:8080/events
   posthaste relay --to 'amqp://rabbit.internal/shop?exchange=events'
+  posthaste relay --config posthaste.toml --http 127.0.0.1:9186
+  posthaste relay --to https://shop.example/hooks --set secret_file=/run/secrets/webhook
   posthaste relay --to stdout --drain > events.ndjson
   posthaste relay --config posthaste.toml --drain --strict
-  posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
 impl Args {

@@ -36,15 +36,15 @@ pub(crate) const REPLAY: &str = help!(
 );
 
 pub(crate) const REDRIVE: &str = help!(
-    "A redriven message restarts with no attempts, at its original position in its key. Cancelled messages are dead \
-     letters too, so --all includes them.",
+    "A redriven message starts again with an attempt count of zero. It keeps its original position among the pending \
+     messages of its key. Cancelled messages are dead letters too, so --all includes them.",
     "redrive 01890a5d-ac96-774b-bcce-b302099a8057",
     "redrive --event-type 'order.*' --error timeout --dry-run",
     "redrive --all --rate 100"
 );
 
 pub(crate) const DISCARD: &str = help!(
-    "A discarded message is deleted permanently. If it parked its key, the later messages continue.",
+    "A discarded message is deleted permanently. If it blocked its key, the later messages of that key are published.",
     "discard 01890a5d-ac96-774b-bcce-b302099a8057",
     "discard --event-type 'test.*' --dry-run",
     "discard --all-dead"

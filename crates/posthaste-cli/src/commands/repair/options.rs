@@ -8,19 +8,23 @@ use crate::outboxes::select::AllOutboxes;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Print how many messages would change, and change nothing
+    /// Count the messages, and change nothing
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Do not ask for confirmation. Without a terminal, or with ids, the command never asks
+    /// Do not ask for confirmation.
+    ///
+    /// The command asks only on a terminal, and only if the messages are not selected by id.
     #[arg(long, short)]
     yes: bool,
 
-    /// Maximum number of messages per second [default: unlimited]
+    /// Messages per second [default: unlimited]
     #[arg(long, value_name = "N", value_parser = at_least_one_u32, allow_hyphen_values = true)]
     pub(super) rate: Option<NonZeroU32>,
 
-    /// Print the result as one JSON object. With many outboxes it has the totals, and outboxes[] with each name
+    /// Print the result as one JSON object.
+    ///
+    /// With many outboxes, the object has the totals, and outboxes[] has the name and result of each outbox.
     #[arg(long)]
     pub(super) json: bool,
 

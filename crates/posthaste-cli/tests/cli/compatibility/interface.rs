@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::branches::{CONFIG, webhooks};
 use super::{Binary, CURRENT, recorded, releases};
+use crate::help::listed_commands;
 use crate::http::HttpRelay;
 use crate::support::{Fixture, json_lines, run, until_matches, until_some};
 use crate::ui::Ui;
@@ -18,28 +19,25 @@ struct Interface(BTreeSet<String>);
 
 impl Interface {
     fn add_command(&mut self, binary: &Binary<'_>, path: &[&str]) {
-        let help = binary.ok(&[path, &["-h"]].concat());
+        let help = binary.ok(&[path, &["--help"]].concat());
         let command = [&["posthaste"], path].concat().join(" ");
         for option in help.replace("\n      --", "\n  --").split("\n  -").skip(1) {
             let (names, description) = option.split_once("  ").unwrap_or((option, ""));
             let (names, value) = names.split_once(" <").map_or((names, ""), |(names, _)| (names, " VALUE"));
+            let choices = possible_values(description);
             let description = description.split_whitespace().collect::<Vec<_>>().join(" ");
             for flag in format!("-{}", names.trim()).split(", ") {
                 self.0.insert(format!("flag {command} {flag}{value}"));
                 if let Some(variable) = between(&description, "[env: ", &['=', ']']) {
                     self.0.insert(format!("variable {command} {flag} {variable}"));
                 }
-                for choice in
-                    between(&description, "[possible values: ", &[']']).iter().flat_map(|it| it.split(", "))
-                {
+                for choice in &choices {
                     self.0.insert(format!("choice {command} {flag} {choice}"));
                 }
             }
         }
-        let commands =
-            help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-        for name in commands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
-            if !["", "help"].contains(&name) {
+        for name in listed_commands(&help) {
+            if name != "help" {
                 self.add_command(binary, &[path, &[name]].concat());
             }
         }
@@ -354,6 +352,19 @@ impl Interface {
         self.add_json("readyz(fan-out)", &ready.1);
         self.add_metrics("label(fan-out)", &relay.get("/metrics").1);
     }
+}
+
+/// The values of an option. `--help` gives each a line if they have descriptions, and lists them in brackets otherwise.
+fn possible_values(description: &str) -> Vec<String> {
+    if let Some((_, list)) = description.split_once("Possible values:\n") {
+        let lines = list.lines().map(str::trim).take_while(|line| !line.is_empty());
+        let names = lines.filter_map(|line| line.strip_prefix("- ")?.split(':').next());
+        return names.map(str::to_owned).collect();
+    }
+
+    let unwrapped = description.split_whitespace().collect::<Vec<_>>().join(" ");
+    let list = between(&unwrapped, "[possible values: ", &[']']);
+    list.iter().flat_map(|list| list.split(", ")).map(str::to_owned).collect()
 }
 
 fn between<'a>(text: &'a str, start: &str, end: &[char]) -> Option<&'a str> {
