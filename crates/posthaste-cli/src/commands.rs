@@ -1,4 +1,4 @@
-//! The commands. Each has one file with its options, help text and implementation.
+//! The commands. A command's module has its options, help text and implementation.
 
 pub(crate) mod adopt;
 pub(crate) mod bench;

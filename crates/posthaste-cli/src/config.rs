@@ -67,7 +67,8 @@ pub(crate) fn parse(
     Ok((matches, config))
 }
 
-/// A build does not know the keys of a destination that it lacks, so a missing feature is reported first.
+/// Replaces a failure with the error about a missing Cargo feature, if a configured URL needs one. A build without the
+/// feature would otherwise report that destination's keys as unknown.
 fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Failure {
     let variables = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("POSTHASTE_"));
     let values = arguments.iter().cloned().chain(variables.map(|(_, value)| value));

@@ -1,5 +1,5 @@
 //! Access to the database. A new kind of database needs a scheme in `url.rs`, a file beside `sqlite.rs`, and an arm in
-//! [`Target::connect`].
+//! [`Target::connect_to`].
 
 mod credentials;
 mod extras;
@@ -55,7 +55,7 @@ impl Target {
     pub(crate) async fn open_to_enqueue(&self) -> Result<Database, Failure> {
         let database = self.connect(false)?;
         match database.admin.pending_migrations().await {
-            // Producers need no lanes.
+            // The restore migration only recreates rows that relays need, such as the lanes. Producers work without it.
             Ok(pending) if pending.iter().any(|migration| migration.name != RESTORE_MIGRATION) => {
                 Err(not_migrated(&self.table, &pending).into())
             }

@@ -51,7 +51,7 @@ pub(crate) fn is_stdout(kind: &Kind) -> bool {
     kind.name == STDOUT.name
 }
 
-/// Whether no receiver gets what is published to it.
+/// Whether the kind is `stdout` or `null`, which mark messages as published without a receiver's acknowledgement.
 pub(crate) fn is_sink(kind: &Kind) -> bool {
     is_stdout(kind) || kind.name == null::KIND.name
 }

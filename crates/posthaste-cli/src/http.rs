@@ -21,7 +21,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Limits on the resources that clients can occupy.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
-    /// One more connection closes the oldest, so that idle clients cannot lock others out.
+    /// The maximum number of connections. A further connection closes the oldest, so that idle clients cannot lock
+    /// others out.
     pub(crate) connections: usize,
     pub(crate) header_bytes: usize,
     pub(crate) header_timeout: Duration,

@@ -156,7 +156,7 @@ fn with_payload(
     }
 }
 
-/// The parser counts lines from the start of one message or field, so its position would mislead.
+/// The text of a JSON error without its position. That position is relative to one message or field, and would mislead.
 fn without_position(error: &serde_json::Error) -> String {
     let position = format!(" at line {} column {}", error.line(), error.column());
     error.to_string().trim_end_matches(&position).to_owned()

@@ -22,7 +22,7 @@ pub(crate) use self::disabled::{Traces, check};
 #[cfg(feature = "otel")]
 pub(crate) use self::enabled::{Traces, check};
 
-/// For `--help`.
+/// The section on traces in `relay --help`.
 pub(crate) const HELP: &str = "\
 Traces (see docs/traces.md):
   With OTEL_EXPORTER_OTLP_ENDPOINT set, a build with the `otel` feature exports one OpenTelemetry span per publish attempt.";

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::failure::warn;
 
-/// Every line of an input file can cause a different warning.
+/// The maximum number of distinct warnings. Every line of an input file could cause a different one.
 const MAX_WARNINGS: usize = 20;
 
 struct Warnings {

@@ -103,7 +103,7 @@ async fn cleaner(target: &Target, args: &Args) -> Result<Cleaner, Failure> {
     })
 }
 
-/// Runs one pass. Returns whether no other instance was in the way.
+/// Runs one pass. Returns `false` if it was postponed because another cleanup was running.
 async fn clean(target: &Target, args: &Args, stopped: &Stopped, pass: &mut Pass) -> Result<bool, Failure> {
     let is_once = args.schedule.once;
     let (CleanerReport { processed, dead, locked, yielded, has_more, .. }, error) =

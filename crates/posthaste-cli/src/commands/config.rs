@@ -1,4 +1,4 @@
-//! `posthaste config check`: validate a configuration and print the effective settings.
+//! `posthaste config`, and its subcommand `check`, which validates a configuration and prints the effective settings.
 
 pub(crate) mod route;
 

@@ -1,4 +1,4 @@
-//! `posthaste demo`: producers, failing deliveries, and a check of every guarantee.
+//! `posthaste demo`: run producers and a relay with failing deliveries, and check for loss, duplicates and reordering.
 
 use std::io;
 use std::num::NonZeroU64;

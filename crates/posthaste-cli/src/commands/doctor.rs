@@ -134,7 +134,7 @@ fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result
     let mut findings: Vec<_> = report.findings().cloned().collect();
     for Finding { check, fix, .. } in &mut findings {
         let Some(fix) = fix else { continue };
-        // On the default outbox, these would delete messages or build an index.
+        // These fixes delete messages or build an index, so they must not run on the default outbox by accident.
         if ["retention", "search_indexes"].contains(check) {
             *fix = scope::add_flags(fix, &single_outbox_flags(config));
         }

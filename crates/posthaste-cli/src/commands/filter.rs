@@ -102,7 +102,7 @@ impl From<FilterArgs> for Filter {
     }
 }
 
-/// Rows that other programs inserted may have any UUID version.
+/// Parses a message id of any UUID version, because other programs may have inserted the row.
 fn message_id(text: &str) -> Result<MessageId, &'static str> {
     uuid::Uuid::parse_str(text.trim()).map(MessageId::from_stored).map_err(|_| {
         "not a message id; expected a UUID. To search by another value, use --idempotency-key or --aggregate"
@@ -120,7 +120,7 @@ fn time(text: &str) -> Result<SystemTime, Error> {
     parse_time(text, SystemClock.now()).inspect(|_| posthaste::internal::text::warn_about_months(text))
 }
 
-/// Opens every outbox, and runs a search or prepares a repair in it. It fails if none has copies for the filter's destination.
+/// Opens every outbox and runs `work` in it. Fails if the filter names a destination that has no branch in any outbox.
 pub(super) async fn in_each_outbox<T>(
     outboxes: &Outboxes,
     config: &Configuration,
@@ -147,7 +147,7 @@ fn no_branch(destination: &str) -> String {
     format!("the destination {destination} has no branch")
 }
 
-/// The outboxes in which a destination has no branch. It fails if it is known to have none anywhere.
+/// The outboxes in which a destination has no branch. Fails if all outboxes were read and none has that branch.
 async fn outboxes_without(
     destination: &String,
     outboxes: &Outboxes,

@@ -46,7 +46,7 @@ impl<'a> InfoJson<'a> {
     }
 }
 
-/// Each entry has its outbox if there are many.
+/// Formats messages as a table. With many outboxes, each entry comes with the name of its outbox.
 pub(super) fn table(entries: &[(Option<&str>, &Entry)]) -> Table {
     let mut table = Table::with_headings(&["id", "state", "event type", "key", "attempts", "enqueued", ""]);
     for (_, entry) in entries {

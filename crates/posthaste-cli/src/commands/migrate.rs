@@ -145,7 +145,7 @@ impl Args {
     }
 }
 
-/// Migrates or checks every outbox, including those that matching schemas lack.
+/// Migrates or checks every outbox, including the outboxes that do not exist yet in a matching schema.
 pub(crate) fn run<'a>(
     outboxes: &'a Outboxes,
     args: &'a Args,
@@ -175,7 +175,7 @@ pub(crate) fn run<'a>(
     })
 }
 
-/// `branches` is `None` if there is no outbox to have any.
+/// Prints, checks, previews or applies the migration of one outbox. `branches` is `None` with `--inbox-only`.
 async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Result<(), Failure> {
     let url = target.url.as_deref().map(DatabaseUrl::parse).transpose()?;
     if matches!(url, Some(DatabaseUrl::Sqlite(_)))
@@ -353,7 +353,7 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
         _ => database.admin.migrate().await?,
     };
     let mut lines = describe("applied", &applied);
-    // The other tables then inherit the additions, each with a line of its own.
+    // Only the outbox's own table is changed here. The branches inherit the additions in the next step.
     lines.extend(add(database.branches.outbox(), additions, &missing).await?);
     if let Some(branches) = branches {
         lines.extend(branches.apply(&database).await?);
@@ -372,7 +372,8 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
     if plan::creates_outbox(&applied) { Ok(()) } else { plan::check_existing(&database, schema).await }
 }
 
-/// Reports on an enqueue routine that worked, but was not current. It does not fail the migration if it still is not.
+/// Reports whether an outdated enqueue routine was updated. The old routine works, so a failed update is only a
+/// warning.
 async fn report_update(database: &Database) -> Result<(), Failure> {
     if plan::needs_update(plan::routine_state(database).await?) {
         warn(

@@ -48,8 +48,10 @@ pub(crate) struct Schedule {
 pub(super) type Stopped = SetOnce<()>;
 
 impl Schedule {
-    /// `work` fills in the result, and returns whether it is done until the next interval. A failure of the first run
-    /// ends the command, unless it is that of one outbox among many. Each run searches for outboxes again.
+    /// Runs `work` on every outbox at each interval, until a signal arrives. Each run searches for outboxes again.
+    ///
+    /// `work` fills in the [`Pass`], and returns `false` to ask for an early retry. A failure of the first run ends the
+    /// command, unless it affects only some of many outboxes.
     pub(super) async fn run(
         &self,
         outboxes: &Outboxes,
@@ -110,7 +112,7 @@ impl Schedule {
     }
 }
 
-/// The result of one run on one outbox, in both of its forms.
+/// The result of one run on one outbox, as lines of text and as JSON.
 pub(super) struct Pass {
     pub(super) lines: Vec<String>,
     /// A JSON object.

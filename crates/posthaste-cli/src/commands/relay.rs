@@ -39,7 +39,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             let drain = args.drain()?;
             let outboxes = outboxes.with(settings.database_settings());
             let mut plan = Plan::new(settings, config)?;
-            // Before signals are handled, so that Ctrl-C ends the prompt.
+            // Ask before the signal handlers are installed, so that Ctrl-C ends the prompt.
             let may_ask = !args.yes && is_interactive();
             let has_asked = may_ask && sharing::confirm(&outboxes, &plan, config).await?;
             if !config.has_destination() {
@@ -70,7 +70,7 @@ async fn publish(
     let scope = if outboxes.is_many() { Scope::Many } else { Scope::One };
     let (monitor, served) = (Monitor::new(scope, settings.http.count_every()), plan.start()?);
     monitor.watch_destinations(served.fault_checks());
-    // It accepts requests only once the runtime has added the outboxes, so that the first scrape has all their metrics.
+    // The listener is served only after the runtime has added the outboxes, so that the first scrape has their metrics.
     let listener = settings.http.bind().await?;
     if options.fail_fast {
         served.check().await?;
@@ -137,7 +137,7 @@ fn summary_line(summary: &Summary, elapsed: Duration) -> String {
     format!("{} in {}", parts.join(", "), human(elapsed))
 }
 
-/// Guards against consuming an outbox by accident: asks if it may, and logs a warning otherwise.
+/// Confirms the default destination, stdout, so that no outbox is consumed by accident. Without `may_ask`, only warns.
 fn confirm_stdout(may_ask: bool) -> Result<(), Failure> {
     let warning = "no destination is set: messages will be written to stdout and marked as published";
     let hint =

@@ -54,7 +54,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let work = async |_: &Outbox, database: Database| {
             let mut search = search.clone();
             let tables = database.tables().readable().await?;
-            // This suffices to find a second message.
+            // A message has at most one row in each table, so one more row reveals a second message.
             search.limit = tables.len() + 1;
             let page = args.timeout.operations(&database).search(&search).await?;
             filter::report_cost(&page, config);
@@ -103,14 +103,14 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
 }
 
 struct Message {
-    /// With fan-out, those of the copy that is furthest from being published.
+    /// With fan-out, the details of the copy that has made the least progress.
     details: MessageDetails,
     /// The copies in branches.
     copies: Vec<Entry>,
 }
 
 impl Message {
-    /// Returns `None` if the message has just been deleted.
+    /// Loads the details of a message from its search results. Returns `None` if it has just been deleted.
     async fn load(database: &Database, mut copies: Vec<Entry>) -> Result<Option<Self>, Failure> {
         let rank = |entry: &&Entry| match entry.info.state {
             State::Dead => 0,

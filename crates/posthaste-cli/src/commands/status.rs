@@ -170,9 +170,10 @@ fn print(
     print_relays(output, &stats.relays)
 }
 
+/// Prints what hinders delivery, such as an outage, a high lag or a destination without a relay.
 fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) -> std::io::Result<()> {
     let findings = health.findings();
-    // The tables show the other kinds.
+    // The other kinds of problem already appear in the findings or in the tables.
     let others: Vec<_> = problems
         .iter()
         .filter(|problem| {
@@ -195,7 +196,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     output.line("")
 }
 
-/// Prints nothing for a single destination that is not paused.
+/// Prints the table of destinations, unless there is only one destination and it is not paused.
 fn print_destinations(
     output: &mut Output,
     registered: &[DestinationInfo],

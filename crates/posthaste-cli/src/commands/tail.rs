@@ -28,7 +28,7 @@ use crate::output::outbox_count;
 use crate::shutdown::StopRequests;
 
 const CONCURRENT_OPENINGS: usize = 8;
-/// How long the last lines may take after a signal. The reader may have stopped reading.
+/// How long to wait for the remaining output after a signal. The reader may have stopped reading.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
@@ -119,7 +119,7 @@ async fn find(outboxes: &Outboxes) -> Result<BTreeMap<String, Outbox>, Failure> 
     Ok(all.into_iter().map(|outbox| (outbox.name.clone(), outbox)).collect())
 }
 
-/// Starts at the end of each outbox. It fails if none of them can be read.
+/// Opens a watcher at the end of each outbox. Fails if no outbox can be read.
 async fn open_all<'a>(context: &'a Context<'a>) -> Result<Vec<Watcher<'a>>, Failure> {
     let outboxes = context.outboxes;
     let mut watchers: Vec<_> =

@@ -126,7 +126,8 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         outboxes.check()?;
         args.server.start_logging();
         let discovery = Discovery::new(&outboxes, &waiting, config);
-        // Otherwise the list shows the failure, and the search is repeated.
+        // Exit only if the failure is permanent and there is no named outbox to show. In other cases the dashboard
+        // shows the failure, and the search is repeated.
         if let Ok(Err(failure)) = timeout(FIRST_SEARCH_WAIT, discovery.update()).await
             && !failure.is_transient()
             && config.outbox_names.is_empty()

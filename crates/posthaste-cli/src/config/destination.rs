@@ -119,7 +119,8 @@ fn variables_after(prefix: &str) -> impl Iterator<Item = (&'static str, &'static
     rest.map_while(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
 }
 
-/// The parser of a destination's settings. Each option adds to its cost, so it omits the kinds' options that are not set.
+/// Builds the parser of a destination's settings. Each option makes parsing slower, so an option that is specific to a
+/// kind of destination is included only if it is set.
 fn parser(name: &str, in_file: &BTreeMap<String, String>, sets: &[(String, String)]) -> Command {
     let mut set: Vec<_> = variables_after(&variable(name, "")).map(|(key, _)| key.to_lowercase()).collect();
     set.extend(in_file.keys().cloned());
@@ -265,7 +266,7 @@ impl Destination {
         Ok(self.recipe_as(self.kind(to)?, to, publish_timeout))
     }
 
-    /// Those of its settings that a kind accepts.
+    /// Builds a recipe for the given kind of destination, from the settings that this kind accepts.
     pub(super) fn recipe_as(&self, kind: &'static Kind, to: &str, publish_timeout: Duration) -> Recipe {
         let used = self
             .sources
@@ -313,7 +314,7 @@ fn table_entries(
     entries
 }
 
-/// An invalid variable or `--set`. The file has been checked already.
+/// The error for an invalid value in a variable or in `--set`. The file has been checked already.
 fn invalid_value(name: &str, error: &clap::Error) -> Failure {
     let option = match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::String(option)) => option.split(' ').next().unwrap_or_default(),

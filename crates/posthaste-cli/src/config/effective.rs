@@ -73,8 +73,8 @@ impl Configuration {
         !self.outbox_names.is_empty() || !self.outbox_patterns().is_empty()
     }
 
-    /// Describes the routes that can match nothing. `selected` are the command's own outboxes. Once they include those that
-    /// the patterns have found, they `are_complete`.
+    /// Describes the routes that can match no message. `selected` names the outboxes of the command. `are_complete`
+    /// means that it includes the outboxes that the patterns have found.
     pub(crate) fn route_warnings(&self, selected: &[String], are_complete: bool) -> Vec<Finding> {
         let patterns = if are_complete { Vec::new() } else { self.outbox_patterns() };
         let (routes, names) = (&self.routing.routes, [selected, &self.outbox_names].concat());
@@ -106,7 +106,8 @@ impl Configuration {
                 table = key.table;
             }
             let mut line = key.find_option(command).and_then(|it| setting(key.name, it, &self.sources));
-            // This default grows with the number of outboxes, which reading the line back would prevent.
+            // This default grows with the number of outboxes. Print it as a comment, so that it still grows if the
+            // output is used as a configuration file.
             if key.name == "idle_poll" && self.has_outboxes() && !self.sources.is_set(key.name) {
                 line = line.map(|line| format!("# {line}"));
             }

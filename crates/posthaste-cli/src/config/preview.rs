@@ -24,9 +24,9 @@ pub(crate) struct Delivery {
 
 enum Url {
     Given(String),
-    /// It is never printed.
+    /// A URL from a secret file, which must not be printed.
     FromFile(String),
-    /// Holds the reason.
+    /// The reason why the URL is not known.
     Unknown(String),
 }
 
@@ -52,7 +52,7 @@ impl Url {
 }
 
 impl Delivery {
-    /// Fails if the destination's settings are invalid.
+    /// Previews the delivery of a record. Fails if the destination's settings are invalid.
     pub(crate) fn of(
         record: &Arc<Record>,
         destination: &Destination,

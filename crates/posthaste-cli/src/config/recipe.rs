@@ -60,7 +60,7 @@ impl Recipe {
     }
 
     fn for_outbox(&self, outbox: &str) -> Result<Self, Failure> {
-        // Whoever can create a schema chooses this name.
+        // Whoever can create a schema chooses this name, so it must not be able to point to another directory.
         if outbox.contains(['/', '\\']) || outbox.contains("..") || outbox == "." {
             let text = format!("the outbox name {outbox:?} cannot be part of a file name");
             return Err(Failure::bad_input(text).hint("rename it, or give it a name in [outboxes.NAME]"));
@@ -84,7 +84,7 @@ impl Recipe {
     }
 }
 
-/// Reads a URL that must be of this kind, because the destination's other settings are.
+/// Reads a destination's URL from a file. The kind must not change, because the other settings are specific to it.
 fn read_url(path: &Path, kind: &Kind) -> Result<String, Failure> {
     let (url, name) = (Secret::from_file(path)?.expose().to_owned(), path.display().to_string());
     match destinations::find_kind(&url, &name)?.name {

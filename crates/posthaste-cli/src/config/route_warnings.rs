@@ -65,8 +65,10 @@ impl Routes {
         self.with_outboxes(names).into_iter().zip(1..).filter_map(describe).collect()
     }
 
-    /// Describes each route with `{outbox}` that is skipped for all of these outboxes, if there can be no others, or whose
-    /// other destinations lose the messages of one of them.
+    /// Describes the routes that are skipped because `{outbox}` expands to an undefined destination.
+    ///
+    /// A route is reported if its other destinations miss an outbox's messages as a result. If `names` has all outboxes
+    /// (`are_all`), a route that is skipped for each of them is also reported.
     pub(crate) fn skipped(&self, names: &[String], are_all: bool) -> Vec<Finding> {
         let describe = |((route, matched), number): ((&Route, Vec<&String>), usize)| {
             if route.to.iter().all(|to| !to.contains(OUTBOX)) {
@@ -99,7 +101,8 @@ impl Routes {
     }
 }
 
-/// A route with `{outbox}` applies only to the outboxes that have such a destination.
+/// Whether `earlier` takes every message that `later` matches. A route with `{outbox}` is skipped for some outboxes, so
+/// it hides only routes that have the same destination.
 fn hides(earlier: &Route, later: &Route) -> bool {
     earlier.to.iter().all(|to| !to.contains(OUTBOX) || later.to.contains(to)) && includes(earlier, later)
 }
@@ -132,7 +135,8 @@ fn overlap(a: &str, b: &str) -> bool {
     align(a, b, true, |a, b| a == '?' || b == '?' || a == b)
 }
 
-/// Whether two patterns can be consumed together. An asterisk of `a` takes any part of `b`, and the reverse if `is_mutual`.
+/// Whether two patterns can be aligned from start to end, with `pairs` comparing single characters. An asterisk in `a`
+/// matches any part of `b`. If `is_mutual`, an asterisk in `b` also matches any part of `a`.
 fn align(a: &str, b: &str, is_mutual: bool, pairs: impl Fn(char, char) -> bool) -> bool {
     // Most patterns differ before their first wildcard.
     let is_literal = |byte| !matches!(byte, b'*' | b'?');

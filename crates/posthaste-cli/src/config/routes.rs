@@ -29,9 +29,9 @@ pub(crate) struct Routes {
     by_prefix: BTreeMap<String, Vec<usize>>,
     /// The names of the named destinations.
     destinations: BTreeSet<String>,
-    /// Those that a route names for some outbox.
+    /// The destinations that a route names for some outbox.
     named: BTreeSet<String>,
-    /// Those that have `branch = true`.
+    /// The destinations that have `branch = true`.
     with_branch: BTreeSet<String>,
 }
 
@@ -114,7 +114,8 @@ impl Routes {
         self.numbered(outbox).find(|(_, route)| route.convert().matches_record(record))
     }
 
-    /// Numbers start at 1. The implied route to the only destination has none.
+    /// The routes that apply to an outbox, with their numbers from 1. The implied route to an only destination has no
+    /// number.
     fn numbered(&self, outbox: &str) -> impl Iterator<Item = (Option<usize>, Route)> {
         let only = self.destinations.first().filter(|_| self.all.is_empty());
         let implied = only.map(|only| Route { to: vec![only.clone()], ..Route::default() });

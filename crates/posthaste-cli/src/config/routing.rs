@@ -137,12 +137,12 @@ impl Routing {
     }
 }
 
-/// That command works without URLs, because they can be secrets.
+/// Whether the command is `config route`. It does not require the destinations' URLs, because they can be secrets.
 fn is_config_route(matches: &ArgMatches) -> bool {
     matches!(matches.subcommand(), Some(("config", inner)) if inner.subcommand_name() == Some("route"))
 }
 
-/// Two destinations must not share their variables.
+/// Rejects two destinations whose names lead to the same environment variables.
 fn check_variables(names: &[&str]) -> Result<(), Failure> {
     let mut seen = BTreeSet::new();
     match names.iter().find(|name| !seen.insert(variable(name, ""))) {

@@ -30,7 +30,7 @@ pub(super) fn check(
         .filter(|name| has_destinations || !outboxes.is_empty() || !name.starts_with(OUTBOX_VARIABLE))
         .collect();
 
-    // Each destination has about a hundred variables, so their names are built only while one is sought.
+    // Each destination has about a hundred variables, so stop building names once all set variables are recognized.
     let mut known = Vec::new();
     for name in
         option_variables(command).into_iter().chain(routing.variables()).chain(outboxes::variables(outboxes))

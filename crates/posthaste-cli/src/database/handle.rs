@@ -14,7 +14,7 @@ use crate::failure::{Failure, warn};
 /// The interfaces of one store.
 pub(crate) struct Database {
     pub(crate) store: Arc<dyn Store>,
-    /// The same as `branches`.
+    /// `branches` as a trait object. Its operations cover the outbox and its branches.
     pub(crate) admin: Arc<dyn Admin>,
     /// The outbox with its branches.
     pub(crate) branches: Arc<Branches>,

@@ -16,7 +16,8 @@ use super::producer::{Driver, Producer, Submission, is_message_error, redacted_f
 use super::settings::{Layout, Period, Settings};
 use crate::failure::Failure;
 
-/// The timeout is long because a call may wait for another producer of the same idempotency key.
+/// The producer's driver. Its timeout is long, because a call may wait for another producer of the same idempotency
+/// key.
 const DRIVER: Driver = Driver { timeout: Duration::from_secs(60), classify: mysql_error };
 /// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 1024 * 1024;

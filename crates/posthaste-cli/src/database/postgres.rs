@@ -19,7 +19,7 @@ use crate::failure::Failure;
 
 /// The timeout of one producer statement, which may wait for another producer of the same idempotency key.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The client waits a little longer than the server.
+/// The producer's driver. It waits a little longer than the server's statement timeout.
 const DRIVER: Driver =
     Driver { timeout: STATEMENT_TIMEOUT.saturating_add(Duration::from_secs(1)), classify: postgres_error };
 /// The payload bytes per chunk.

@@ -65,7 +65,7 @@ fn sqlite_path(rest: &str) -> Result<PathBuf, Failure> {
     Err(Failure::bad_input(problem).hint(EXAMPLE))
 }
 
-/// Whether a URL contains a password.
+/// Whether a URL, or a text that quotes one, contains a password.
 pub(crate) fn has_password(url: &str) -> bool {
     redact(url) != url.lines().collect::<Vec<_>>().join("\n")
 }

@@ -13,8 +13,9 @@ type Configured = Result<Box<dyn Config>, Failure>;
 
 struct Reloading {
     configure: Arc<dyn Fn() -> Configured + Send + Sync>,
-    /// The result of its first call, and the files that it read.
+    /// The result of the first call of `configure`.
     first: Box<dyn Config>,
+    /// The files that the first call read.
     files: Snapshot,
 }
 

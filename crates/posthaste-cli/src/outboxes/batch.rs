@@ -44,8 +44,8 @@ pub(crate) enum Missing {
     Report,
 }
 
-/// Runs `work` on every outbox, and prints their notes and warnings. It fails only if there is no outbox, or with the
-/// failure of a single one.
+/// Runs `work` on every outbox, and prints their notes and warnings. With many outboxes, failures are collected in the
+/// batch. With a single outbox, its failure is returned. Also fails if there is no outbox.
 pub(crate) async fn run<T>(
     outboxes: &Outboxes,
     config: &Configuration,
@@ -182,7 +182,7 @@ impl<T> Batch<T> {
         self.outcomes.into_iter().filter_map(labelled).collect()
     }
 
-    /// Prints the failures. Returns the other results, and how the command ends after it has printed those.
+    /// Prints the failures. Returns the successful results, and the result with which the command should exit.
     pub(crate) fn finish(self, config: &Configuration) -> (Vec<Labelled<T>>, Result<(), Failure>) {
         self.print_failures("error", config);
         let checked = self.check();

@@ -26,11 +26,11 @@ pub(super) struct Matches {
     pub(super) missing: Vec<Outbox>,
     /// Existing tables whose names cannot be used.
     pub(super) unusable: Vec<(String, Failure)>,
-    /// The same for missing outboxes.
+    /// The outboxes that do not exist yet, and whose names cannot be used.
     pub(super) impossible: Vec<(String, Failure)>,
     /// The patterns that match nothing.
     pub(super) unmatched: Vec<String>,
-    /// The configured names of the matches that are named outboxes.
+    /// Maps each match that is also a named outbox to its name in the configuration.
     pub(super) configured: BTreeMap<String, String>,
 }
 
@@ -64,7 +64,7 @@ impl Finder {
     ) -> Result<Matches, Failure> {
         let server = self.server.get_or_try_init(async || Server::open(target)).await?;
         let catalog = server.catalog(patterns).await?;
-        // A named outbox may connect as another user, so that is left out.
+        // The comparison ignores the user, because a named outbox may reach the same table as another user.
         let identify = |other: &Target| {
             let default_schema = (other.url == target.url).then_some(catalog.default_schema.as_str());
             identity(other, default_schema).map(|it| (it.database, it.table))

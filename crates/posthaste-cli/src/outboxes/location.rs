@@ -12,19 +12,20 @@ use super::outbox::{Outbox, identity, url};
 use crate::database::{DatabaseUrl, Extras, Target};
 use crate::failure::Failure;
 
-/// A server that takes longer must not delay the outboxes of the others.
+/// How long to wait for a server's answer. A slow server must not delay the outboxes on other servers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A table, as its server describes it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location {
-    /// It changes when the server restarts. Two servers can have the same one; see [`confirm_same_server`].
+    /// The server's description of itself, which changes at a restart. Two servers can have the same description; see
+    /// [`confirm_same_server`].
     pub(super) server: String,
     /// As in [`Identity`](super::outbox::Identity).
     pub(super) table: String,
 }
 
-/// Returns `None` for SQLite, or if the server does not say.
+/// Asks the server where a table is. Returns `None` for SQLite, or if the server does not answer.
 pub(super) async fn locate(target: &Target) -> Option<Location> {
     url(target).filter(|url| !matches!(url, DatabaseUrl::Sqlite(_)))?;
     let extras = target.open_unchecked().ok()?.extras?;
@@ -56,9 +57,10 @@ pub(crate) async fn confirm_same_server(target: &Target, other: &Target) -> Opti
 /// The named outboxes that have been opened.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    /// In the order of their first claims.
+    /// The outboxes that have claimed each location, in the order of their first claims.
     by_location: Mutex<BTreeMap<Location, Vec<Outbox>>>,
-    /// The owner of the table that a name and its URL have led to. This outlasts a restart of the server.
+    /// Maps the name and URL of a duplicate outbox to the outbox that owns its table. Unlike a location, this stays
+    /// valid when the server restarts.
     duplicates: Mutex<BTreeMap<(String, Option<String>), String>>,
 }
 

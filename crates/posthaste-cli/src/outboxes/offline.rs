@@ -25,7 +25,8 @@ pub(crate) fn selected_name(table: &str, config: &Configuration) -> Result<Strin
         }
         Some(wanted) if names.iter().any(|name| name == wanted) => vec![wanted],
         Some(wanted) if could_be_found(wanted, table, config) => {
-            // A named outbox in the global database takes its table from the patterns.
+            // If a named outbox has this table in the global database, the relay uses that name instead of the
+            // pattern's.
             let is_global = |name: &str| setting(name, "url").or(setting(name, "url_file")).is_none();
             let owner = names.iter().find(|name| is_global(name) && setting(name, "table") == Some(wanted));
             vec![owner.map_or(wanted, String::as_str)]

@@ -48,8 +48,8 @@ pub(super) fn is_same_table(a: &Target, b: &Target) -> bool {
     a.is_some() && a == b
 }
 
-/// Returns `None` if the URL or the table is invalid. `default_schema` is the schema of an unqualified table, if the
-/// server has been asked for it.
+/// Derives a table's identity without connecting. Returns `None` if the URL or the table is invalid. `default_schema`
+/// is the schema of an unqualified table, if the server has been asked for it.
 pub(super) fn identity(target: &Target, default_schema: Option<&str>) -> Option<Identity> {
     let (url, engine, default_port) = match url(target)? {
         DatabaseUrl::Sqlite(path) => {

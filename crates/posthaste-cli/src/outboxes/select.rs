@@ -14,17 +14,17 @@ pub(super) const MAX_LISTED: usize = 40;
 /// Which of several outboxes a command works on, unless `--outbox` or `--table` selects one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// None of them.
+    /// The command opens no configured outbox.
     OwnTables,
-    /// It needs one.
+    /// The command needs exactly one outbox.
     One,
-    /// It changes something, and so needs one or `--all-outboxes`.
+    /// The command changes data, and so needs one outbox or `--all-outboxes`.
     Changes { all: bool },
-    /// All of them. If there can be only one, its results are not labelled.
+    /// The command reads all outboxes. If only one can exist, the results are not labelled with its name.
     Reads,
-    /// All of them.
+    /// The command works on all outboxes.
     Set,
-    /// All of them, even with a selection, and without connecting.
+    /// The command checks the settings of all outboxes without connecting, even if one is selected.
     Configuration,
 }
 
@@ -222,7 +222,7 @@ fn by_table(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failu
             }
             Ok(Outbox { name: server.table.clone(), target: server.clone() })
         }
-        // The spellings differ in meaning if the user's `search_path` selects another schema.
+        // Keep the spelling of `--table`: with the user's `search_path`, it can mean a table in another schema.
         [only] => Ok(Outbox { name: only.name.clone(), target: with_table(&only.target, &server.table) }),
         several => {
             let names: Vec<_> = several.iter().map(|outbox| &outbox.name).collect();

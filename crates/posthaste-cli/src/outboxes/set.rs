@@ -124,7 +124,7 @@ impl Outboxes {
         listen
     }
 
-    /// The outboxes of `[outboxes.NAME]`.
+    /// The outboxes of `[outboxes.NAME]` whose settings were loaded, or the only outbox of a set of one.
     pub(crate) fn named(&self) -> &[Outbox] {
         &self.named
     }
@@ -215,8 +215,10 @@ impl Outboxes {
         Ok(matches)
     }
 
-    /// What the named outboxes take from the patterns. One without a URL yet is assumed to be in the global database if
-    /// it sets a table: its messages would otherwise be published under another name, and so by other routes.
+    /// The names and tables that belong to named outboxes, and that the patterns must therefore skip.
+    ///
+    /// An outbox that sets a table but has no URL yet is assumed to be in the global database. Otherwise a pattern
+    /// could find its table, and publish its messages under another name and by other routes.
     fn claims(&self) -> Vec<Claim> {
         let named = self.named.iter().map(|it| (it.name.clone(), Some(it.target.clone())));
         let invalid = self.invalid.iter().map(|(name, _)| (name.clone(), None));

@@ -22,7 +22,8 @@ pub(super) struct Traced {
 }
 
 impl Traced {
-    /// `name` is the destination's in the configuration, and `system` that of its kind.
+    /// Wraps a publisher. `name` is the destination's name in the configuration, and `system` is its
+    /// `messaging.system`.
     pub(super) fn new(
         inner: Arc<dyn Publisher>,
         name: &str,
@@ -232,8 +233,8 @@ fn error_type(error: &PublishError) -> &'static str {
     }
 }
 
-/// The publisher's own words in a reason. What is in quotes may come from a header, and what follows a colon may come
-/// from the server, which can echo a payload.
+/// Removes possible message data from an error's reason. Quoted text may come from a header. Text after a colon may
+/// come from the server, which can echo a payload.
 fn summary(reason: &str) -> String {
     let (mut summary, mut characters) = (String::new(), reason.chars());
     while let Some(character) = characters.next() {

@@ -67,7 +67,7 @@ async fn export(
         let result = result.unwrap_or_else(|_| Err("timed out".to_owned()));
         losses.add(overflowed.swap(0, Ordering::Relaxed), QUEUE_FULL);
         if let Err(reason) = result {
-            // At exit, one failure is enough.
+            // At exit, drop the remaining spans after the first failure.
             if spans.is_closed() {
                 losses.add(size + spans.len(), &reason);
                 break;

@@ -33,13 +33,13 @@ pub(super) struct Settings {
 /// Where and how spans are sent.
 #[derive(Debug, Clone)]
 pub(super) struct Collector {
-    /// Without credentials.
+    /// The endpoint, without credentials.
     pub(super) url: Url,
     pub(super) protocol: Protocol,
     pub(super) headers: HeaderMap,
     pub(super) tls: Option<Tls>,
     pub(super) uses_gzip: bool,
-    /// For one request.
+    /// The timeout of one request.
     pub(super) timeout: Duration,
 }
 
@@ -49,15 +49,16 @@ pub(super) struct Batches {
     pub(super) max_size: usize,
     /// How long a span waits for its batch to fill.
     pub(super) delay: Duration,
-    /// For one batch, with its retries.
+    /// The timeout of one batch, including its retries.
     pub(super) timeout: Duration,
 }
 
 impl Settings {
-    /// Fails if the collector cannot be addressed. Any other invalid value causes a warning, and the default applies.
+    /// Reads the `OTEL_*` variables. Fails if the collector cannot be addressed. Any other invalid value causes a
+    /// warning, and the default applies.
     pub(super) fn from_environment() -> Result<Self, String> {
         let count = |name, default| number(Variable::get(name), 1..=MAX_NUMBER, default) as usize;
-        // The usual 2,048 is less than one batch of messages can hold.
+        // One batch of messages can produce more spans than the specification's default of 2,048.
         let max_queued = count("OTEL_BSP_MAX_QUEUE_SIZE", 16_384);
         let batches = Batches {
             max_queued,

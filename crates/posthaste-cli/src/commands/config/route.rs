@@ -59,7 +59,7 @@ Examples:
 /// What a relay would do with the message.
 struct Answer<'a> {
     outbox: String,
-    /// Its number is absent if there are no routes, so that the only destination gets everything.
+    /// The matching route and its number. If no routes are configured, the implied route has no number.
     route: Option<(Option<usize>, Route)>,
     deliveries: Vec<(&'a str, Delivery)>,
 }

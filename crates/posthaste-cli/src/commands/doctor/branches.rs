@@ -11,7 +11,7 @@ use crate::outboxes::Outbox;
 
 const CHECK: &str = "branches";
 
-/// Checks those that the routes need and those that are in use. It finds nothing if the outbox itself cannot be read.
+/// Checks the branches that the routes need or that are in use. Returns no findings if the outbox cannot be read.
 pub(super) async fn diagnose(
     outbox: &Outbox,
     database: &Database,
@@ -50,7 +50,8 @@ pub(super) async fn diagnose(
     findings
 }
 
-/// `identity` is that of the destination of `--to`, if that is set.
+/// Checks that a relay serves the pending messages of a branch. If `--to` is set, `identity` tells which branch belongs
+/// to that destination.
 async fn backlog(
     name: &str,
     database: &Database,
@@ -85,7 +86,7 @@ async fn backlog(
     }
 }
 
-/// The statements that give a relay what it lacks on a branch, as far as the store's own checks know them.
+/// The `GRANT` statements that the relay needs on a branch, or general advice if the store suggests none.
 async fn grants(name: &str, database: &Database) -> String {
     let mut fixes = Vec::new();
     if let Ok(branch) = database.branches.open(name) {

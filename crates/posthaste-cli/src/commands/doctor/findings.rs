@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::output::{Style, Table, counted};
 
-/// Qualifies the result for a destination that accepts connections and still fails every publish.
+/// Downgrades the finding "is available" for a destination that accepts connections while relays report failures.
 pub(super) fn reconcile<'a>(
     mut destinations: Vec<Finding>,
     database: impl IntoIterator<Item = &'a Finding>,

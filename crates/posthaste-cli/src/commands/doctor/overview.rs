@@ -13,9 +13,9 @@ use crate::failure::Failure;
 use crate::outboxes::batch::{Batch, advice};
 use crate::output::{Output, name_list, outbox_count};
 
-/// A longer list of names is abbreviated where possible.
+/// The number of outbox names above which a finding abbreviates the list, where possible.
 const MAX_LISTED: usize = 5;
-/// With more outboxes, only the JSON has their sizes.
+/// The number of outboxes above which their sizes appear only in the JSON output.
 const MAX_SIZES: usize = 10;
 
 pub(super) struct Report {
@@ -102,7 +102,7 @@ impl Report {
 
     /// One finding for each distinct problem and for each passed check, with the most severe first.
     fn merged(&self, config: &Configuration) -> Vec<Finding> {
-        // Each has its first finding, its outboxes, and whether their fixes differ.
+        // A group has its first finding, the names of its outboxes, and whether their fixes differ.
         let (mut groups, mut indexes) = (Vec::<(&Finding, Vec<&str>, bool)>::new(), BTreeMap::new());
         for (name, findings) in &self.outboxes {
             let general = |text: &str| without_names(text, name, &self.tables[name]);
@@ -151,7 +151,7 @@ impl Report {
         merged
     }
 
-    /// Describes the outboxes that share a finding. Those with a problem can always be identified from it.
+    /// Describes the outboxes that share a finding. For an error or warning, the text identifies each of them.
     fn subject(&self, severity: Severity, names: &[&str]) -> String {
         let total = self.outboxes.len();
         match severity {
@@ -171,7 +171,7 @@ impl Report {
 
 /// Removes an outbox's name, schema and table from a text. A table's name also begins the names of its side tables.
 fn without_names(text: &str, name: &str, table: &str) -> String {
-    // The word also occurs in ordinary sentences, so it is removed for every outbox.
+    // "outbox" is both a table name and an ordinary word, so it is removed from the texts of every outbox.
     let parts = table.split('.').map(|part| part.trim_matches(['"', '`'])).chain(["outbox"]);
     let mut words: Vec<_> = parts.chain([name]).filter(|word| !word.is_empty()).collect();
     words.sort_by_key(|word| Reverse(word.len()));

@@ -12,7 +12,7 @@ use posthaste::ops::{Cursor, Entry, SearchPage};
 use crate::failure::Failure;
 use crate::outboxes::batch::Labelled;
 
-/// No cursor of a single outbox begins with this.
+/// The prefix of a cursor for many outboxes. No cursor of a single outbox begins with it.
 const MANY: &str = "m";
 
 /// The value of `--after`.
@@ -31,7 +31,7 @@ pub(super) struct Merged<'a> {
 }
 
 impl After {
-    /// The start of a page for a set of many outboxes or of one.
+    /// The position at which the page starts. Refuses a cursor for many outboxes if there is only one, and the reverse.
     pub(super) fn for_set(after: Option<Self>, is_many: bool) -> Result<Self, Failure> {
         match after {
             None => Ok(if is_many { Self::Many(BTreeMap::new()) } else { Self::One(None) }),
@@ -50,7 +50,7 @@ impl After {
         }
     }
 
-    /// Takes messages by their time, without changing the order within an outbox.
+    /// Merges the pages by enqueue time, without changing the order within an outbox.
     pub(super) fn merge<'a>(
         &self,
         pages: &'a [Labelled<SearchPage>],

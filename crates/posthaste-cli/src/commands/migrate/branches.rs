@@ -34,7 +34,7 @@ fn name(text: &str) -> Result<String, String> {
     check_destination_name(text.trim()).map(|()| text.trim().to_owned())
 }
 
-/// The branches of one outbox that the command is asked for.
+/// The branches to create and to remove in one outbox.
 pub(super) struct Wanted {
     pub(super) names: BTreeSet<String>,
     removed: Vec<String>,
@@ -132,7 +132,7 @@ impl Wanted {
     }
 }
 
-/// The migration reports why they cannot be listed.
+/// The indexes that the outbox has and a branch lacks. Errors are ignored, because migrating the branch reports them.
 async fn missing_indexes(database: &Database, destination: &str) -> Vec<String> {
     database.branches.missing_indexes(destination).await.unwrap_or_default()
 }

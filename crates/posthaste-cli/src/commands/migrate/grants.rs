@@ -49,7 +49,7 @@ pub(super) struct Grants<'a> {
 /// The grants on one outbox.
 struct Script {
     outbox: Outbox,
-    /// How the server identifies itself and a PostgreSQL database, if it was reached.
+    /// The identity of the server, which on PostgreSQL includes the database. `None` if the server was not reached.
     server: Option<String>,
     statements: Vec<String>,
 }
@@ -82,7 +82,7 @@ impl Grants<'_> {
         Ok(print_script(&lines.join(if self.is_portable { "\n\n" } else { "\n" }))?)
     }
 
-    /// Returns `None` for SQLite.
+    /// Builds the grants on one outbox. Returns `None` for SQLite, which has no users.
     async fn script(
         &self,
         outbox: &Outbox,
@@ -139,7 +139,7 @@ impl Grants<'_> {
         Ok(Some(Script { outbox: outbox.clone(), server, statements }))
     }
 
-    /// PostgreSQL has no privilege for changing a table.
+    /// Prints a note for each role that must own the tables. PostgreSQL has no privilege that allows `ALTER TABLE`.
     fn note_ownership(&self) {
         for (role, grantee) in self.grantees {
             let need = match role {

@@ -65,7 +65,7 @@ pub(super) async fn preview(target: &Target, additions: &[String]) -> Result<Vec
                 }
                 warn(&error.to_string());
             }
-            // A new table has it.
+            // A new table is created with a sequence.
             Addition::SEQUENCE if is_new => {}
             Addition::SEQUENCE => lines.push(format!("would add {name} ({SEQUENCE_IMPACT})")),
             _ => lines.push(format!("would add {name}")),
@@ -121,7 +121,7 @@ pub(super) async fn routine_state(database: &Database) -> Result<Routine, Failur
     Ok(extras.enqueue_function_state().await?)
 }
 
-/// Whether a routine works, and a migration replaces or extends it.
+/// Whether a migration would update an enqueue routine that still works.
 pub(super) fn needs_update(state: Routine) -> bool {
     matches!(state, Routine::Outdated | Routine::Moved)
 }

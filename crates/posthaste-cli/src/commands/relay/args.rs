@@ -394,7 +394,7 @@ impl RelayArgs {
         self.to_name.as_deref().map(str::trim).filter(|name| !name.is_empty())
     }
 
-    /// The idle polling interval of each of this many outboxes.
+    /// The idle polling interval of each outbox, in a process that serves this number of `outboxes`.
     pub(super) fn idle_poll(&self, outboxes: usize) -> Duration {
         if self.limits.idle_poll_is_set { self.limits.idle_poll } else { default_idle_poll(outboxes) }
     }

@@ -22,7 +22,8 @@ pub(crate) struct Plan {
     destinations: Vec<Planned>,
     /// The index of each destination, by its name.
     indexes: BTreeMap<String, usize>,
-    /// The indexes of those that no route names. Every outbox uses them, so that a relay rejects them or serves their branches.
+    /// The indexes of the destinations that no route names. They are added to the relay of every outbox, which either
+    /// serves their branches or refuses the configuration.
     unrouted: Vec<usize>,
     /// Whether a destination has a publisher for each outbox.
     has_own_publishers: bool,
@@ -30,15 +31,15 @@ pub(crate) struct Plan {
     routes: Routes,
     /// Whether the configuration has several outboxes, even if this process serves only one.
     has_outboxes: bool,
-    /// Off until `relay` starts the export.
+    /// The export of spans. It is off until the `relay` command starts it.
     pub(super) traces: Traces,
 }
 
-/// The destinations of an outbox that this relay publishes to `stdout` or `null`.
+/// Describes an outbox for which this relay has a sink, which is a destination of the kind `stdout` or `null`.
 pub(super) struct Sinks {
-    /// The kind of the first such destination.
+    /// The kind of the first sink.
     pub(super) kind: &'static str,
-    /// The other destinations in the outbox's routes. They get their messages, whichever relay serves them.
+    /// The real destinations in the outbox's routes. The sink takes none of their messages.
     pub(super) real: Vec<String>,
 }
 
@@ -46,20 +47,20 @@ struct Planned {
     name: String,
     kind: &'static Kind,
     args: DestinationArgs,
-    /// Longer than the publisher's own timeout, whose error is more specific.
+    /// The relay's timeout for a publish. The publisher's own timeout is shorter, because its error is more specific.
     relay_timeout: Duration,
     publishers: Publishers,
 }
 
 /// The publishers that a destination has in this process.
 enum Publishers {
-    /// Other relays serve it. Its secret files need not exist here.
+    /// Other relays serve the destination, so its secret files need not exist on this machine.
     None,
     Shared(Box<dyn Config>),
     PerOutbox(Recipe),
 }
 
-/// Takes a destination, its URL and its publish timeout.
+/// A function that builds a [`Recipe`] from a destination, its URL and its publish timeout.
 type RecipeOf = fn(&Destination, &str, Duration) -> Result<Recipe, Failure>;
 
 impl Plan {
@@ -154,7 +155,7 @@ impl Plan {
         })
     }
 
-    /// Validates the files of an outbox.
+    /// Validates the destination files, such as secrets, whose path contains the name of this outbox.
     pub(crate) fn check_files(&self, outbox: &str) -> Result<(), Failure> {
         self.own(outbox).try_for_each(|(_, config)| config.map(drop))
     }
@@ -179,7 +180,7 @@ impl Plan {
         self.served().any(|planned| is_sink(planned.kind))
     }
 
-    /// `None` if this relay publishes the outbox only to real destinations.
+    /// Describes the sinks of an outbox. Returns `None` if this relay publishes it only to real destinations.
     pub(super) fn sinks(&self, outbox: &str) -> Option<Sinks> {
         let sink = self.used_by(outbox).find(|planned| planned.is_served() && is_sink(planned.kind))?;
         let is_real = |it: &&Planned| !is_sink(it.kind) && (it.is_served() || self.routes.is_named(&it.name));
@@ -214,7 +215,7 @@ impl Plan {
         probes.into_iter().flatten().chain(self.warnings()).collect()
     }
 
-    /// The same for the destinations with files of this outbox.
+    /// Checks the destinations for which this outbox has its own publisher.
     pub(crate) async fn diagnose_own(&self, outbox: &str) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (planned, config) in self.own(outbox) {
@@ -265,7 +266,8 @@ impl Plan {
         Ok(Served { plan: self, shared: Running::by_name(shared) })
     }
 
-    /// Adds the destinations and routes of an outbox, or those of any outbox.
+    /// Adds the destinations and routes of an outbox to a relay. Without `outbox`, adds all destinations, for
+    /// validation.
     fn attach(
         &self,
         mut builder: RelayBuilder,
@@ -388,7 +390,8 @@ impl Planned {
 struct Running<'a> {
     planned: &'a Planned,
     client: Arc<dyn Publisher>,
-    /// What the relays call. They share what they learn about its targets only if they have the same one.
+    /// The publisher that the relays call: `client`, wrapped for tracing. Relays share the state of failing targets
+    /// only if they use the same instance.
     traced: Arc<dyn Publisher>,
 }
 

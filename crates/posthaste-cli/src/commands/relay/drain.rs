@@ -20,7 +20,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(5);
 const PAGE_SIZE: usize = 10_000;
 const CONCURRENT_OUTBOXES: usize = 4;
 
-/// The outboxes of a drain.
+/// Tracks the outboxes during `--drain`, to report their undelivered messages at the end.
 pub(super) struct Drain {
     is_strict: bool,
     outboxes: Mutex<BTreeMap<String, Drained>>,
@@ -97,7 +97,7 @@ impl Drain {
         if all.is_empty() || !self.is_strict {
             return Ok(());
         }
-        // It repeats the lines, because the log level can hide them.
+        // The error repeats the logged lines, because the log level can hide them.
         Err(Failure::failed(format!("not every message was delivered: {}", all.join("; ")))
             .hint("`posthaste list --state dead` and `posthaste list --state pending` show them"))
     }

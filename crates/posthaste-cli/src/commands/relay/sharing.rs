@@ -36,9 +36,10 @@ impl Peers {
         Self { admin, sinks, reported: BTreeSet::new() }
     }
 
-    /// The warning about the relays that no earlier one has named. `own_name` is given once this relay is running.
+    /// Returns a warning about the relays with a real destination that have not been reported yet. `own_name` is given
+    /// once this relay is running.
     async fn check(&mut self, own_name: Option<&str>) -> Result<Option<String>, Error> {
-        // This spares a lone relay the statistics.
+        // Avoid the query for statistics if no other relay is running.
         if let Some(support) = self.admin.branching() {
             let relays = support.store().relays().await?;
             if live_peers(relays, own_name, &[]).is_empty() {
@@ -48,7 +49,7 @@ impl Peers {
         let relays = self.admin.stats(Some(0)).await?.relays;
         let reports = self.admin.relay_reports().await?;
         let mut peers = live_peers(relays, own_name, &reports);
-        // Without its report, a relay that has just stopped would look like an earlier version.
+        // A relay without a report may have stopped between the two queries, so check that it is still running.
         if peers.iter().any(|peer| reports.iter().all(|stored| stored.relay != peer.id)) {
             let remaining = live_peers(self.admin.stats(Some(0)).await?.relays, None, &[]);
             peers.retain(|peer| remaining.iter().any(|relay| relay.id == peer.id));
@@ -79,7 +80,7 @@ impl Peers {
         )
     }
 
-    /// The relay reports the database's failures itself.
+    /// Logs the warning, if there is one. Database errors are ignored, because the relay reports them itself.
     async fn log(&mut self, own_name: Option<&str>) {
         if let Ok(Some(warning)) = self.check(own_name).await {
             tracing::warn!("{warning}");
@@ -87,7 +88,8 @@ impl Peers {
     }
 }
 
-/// The live relays. This relay stays among them only if it has a report, which shows that it is harmless.
+/// The relays with a valid lease. If this relay has no report yet, it is removed by name. Otherwise it can stay in the
+/// list, because its report shows that it publishes to a sink.
 fn live_peers(
     mut relays: Vec<RelayInfo>,
     own_name: Option<&str>,
@@ -103,13 +105,15 @@ fn live_peers(
     relays
 }
 
-/// `None` for an earlier version, and without the addition `relay-health`.
+/// Whether a relay reports a destination as a sink. Returns `None` if its report does not say, as with an older relay
+/// or without the addition `relay-health`.
 fn is_sink(reports: &[StoredReport], relay: &RelayInfo, destination: &str) -> Option<bool> {
     let mut own = reports.iter().filter(|stored| stored.relay == relay.id);
     own.find_map(|stored| stored.report.destination(destination)?.is_sink)
 }
 
-/// Asks if a relay with a real destination is running, and fails if the user declines. Returns whether it has asked.
+/// Asks for confirmation if a sink would take messages from a relay with a real destination. Fails if the user
+/// declines. Returns whether it has asked.
 pub(super) async fn confirm(
     outboxes: &Outboxes,
     plan: &Plan,
@@ -134,7 +138,8 @@ pub(super) async fn confirm(
     Ok(must_ask)
 }
 
-/// Logs the warning before the relay of one of `outboxes` starts, and for each relay that joins until it is closed.
+/// Warns about relays with a real destination, now and whenever one joins, until the outbox is closed. The interval
+/// between checks grows with the number of `outboxes`.
 pub(super) async fn watch(mut opened: Opened, sinks: Sinks, own_name: String, outboxes: usize) -> Opened {
     let mut peers = Peers::new(opened.admin.clone(), sinks);
     peers.log(None).await;

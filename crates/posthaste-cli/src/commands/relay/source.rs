@@ -102,7 +102,7 @@ impl Source for Configured<'_> {
         self.outboxes.check_unique(name, &target).await?;
         // The relay retries transient errors itself, but would never recover from a read-only file.
         database.check_writable().await?;
-        // It would also repeat a read that can never succeed.
+        // The relay would also keep retrying a read that can never succeed.
         if is_final {
             target.open_unchecked()?.check_readable().await?;
         }

@@ -92,7 +92,7 @@ pub(super) async fn run(
         report.complete = work.remaining() == 0;
         match failure {
             Some(failure) if is_many => diagnostic("error", &format!("{name}: {}", failure.text())),
-            // Messages that wait for a failing target are ready in the table, so no filter selects them.
+            // A failing target's backoff is not stored with its messages, so it has to be ended separately.
             None if action == Action::Retry && result.is_ok() => backoff_ended |= end_backoff(&**admin).await,
             _ => {}
         }

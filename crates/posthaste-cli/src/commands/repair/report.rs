@@ -30,7 +30,7 @@ pub(super) struct Report<'a> {
     warnings: Vec<String>,
     /// Messages that were skipped because another transaction had locked them.
     pub(super) locked: u64,
-    /// Set in a sum. Otherwise the count tells.
+    /// In the totals, whether any outbox reached the limit. For one outbox it is `None`, and follows from the count.
     limit_reached: Option<bool>,
     /// False after a signal or an error.
     pub(super) complete: bool,
@@ -41,7 +41,7 @@ pub(super) struct Job<'a> {
     pub(super) report: Report<'a>,
     pub(super) work: Box<dyn Batches>,
     pub(super) admin: Arc<dyn Admin>,
-    /// Why it ended before its last batch.
+    /// The error that ended the repair before its last batch.
     pub(super) failure: Option<Failure>,
 }
 

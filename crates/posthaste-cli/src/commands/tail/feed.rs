@@ -10,11 +10,11 @@ use posthaste::{Error, ErrorKind, MessageDetails, MessageId};
 
 use crate::database::Database;
 
-/// The messages that one statement loads.
+/// The maximum number of messages that one statement loads.
 const BATCH_SIZE: usize = 1_000;
-/// The polls between two searches for branches and relays.
+/// The number of polls between two searches for branches and relays.
 const REFRESH_POLLS: u32 = 10;
-/// A shorter retention can end between two polls.
+/// The retention below which the feed warns, because a relay could delete a message between two polls.
 const MIN_RETENTION: Duration = Duration::from_secs(1);
 
 const DELETING_RELAY: &str = "a relay deletes messages once they are published (retain = \"delete\"), so most will be \
@@ -50,9 +50,9 @@ pub(super) struct Feed {
     database: Database,
     /// Set if only the copies in this branch are wanted.
     destination: Option<String>,
-    /// The `unseen` of the outbox's own table stands for the messages of all tables.
+    /// The followed tables. The `unseen` set of the outbox's own table also tracks the copies in the branches.
     tables: BTreeMap<TableName, Followed>,
-    /// By position in the outbox.
+    /// The messages to load, ordered by their position in the outbox.
     queue: BTreeMap<(i64, MessageId), Queued>,
     /// In a table that appears later, the messages from before this time are not new.
     since: SystemTime,
@@ -166,7 +166,7 @@ impl Feed {
         let mut loaded = HashMap::new();
         self.load(size, &mut loaded).await?;
         if loaded.len() < size {
-            // The others may have moved into a new branch.
+            // The missing messages may have moved into a new branch.
             self.refresh(Existing::Report).await?;
             self.load(size, &mut loaded).await?;
         }

@@ -19,7 +19,7 @@ use crate::outboxes::{Outbox, Outboxes, batch};
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// All outboxes together are polled at most a hundred times a second.
 const INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(10);
-/// The pause after a slow poll, as a multiple of its duration, and its limit.
+/// The pause after a poll, as a multiple of the poll's duration.
 const PAUSE_FACTOR: u32 = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -62,7 +62,8 @@ impl<'a> Watcher<'a> {
         &self.outbox.name
     }
 
-    /// Starts at the end of the outbox. Otherwise it starts with the messages enqueued since the command began.
+    /// Starts at the end of the outbox. Without this call, the watcher starts with the messages that were enqueued
+    /// since the command began.
     pub(super) async fn skip_existing(&mut self) -> Result<(), Failure> {
         self.feed = Some(self.open(Existing::Skip).await?);
         Ok(())
@@ -97,7 +98,7 @@ impl<'a> Watcher<'a> {
 
     /// Polls once, and returns the pause before the next poll.
     async fn step(&mut self) -> Result<Duration, Failure> {
-        // What a failed step has left comes first, so that the queue stays bounded.
+        // Print the messages that a failed step left behind before polling for more, so that the queue stays bounded.
         self.print().await?;
         let feed = match &mut self.feed {
             Some(feed) => feed,

@@ -30,7 +30,7 @@ impl<'a> Discovery<'a> {
         discovery
     }
 
-    /// Searches once. After a failure the known outboxes stay, below a warning.
+    /// Searches for outboxes once. After a failure, the dashboard keeps the known outboxes and shows a warning.
     pub(super) async fn update(&self) -> Result<(), Failure> {
         let result = self.outboxes.discover().await.map(|found| self.show(&found));
         self.shown.set_warning(result.as_ref().err().map(|failure| {
@@ -69,7 +69,8 @@ impl<'a> Discovery<'a> {
     }
 }
 
-/// Keeps a store that is on a server. Each SQLite file needs descriptors and threads, so it is opened for each use.
+/// Wraps `open` so that a PostgreSQL or MySQL store is opened once and reused. An SQLite store holds file descriptors
+/// and threads, so it is opened again for each use.
 fn opener(open: impl Fn() -> Result<Database, Failure>) -> impl Fn() -> Result<Arc<dyn Admin>, Error> {
     let kept = OnceLock::new();
     move || {

@@ -28,7 +28,7 @@ impl PasswordFile {
         // A pipe can be read only once, and opening it again could block.
         let is_stream = self.path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir());
         let read = || match Secret::from_file(&self.path)? {
-            // A browser's prompt cannot enter it.
+            // Nobody could enter a password with a line break in a browser.
             password if password != state.password && password.expose().contains('\n') => {
                 Err(invalid(format!("{} has more than one line", self.path.display())))
             }
