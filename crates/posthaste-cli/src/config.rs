@@ -48,7 +48,9 @@ pub(crate) fn parse(
 ) -> Result<(ArgMatches, Configuration), ExitError> {
     let parse = |command: Command| command.try_get_matches_from(arguments).map_err(ExitError::Usage);
     let mut matches = parse(command.clone())?;
-    let (mut entries, mut in_file, mut configured) = (Vec::new(), Vec::new(), None);
+    let mut entries = Vec::new();
+    let mut in_file = Vec::new();
+    let mut configured = None;
     if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
         let file = File::read(path)?;
         entries = file.entries()?;

@@ -72,7 +72,8 @@ impl Target {
     /// The branch of a destination, as an outbox. It does not connect.
     pub(crate) fn branch(&self, destination: &str) -> Result<Self, Failure> {
         let mut branch = self.clone();
-        (branch.settings.schema.partition, branch.settings.schema.wake_trigger) = (None, false);
+        branch.settings.schema.partition = None;
+        branch.settings.schema.wake_trigger = false;
         branch.table = match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
             None | Some(DatabaseUrl::Sqlite(_)) => branch_table(&self.table, destination),
             Some(DatabaseUrl::Postgres(_)) => self.open_unchecked()?.branches.open(destination)?.table,

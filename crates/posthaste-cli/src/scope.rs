@@ -68,7 +68,8 @@ pub(crate) fn append_flags(command: &str, flags: &str) -> String {
 pub(crate) fn add_flags(text: &str, flags: &str) -> String {
     const SAME_FLAGS: &str = "with the same --database-url and --table";
     let text = text.replace(&format!(" ({SAME_FLAGS})"), "").replace(&format!(" {SAME_FLAGS}"), "");
-    let (mut result, mut rest) = (String::new(), text.as_str());
+    let mut result = String::new();
+    let mut rest = text.as_str();
     while let Some(start) = rest.find("`posthaste ").map(|index| index + 1) {
         let Some((command, after)) = rest[start..].split_once('`') else { break };
         let is_complete = command.contains(" --table ") || command.contains(" --outbox");

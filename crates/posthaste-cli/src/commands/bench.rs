@@ -68,7 +68,8 @@ pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration)
         }
         let mut requests = StopRequests::listen()?;
         let stop = async {
-            let (mut stdin, mut sink) = (stdin(), sink());
+            let mut stdin = stdin();
+            let mut sink = sink();
             tokio::select! {
                 () = requests.next() => {}
                 _ = copy(&mut stdin, &mut sink), if measure.with_parent => {}
@@ -78,7 +79,8 @@ pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration)
         for client in clients {
             client.close().await;
         }
-        let (report, mut output) = (report?, Output::new());
+        let report = report?;
+        let mut output = Output::new();
         if measure.json {
             output.json(&report)?;
         } else {

@@ -134,21 +134,27 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
             .max_payload_bytes(args.max_payload_bytes.get())
             .validate_payload(!args.no_validate_payload)
             .validate_headers(!args.no_validate_headers);
+
         let (inputs, id): (Inputs, _) = if let Some(source) = &args.ndjson {
             // Validate before the transaction begins, so that invalid input sends no SQL and a slow source holds no lock.
             let mut file = validate(source, &rules)?;
             file.rewind().map_err(|error| cannot_read(source, &error))?;
-            (Box::new(Reader::new(BufReader::new(file), rules.clone())), None)
+            let reader = Reader::new(BufReader::new(file), rules.clone());
+            (Box::new(reader), None)
         } else {
-            let message = message(args.event_type.unwrap_or_default(), args.single, rules.max_payload_bytes)?;
+            let event_type = args.event_type.unwrap_or_default();
+            let message = message(event_type, args.single, rules.max_payload_bytes)?;
             rules.check(&message)?;
             let id = message.id();
-            (Box::new(std::iter::once(Ok(Input { message, line: None }))), Some(id))
+            let input = Input { message, line: None };
+            (Box::new(std::iter::once(Ok(input))), Some(id))
         };
+
         let skip_duplicates = args.skip_duplicates;
         let mut submission = Submission { inputs, rules, skip_duplicates, enqueued: 0, skipped: 0 };
         let database = target.open_to_enqueue().await?;
         database.producer.enqueue_all(&mut submission).await?;
+
         match id {
             None => print_line(submission.enqueued)?,
             Some(id) if submission.enqueued > 0 => print_line(id)?,
@@ -208,7 +214,8 @@ pub(super) fn with_headers(mut message: Message, headers: Vec<(String, String)>)
 /// they are validated, so the first bad line ends the copying.
 fn validate(source: &Path, rules: &Rules) -> Result<File, Failure> {
     let check = |input: &mut dyn Read| {
-        Reader::new(BufReader::new(input), rules.clone()).try_for_each(|line| line.map(drop))
+        let mut lines = Reader::new(BufReader::new(input), rules.clone());
+        lines.try_for_each(|line| line.map(drop))
     };
     let read_failed = |error: io::Error| cannot_read(source, &error);
     let input: Box<dyn Read> = if is_stdin(source) {
@@ -225,6 +232,7 @@ fn validate(source: &Path, rules: &Rules) -> Result<File, Failure> {
         }
         Box::new(file)
     };
+
     let copy = tempfile::tempfile()
         .map_err(|error| Failure::failed(format!("cannot create a temporary file: {error}")))?;
     check(&mut Tee { input, copy: &copy })?;

@@ -96,8 +96,10 @@ impl From<FilterArgs> for Filter {
         filter.aggregate = args.aggregate;
         filter.event_type = args.event_type.map(Glob::new);
         filter.idempotency_key = args.idempotency_key;
-        (filter.since, filter.until) = (args.since, args.until);
-        (filter.error, filter.exact_error) = (args.error, args.exact_error);
+        filter.since = args.since;
+        filter.until = args.until;
+        filter.error = args.error;
+        filter.exact_error = args.exact_error;
         filter
     }
 }

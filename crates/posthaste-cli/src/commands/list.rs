@@ -70,7 +70,8 @@ Examples:
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         let Args { limit, newest_first, after, group_by, json, timeout, filter } = args;
-        let (filter, limit) = (Filter::from(filter), limit.get());
+        let filter = Filter::from(filter);
+        let limit = limit.get();
         if group_by.is_some() {
             let work = async |_: &Outbox, database| {
                 let operations = timeout.operations(&database);
@@ -88,7 +89,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let work = async |outbox: &Outbox, database| {
             let Some(cursor) = after.cursor(&outbox.name) else { return Ok(None) };
             let mut search = Search::new(filter.clone());
-            (search.limit, search.newest_first, search.after) = (limit, newest_first, cursor.cloned());
+            search.limit = limit;
+            search.newest_first = newest_first;
+            search.after = cursor.cloned();
             let page = timeout.operations(&database).search(&search).await?;
             filter::report_cost(&page, config);
             Ok(Some(page))

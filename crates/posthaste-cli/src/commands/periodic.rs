@@ -58,7 +58,8 @@ impl Schedule {
         config: &Configuration,
         work: impl AsyncFn(&Outbox, &Stopped, &mut Pass) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        let (mut requests, stopped) = (StopRequests::listen()?, Stopped::new());
+        let mut requests = StopRequests::listen()?;
+        let stopped = Stopped::new();
         let locks = RefCell::new(BTreeMap::<String, Rc<Mutex<()>>>::new());
         let work = async |outbox: &Outbox| {
             // On MySQL, tables of the same name in different databases have the same lock.

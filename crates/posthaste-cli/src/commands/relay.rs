@@ -39,12 +39,14 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             let drain = args.drain()?;
             let outboxes = outboxes.with(settings.database_settings());
             let mut plan = Plan::new(settings, config)?;
+
             // Ask before the signal handlers are installed, so that Ctrl-C ends the prompt.
             let may_ask = !args.yes && is_interactive();
             let has_asked = may_ask && sharing::confirm(&outboxes, &plan, config).await?;
             if !config.has_destination() {
                 confirm_stdout(may_ask && !has_asked)?;
             }
+
             plan.traces = Traces::start();
             let result = publish(outboxes, &plan, args.options(), drain.as_ref(), settings, config).await;
             plan.traces.finish().await;
@@ -54,6 +56,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     })
 }
 
+/// Runs the relays of the outboxes until they finish or a signal stops them, and prints the summary.
 async fn publish(
     mut outboxes: Outboxes,
     plan: &Plan,
@@ -66,29 +69,39 @@ async fn publish(
     plan.check_routes(&outboxes)?;
     let waiting = outboxes.take_waiting();
     outboxes.check()?;
-    let (logs, mut requests) = (&settings.logs, StopRequests::listen()?);
+
+    let logs = &settings.logs;
+    let mut requests = StopRequests::listen()?;
     let scope = if outboxes.is_many() { Scope::Many } else { Scope::One };
-    let (monitor, served) = (Monitor::new(scope, settings.http.count_every()), plan.start()?);
+    let monitor = Monitor::new(scope, settings.http.count_every());
+    let served = plan.start()?;
     monitor.watch_destinations(served.fault_checks());
+
     // The listener is served only after the runtime has added the outboxes, so that the first scrape has their metrics.
     let listener = settings.http.bind().await?;
     if options.fail_fast {
         served.check().await?;
     }
+
     let source = Configured::new(&outboxes, waiting, &served, settings, config, drain);
     let (stop, stop_requests) = watch::channel(Stop::No);
     let control = async {
-        let _reporting = (listener.map(|it| endpoints::serve(it, &monitor)), service::ready(monitor.clone()));
+        let _server = listener.map(|listener| endpoints::serve(listener, &monitor));
+        let _watchdog = service::ready(monitor.clone());
+
         let mut is_signalled = false;
         loop {
             tokio::select! {
-                _ = STDOUT_TERMINATION.wait(), if *stop.borrow() == Stop::No => stop.send_modify(|stop| *stop = Stop::Finish),
+                _ = STDOUT_TERMINATION.wait(), if *stop.borrow() == Stop::No => {
+                    stop.send_modify(|stop| *stop = Stop::Finish);
+                }
                 () = requests.next() => {
-                    let (request, status) = if std::mem::replace(&mut is_signalled, true) {
+                    let (request, status) = if is_signalled {
                         (Stop::Abandon, "abandoning in-flight messages")
                     } else {
                         (Stop::Finish, "stopping: finishing in-flight messages (signal again to abandon them)")
                     };
+                    is_signalled = true;
                     stop.send_replace(request);
                     if scope == Scope::Many || source.has_opened.load(Ordering::Relaxed) {
                         logs.status(status);
@@ -97,12 +110,14 @@ async fn publish(
             }
         }
     };
+
     let Report { summary, elapsed, remaining, failure } = tokio::select! {
         biased;
         report = supervise(&source, &monitor, options, stop_requests) => report,
         never = control => never,
     };
     served.close().await;
+
     match elapsed {
         Some(elapsed) => logs.status(&summary_line(&summary, elapsed)),
         None if failure.is_none() => logs.status("stopped before the database could be reached"),
@@ -132,8 +147,9 @@ fn summary_line(summary: &Summary, elapsed: Duration) -> String {
     ];
     let counts =
         others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
-    let parts: Vec<_> =
-        std::iter::once(format!("published {}", messages(summary.published))).chain(counts).collect();
+
+    let mut parts = vec![format!("published {}", messages(summary.published))];
+    parts.extend(counts);
     format!("{} in {}", parts.join(", "), human(elapsed))
 }
 

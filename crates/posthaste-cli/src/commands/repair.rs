@@ -198,7 +198,8 @@ fn preview(jobs: &Batch<Job<'_>>, planned: &Report<'_>, is_many: bool) {
 }
 
 fn ask(jobs: &Batch<Job<'_>>, planned: &Report<'_>, is_many: bool) -> Result<(), Failure> {
-    let (action, mut object) = (planned.action(), messages(planned.matched()));
+    let action = planned.action();
+    let mut object = messages(planned.matched());
     if is_many {
         let mut table = Table::with_headings(&["outbox", "messages"]);
         for (name, report) in affected(jobs) {

@@ -68,7 +68,8 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         };
         let batch = filter::in_each_outbox(outboxes, config, &search.filter, work).await?;
         batch.print_failures("warning", config);
-        let (checked, mut results) = (batch.check(), batch.into_results());
+        let checked = batch.check();
+        let mut results = batch.into_results();
         let is_searched = !results.is_empty();
         results.retain(|(_, messages)| !messages.is_empty());
         let (outbox, message) = match results.as_slice() {
@@ -174,7 +175,8 @@ fn print(
     let state = (info.state.as_str().to_owned(), state_style(info.state));
     table.row(vec![("state".into(), Style::Faint), state]);
     for copy in copies {
-        let (name, own) = (copy.destination.as_deref().unwrap_or_default(), &copy.info);
+        let name = copy.destination.as_deref().unwrap_or_default();
+        let own = &copy.info;
         let attempts = (own.attempts > 0).then(|| format!("attempts: {}", own.attempts));
         let facts = [
             Some(own.state.as_str().to_owned()),

@@ -77,7 +77,8 @@ impl Configuration {
     /// means that it includes the outboxes that the patterns have found.
     pub(crate) fn route_warnings(&self, selected: &[String], are_complete: bool) -> Vec<Finding> {
         let patterns = if are_complete { Vec::new() } else { self.outbox_patterns() };
-        let (routes, names) = (&self.routing.routes, [selected, &self.outbox_names].concat());
+        let routes = &self.routing.routes;
+        let names = [selected, &self.outbox_names].concat();
         [routes.hidden(), routes.unmatched(&names, &patterns), routes.skipped(&names, patterns.is_empty())]
             .concat()
     }

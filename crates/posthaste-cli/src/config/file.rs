@@ -99,8 +99,8 @@ impl File {
                 }
                 // An outbox may take all its settings from variables and defaults. An empty value counts as unset.
                 DeValue::Table(table) if table.is_empty() && path.len() == 2 && path[0] == "outboxes" => {
-                    let (path, value) =
-                        ([&path[..], &["table".to_owned()]].concat(), Value::Text(String::new()));
+                    let path = [&path[..], &["table".to_owned()]].concat();
+                    let value = Value::Text(String::new());
                     entries.push(Entry { path, value, key_offset, value_offset: key_offset });
                 }
                 DeValue::Array(_) if *path == ["outboxes"] => {

@@ -86,7 +86,8 @@ impl Recipe {
 
 /// Reads a destination's URL from a file. The kind must not change, because the other settings are specific to it.
 fn read_url(path: &Path, kind: &Kind) -> Result<String, Failure> {
-    let (url, name) = (Secret::from_file(path)?.expose().to_owned(), path.display().to_string());
+    let url = Secret::from_file(path)?.expose().to_owned();
+    let name = path.display().to_string();
     match destinations::find_kind(&url, &name)?.name {
         _ if url.contains('\n') => Err(Failure::bad_input(format!("{name} has more than one line"))),
         other if other != kind.name => Err(Failure::bad_input(format!(

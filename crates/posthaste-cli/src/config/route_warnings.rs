@@ -151,13 +151,15 @@ fn align(a: &str, b: &str, is_mutual: bool, pairs: impl Fn(char, char) -> bool) 
         chars.split_mut(|it| !"*?".contains(*it)).for_each(|run| run.sort_unstable_by_key(|it| *it == '*'));
         chars
     };
-    let (a, b) = (normal(a), normal(b));
+    let a = normal(a);
+    let b = normal(b);
     // Whether the first `i` of `a` and the first `j` of `b` can be consumed, for the current `i`.
     let mut reached: Vec<_> = (0..=b.len()).map(|j| j == 0).collect();
     for i in 0..=a.len() {
         let mut next = vec![false; b.len() + 1];
         for j in 0..=b.len() {
-            let (left, right) = (a.get(i).copied(), b.get(j).copied());
+            let left = a.get(i).copied();
+            let right = b.get(j).copied();
             if !reached[j] {
                 continue;
             }
@@ -194,7 +196,8 @@ mod tests {
 
     #[test]
     fn comparisons_of_patterns_agree_with_the_texts_that_they_match() {
-        let (patterns, texts) = (words("ab*?", 3), words("abc", 6));
+        let patterns = words("ab*?", 3);
+        let texts = words("abc", 6);
         let matches: Vec<Vec<_>> = patterns
             .iter()
             .map(Glob::new)

@@ -191,7 +191,8 @@ pub(crate) fn parse_routes(values: &[String]) -> Result<Vec<Route>, Failure> {
         let to = match text.rsplit_once('=') {
             Some((pattern, to)) => {
                 let mut patterns = pattern.splitn(2, '@').map(str::to_owned);
-                let (event_type, aggregate_type) = (patterns.next(), patterns.next());
+                let event_type = patterns.next();
+                let aggregate_type = patterns.next();
                 routes.push(Route { event_type, aggregate_type, ..Route::default() });
                 to
             }

@@ -57,7 +57,8 @@ impl Producer for MySqlStore {
         options.with_isolation_level(IsolationLevel::ReadCommitted);
         let mut tx = DRIVER.call(conn.start_transaction(options)).await?;
         while let Some(chunk) = submission.next_chunk(CHUNK_BYTES)? {
-            match DRIVER.with_timeout(outbox.enqueue_all(&mut tx, &chunk.messages)).await.flatten() {
+            let enqueued = DRIVER.with_timeout(outbox.enqueue_all(&mut tx, &chunk.messages)).await.flatten();
+            match enqueued {
                 Ok(receipts) => submission.enqueued += receipts.len(),
                 Err(error) if is_message_error(&error) => {
                     for (message, line) in chunk.messages.iter().zip(chunk.lines) {

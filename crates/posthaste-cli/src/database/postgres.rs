@@ -32,7 +32,8 @@ pub(super) fn open(
     credentials: &Credentials,
     pools: Option<&Pools>,
 ) -> Result<Database, Failure> {
-    let (schema, listen) = (&settings.schema, &settings.listen);
+    let schema = &settings.schema;
+    let listen = &settings.listen;
     let mut options = PostgresOptions::new(url).table(table).wake(!listen.no_listen);
     options.listen_url = listen.url().map(str::to_owned);
     options.listen_url_file = listen.url_file();
@@ -75,7 +76,8 @@ impl Producer for PostgresStore {
                 return Err(redacted_failure(&error));
             }
             for (message, line) in chunk.messages.iter().zip(chunk.lines) {
-                submission.record(outbox.enqueue(&tx, message).await, line)?;
+                let result = outbox.enqueue(&tx, message).await;
+                submission.record(result, line)?;
             }
         }
         DRIVER.commit(tx.commit()).await

@@ -134,8 +134,11 @@ impl Settings {
                 "lease must be at least 2ms, because queries time out after half of it",
             ));
         }
-        let (schema, listen) = (&self.schema, &self.listen);
-        let (both, postgres, mysql) = (&[POSTGRES, MYSQL][..], &[POSTGRES][..], &[MYSQL][..]);
+        let schema = &self.schema;
+        let listen = &self.listen;
+        let both = &[POSTGRES, MYSQL][..];
+        let postgres = &[POSTGRES][..];
+        let mysql = &[MYSQL][..];
         let options = [
             ("--partition", schema.partition.is_some(), both),
             ("--payload", schema.payload.is_some(), mysql),

@@ -65,7 +65,8 @@ fn enqueue_blocking(store: &SqliteStore, submission: &mut Submission) -> Result<
     connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
     let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
     while let Some(Input { message, line }) = submission.inputs.next().transpose()? {
-        submission.record(outbox.enqueue(&tx, &message), line)?;
+        let result = outbox.enqueue(&tx, &message);
+        submission.record(result, line)?;
     }
     tx.commit().map_err(failed)
 }

@@ -72,7 +72,8 @@ pub(crate) fn produce(
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let (key, number) = (index % keys, index / keys);
+        let key = index % keys;
+        let number = index / keys;
         if seeded_fraction(seed, ("roll back", index)) < ROLLBACK_PROBABILITY {
             produced.rolled_back.insert(place_order(&mut connection, outbox, key, number, false)?);
         }

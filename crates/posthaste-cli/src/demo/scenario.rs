@@ -65,7 +65,8 @@ impl Scenario {
 
     fn relay(&self) -> Result<Relay, Failure> {
         let destination = self.destination.clone();
-        let (base, cap) = (Duration::from_millis(10), Duration::from_millis(100));
+        let base = Duration::from_millis(10);
+        let cap = Duration::from_millis(100);
         let relay = Relay::builder(Arc::new(self.store.clone()))
             .publisher(publish_fn(move |record| destination.clone().deliver(record)))
             .name("demo")
@@ -79,37 +80,42 @@ impl Scenario {
     async fn until_settled(&self, relay: &RelayHandle) -> Result<Vec<Produced>, Failure> {
         let mut requests = StopRequests::listen()?;
         let stop = Arc::new(AtomicBool::new(false));
-        let (mut producers, parameters) = (JoinSet::new(), self.parameters);
+        let mut producers = JoinSet::new();
+        let parameters = self.parameters;
         for producer in 0..parameters.producers() {
-            let (path, outbox, stop) = (self.path.clone(), self.store.outbox(), stop.clone());
+            let path = self.path.clone();
+            let outbox = self.store.outbox();
+            let stop = stop.clone();
             producers.spawn_blocking(move || produce(&path, &outbox, parameters, producer, &stop));
         }
         let mut produced = Vec::new();
         let mut progress = Progress::new(self.parameters.messages, "published");
-        let (mut last_settled, mut progressed_at) = (0, Instant::now());
+        let mut last_settled = 0;
+        let mut progressed_at = Instant::now();
         let mut ticks = interval(Duration::from_millis(20));
         let result = loop {
             tokio::select! {
-                () = requests.next() => break Err(Failure::failed("interrupted")),
-                Some(joined) = producers.join_next() => match joined {
-                    Ok(Ok(share)) => produced.push(share),
-                    Ok(Err(failure)) => break Err(failure),
-                    Err(panic) => break Err(Failure::failed(format!("a producer ended early: {panic}"))),
-                },
-                _ = ticks.tick() => {
-                    let summary = relay.summary();
-                    progress.set(summary.published);
-                    let settled = summary.published + summary.dead;
-                    if settled != last_settled || !producers.is_empty() {
-                        (last_settled, progressed_at) = (settled, Instant::now());
-                    }
-                    // The audit reports a stall as lost messages.
-                    let is_stalled = progressed_at.elapsed() > STALL_TIMEOUT;
-                    if is_stalled || producers.is_empty() && settled >= parameters.messages {
-                        break Ok(());
-                    }
-                }
-            }
+                            () = requests.next() => break Err(Failure::failed("interrupted")),
+                            Some(joined) = producers.join_next() => match joined {
+                                Ok(Ok(share)) => produced.push(share),
+                                Ok(Err(failure)) => break Err(failure),
+                                Err(panic) => break Err(Failure::failed(format!("a producer ended early: {panic}"))),
+                            },
+                            _ = ticks.tick() => {
+                                let summary = relay.summary();
+                                progress.set(summary.published);
+                                let settled = summary.published + summary.dead;
+                                if settled != last_settled || !producers.is_empty() {
+            last_settled = settled;
+            progressed_at = Instant::now();
+                                }
+                                // The audit reports a stall as lost messages.
+                                let is_stalled = progressed_at.elapsed() > STALL_TIMEOUT;
+                                if is_stalled || producers.is_empty() && settled >= parameters.messages {
+                                    break Ok(());
+                                }
+                            }
+                        }
         };
         stop.store(true, Ordering::Relaxed);
         progress.finish();

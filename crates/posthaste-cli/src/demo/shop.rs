@@ -100,7 +100,8 @@ impl Shop {
 
     /// Places orders in waves whose peaks exceed the rate limit of `billing`, so that a backlog builds and drains.
     async fn produce(&mut self) -> Result<(), Failure> {
-        let (mut seconds, mut orders_due) = (0.0, 0.0);
+        let mut seconds = 0.0;
+        let mut orders_due = 0.0;
         loop {
             tokio::time::sleep(TICK).await;
             seconds += TICK.as_secs_f64();

@@ -87,7 +87,9 @@ pub(crate) async fn run<T>(
         Ok::<_, Failure>((join_all(matches.existing.iter().map(&run_one)).await, matches))
     };
     let (mut outcomes, discovered) = tokio::join!(join_all(outboxes.named.iter().map(&run_one)), discovered);
-    let (mut failures, mut missing, mut unmatched) = (outboxes.invalid.clone(), Vec::new(), Vec::new());
+    let mut failures = outboxes.invalid.clone();
+    let mut missing = Vec::new();
+    let mut unmatched = Vec::new();
     match discovered {
         Ok((discovered, matches)) => {
             outcomes.extend(discovered);
@@ -196,7 +198,8 @@ impl<T> Batch<T> {
         if names.is_empty() {
             return Ok(());
         }
-        let (count, total) = (names.len(), self.outcomes.len());
+        let count = names.len();
+        let total = self.outcomes.len();
         Err(Failure::failed(format!("{count} of {total} outboxes failed: {}", name_list(&names, 20))))
     }
 

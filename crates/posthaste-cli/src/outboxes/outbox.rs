@@ -54,7 +54,8 @@ pub(super) fn identity(target: &Target, default_schema: Option<&str>) -> Option<
     let (url, engine, default_port) = match url(target)? {
         DatabaseUrl::Sqlite(path) => {
             let path = path.canonicalize().or_else(|_| std::path::absolute(&path)).ok()?;
-            let (database, table) = (vec![path.display().to_string()], target.table.to_ascii_lowercase());
+            let database = vec![path.display().to_string()];
+            let table = target.table.to_ascii_lowercase();
             return Some(Identity { database, table, user: String::new() });
         }
         DatabaseUrl::Postgres(url) => (url, Engine::Postgres, 5432),

@@ -201,7 +201,8 @@ fn unknown(outboxes: &Outboxes, name: &str, names: &[String]) -> Failure {
 
 /// The named outbox that has the table of `--table`, or else that table in the global database.
 fn by_table(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failure> {
-    let (server, is_explicit) = (&outboxes.server, |option| config.sources.is_on_command_line(option));
+    let server = &outboxes.server;
+    let is_explicit = |option| config.sources.is_on_command_line(option);
     let with_table = |target: &Target, table: &str| Target { table: table.to_owned(), ..target.clone() };
     let is_selected = |target: &Target| {
         target.table == server.table || is_same_table(target, &with_table(target, &server.table))

@@ -41,7 +41,8 @@ impl Outboxes {
     /// Reads the configuration, without connecting.
     pub(crate) fn new(server: Target, config: &Configuration) -> Result<Self, Failure> {
         check_count(config.outbox_names.len())?;
-        let (mut named, mut invalid) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
+        let mut invalid = Vec::new();
         for name in &config.outbox_names {
             match named::load(name, &server, &config.sources) {
                 Ok(outbox) => named.push(outbox),
@@ -68,8 +69,18 @@ impl Outboxes {
     }
 
     fn on(server: Target) -> Self {
-        let (named, invalid, patterns, sources, waiting, finder, owners, logged) = Default::default();
-        Self { is_many: false, server, named, invalid, patterns, sources, waiting, finder, owners, logged }
+        Self {
+            is_many: false,
+            server,
+            named: Vec::new(),
+            invalid: Vec::new(),
+            patterns: Vec::new(),
+            sources: Arc::default(),
+            waiting: Arc::default(),
+            finder: Arc::default(),
+            owners: Arc::default(),
+            logged: Arc::default(),
+        }
     }
 
     pub(crate) fn is_many(&self) -> bool {
@@ -94,11 +105,13 @@ impl Outboxes {
         let adapt = |target: &Target, mut settings: Settings| {
             settings.listen = self.listen_settings(target, &settings.listen);
             if is_mixed {
-                let (schema, url) = (&mut settings.schema, url(target));
+                let schema = &mut settings.schema;
+                let url = url(target);
                 schema.wake_trigger &= matches!(url, Some(DatabaseUrl::Postgres(_)));
                 schema.payload.take_if(|_| !matches!(url, Some(DatabaseUrl::MySql(_))));
                 if matches!(url, Some(DatabaseUrl::Sqlite(_))) {
-                    (schema.partition, schema.lanes) = (None, None);
+                    schema.partition = None;
+                    schema.lanes = None;
                 }
             }
             target.with(settings)

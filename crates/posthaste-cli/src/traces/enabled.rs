@@ -33,7 +33,8 @@ impl Traces {
     /// Starts the export if the variables ask for it. Does not connect.
     pub(crate) fn start() -> Self {
         Self(configure().map(|(settings, transport)| {
-            let (collector, protocol) = (settings.collector.origin(), settings.collector.protocol_name());
+            let collector = settings.collector.origin();
+            let protocol = settings.collector.protocol_name();
             tracing::info!(collector, protocol, "exporting traces");
             let (queue, task) = queue::start(settings.batches, transport);
             let provider = SdkTracerProvider::builder().with_sampler(settings.sampler);

@@ -236,7 +236,8 @@ fn error_type(error: &PublishError) -> &'static str {
 /// Removes possible message data from an error's reason. Quoted text may come from a header. Text after a colon may
 /// come from the server, which can echo a payload.
 fn summary(reason: &str) -> String {
-    let (mut summary, mut characters) = (String::new(), reason.chars());
+    let mut summary = String::new();
+    let mut characters = reason.chars();
     while let Some(character) = characters.next() {
         match character {
             ':' if characters.as_str().starts_with(' ') => break,

@@ -122,7 +122,8 @@ impl HttpClient for Http {
 
 fn channel(collector: &Collector) -> Option<Channel> {
     let Collector { url, tls, timeout, .. } = collector.clone();
-    let (host, port) = (url.host_str()?, url.port_or_known_default()?);
+    let host = url.host_str()?;
+    let port = url.port_or_known_default()?;
     // With an `https` address, tonic would expect to do the handshake itself.
     let endpoint = Channel::from_shared(format!("http://{host}:{port}")).ok()?;
     let endpoint =

@@ -190,8 +190,12 @@ impl LoadArgs {
         let Self { rates, duration, repeats, producers, relays, layout, velmie_stand_in, relay, json, quiet } =
             self;
         let mut load = Load::default();
-        (load.rates, load.repeats, load.producers, load.relays) = (rates, repeats, producers, relays);
-        (load.layout, load.velmie_stand_in) = (layout, velmie_stand_in);
+        load.rates = rates;
+        load.repeats = repeats;
+        load.producers = producers;
+        load.relays = relays;
+        load.layout = layout;
+        load.velmie_stand_in = velmie_stand_in;
         let measure = Measure {
             load,
             relay,

@@ -34,12 +34,14 @@ pub(super) fn count<'a>(findings: impl IntoIterator<Item = &'a Finding>, severit
 
 /// The JSON fields that count findings.
 pub(super) fn totals<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> Value {
-    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
+    let errors = count(findings.clone(), Severity::Error);
+    let warnings = count(findings, Severity::Warning);
     json!({ "ok": errors == 0, "errors": errors, "warnings": warnings })
 }
 
 pub(super) fn summary<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> String {
-    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
+    let errors = count(findings.clone(), Severity::Error);
+    let warnings = count(findings, Severity::Warning);
     format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))
 }
 

@@ -36,7 +36,9 @@ impl Report {
         let error = |check, failure: Failure| {
             Finding::error(check, failure.text(), failure.hint_or("check the database and its URL"))
         };
-        let (mut outboxes, mut shared, mut tables) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut outboxes = Vec::new();
+        let mut shared = Vec::new();
+        let mut tables = BTreeMap::new();
         match batch {
             Ok(batch) => {
                 let fix = advice("run `posthaste migrate`", &[], config);
@@ -87,7 +89,8 @@ impl Report {
             }
             entry
         };
-        let (mut outboxes, mut findings) = (Vec::new(), Vec::new());
+        let mut outboxes = Vec::new();
+        let mut findings = Vec::new();
         for (name, own) in &self.outboxes {
             let mut outbox = totals(own.iter());
             outbox["name"] = json!(name);
@@ -96,14 +99,16 @@ impl Report {
         }
         findings.extend(self.shared.iter().map(|finding| entry(None, finding)));
         let mut report = totals(self.findings());
-        (report["outboxes"], report["findings"]) = (outboxes.into(), findings.into());
+        report["outboxes"] = outboxes.into();
+        report["findings"] = findings.into();
         report
     }
 
     /// One finding for each distinct problem and for each passed check, with the most severe first.
     fn merged(&self, config: &Configuration) -> Vec<Finding> {
         // A group has its first finding, the names of its outboxes, and whether their fixes differ.
-        let (mut groups, mut indexes) = (Vec::<(&Finding, Vec<&str>, bool)>::new(), BTreeMap::new());
+        let mut groups = Vec::<(&Finding, Vec<&str>, bool)>::new();
+        let mut indexes = BTreeMap::new();
         for (name, findings) in &self.outboxes {
             let general = |text: &str| without_names(text, name, &self.tables[name]);
             for finding in findings {
@@ -177,7 +182,8 @@ fn without_names(text: &str, name: &str, table: &str) -> String {
     words.sort_by_key(|word| Reverse(word.len()));
     // Some names are quoted, and others need no quotes.
     let text = text.replace(['"', '`', '\''], "");
-    let (mut general, mut rest) = (String::new(), text.as_str());
+    let mut general = String::new();
+    let mut rest = text.as_str();
     while let Some(next) = rest.chars().next() {
         let is_start = !general.ends_with(|it: char| it.is_alphanumeric() || it == '_');
         let after =

@@ -57,7 +57,8 @@ impl After {
         limit: usize,
         newest_first: bool,
     ) -> Merged<'a> {
-        let (mut taken, mut messages) = (vec![0; pages.len()], Vec::new());
+        let mut taken = vec![0; pages.len()];
+        let mut messages = Vec::new();
         while messages.len() < limit {
             let heads = (0..pages.len())
                 .filter_map(|index| Some((index, pages[index].1.messages.get(taken[index])?)));
@@ -67,7 +68,8 @@ impl After {
             taken[index] += 1;
             messages.push((pages[index].0.as_deref(), entry));
         }
-        let (mut next, mut has_more) = (self.clone(), false);
+        let mut next = self.clone();
+        let mut has_more = false;
         for ((outbox, page), taken) in pages.iter().zip(taken) {
             let is_complete = taken == page.messages.len();
             has_more |= !is_complete || page.next.is_some();

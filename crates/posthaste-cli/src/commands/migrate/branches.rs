@@ -95,7 +95,8 @@ impl Wanted {
 
     /// Removes and migrates the branches, and returns a line for each change.
     pub(super) async fn apply(&self, database: &Database) -> Result<Vec<String>, Failure> {
-        let (branches, mut lines) = (&database.branches, Vec::new());
+        let branches = &database.branches;
+        let mut lines = Vec::new();
         for name in &self.removed {
             if branches.remove(name).await? {
                 lines.push(format!("removed the branch of {name}"));

@@ -35,7 +35,8 @@ pub(super) async fn preview(target: &Target, additions: &[String]) -> Result<Vec
             store.check_names_are_free().await?;
         }
     }
-    let (database, schema) = (target.open_unchecked()?, &target.settings.schema);
+    let database = target.open_unchecked()?;
+    let schema = &target.settings.schema;
     let mut pending = database.admin.pending_migrations().await?;
     schema.retain_selected(&mut pending);
     let mut lines = describe("would apply", &pending);

@@ -420,21 +420,28 @@ impl RelayArgs {
             Backoff::Fixed => RetryPolicy::fixed(base),
         };
         // The policy has the same default limit, but an explicit one overrides grace periods.
-        let limit =
-            destination.max_attempts.or(defaults.max_attempts_is_set.then_some(defaults.max_attempts));
+        let relay_limit = defaults.max_attempts_is_set.then_some(defaults.max_attempts);
+        let limit = destination.max_attempts.or(relay_limit);
         limit.map_or(policy, |limit| policy.max_attempts(limit.get()))
     }
 
     /// Applies every setting except the destinations.
-    pub(crate) fn configure(&self, builder: RelayBuilder) -> RelayBuilder {
-        let (limits, failures) = (&self.limits, &self.failures);
+    pub(crate) fn configure(&self, mut builder: RelayBuilder) -> RelayBuilder {
+        let limits = &self.limits;
+        let failures = &self.failures;
         let on_dead = match failures.on_dead {
             OnDead::Skip => DeadPolicy::Skip,
             OnDead::Park => DeadPolicy::Park,
         };
-        let builder =
-            if limits.settle_linger_is_set { builder.settle_linger(limits.settle_linger) } else { builder };
-        let builder = self.explicit_retain().into_iter().fold(builder, RelayBuilder::retain);
+
+        // The library treats these two settings differently once they are set, even to their defaults.
+        if limits.settle_linger_is_set {
+            builder = builder.settle_linger(limits.settle_linger);
+        }
+        if let Some(retain) = self.explicit_retain() {
+            builder = builder.retain(retain);
+        }
+
         builder
             .name(self.name())
             .max_in_flight(limits.max_in_flight.get())

@@ -74,8 +74,9 @@ impl Plan {
         settings: &RelayArgs,
         config: &Configuration,
     ) -> Result<(), Failure> {
-        Self::with(settings, config, |_, _, timeout| Destination::unnamed().recipe("null", timeout))?
-            .validate(settings)
+        let as_null: RecipeOf = |_, _, timeout| Destination::unnamed().recipe("null", timeout);
+        let plan = Self::with(settings, config, as_null)?;
+        plan.validate(settings)
     }
 
     fn with(settings: &RelayArgs, config: &Configuration, recipe_of: RecipeOf) -> Result<Self, Failure> {
@@ -89,27 +90,32 @@ impl Plan {
             return Err(Failure::bad_input("relay.to_name and [destinations] are both set")
                 .hint("remove relay.to_name, which applies only to --to"));
         }
+
         let all = routing.unnamed.iter().chain(&routing.destinations);
         let destinations: Vec<_> = all
             .map(|destination| Planned::new(destination, settings, recipe_of))
             .collect::<Result<_, _>>()?;
-        let names = destinations.iter().map(|planned| planned.name.clone());
+
+        let indexes = destinations.iter().map(|planned| planned.name.clone()).zip(0..).collect();
         let is_unrouted = |name: &str| name == DEFAULT_DESTINATION || !routing.routes.is_named(name);
+        let unrouted =
+            (0..destinations.len()).filter(|index| is_unrouted(&destinations[*index].name)).collect();
+        let has_own_publishers =
+            destinations.iter().any(|planned| matches!(planned.publishers, Publishers::PerOutbox(_)));
+
         let plan = Self {
-            indexes: names.zip(0..).collect(),
-            unrouted: (0..destinations.len())
-                .filter(|index| is_unrouted(&destinations[*index].name))
-                .collect(),
-            has_own_publishers: destinations
-                .iter()
-                .any(|it| matches!(it.publishers, Publishers::PerOutbox(_))),
+            indexes,
+            unrouted,
+            has_own_publishers,
             destinations,
             routes: routing.routes.clone(),
             has_outboxes: config.has_outboxes(),
             traces: Traces::default(),
         };
         plan.check_serve(&settings.routing.serve)?;
-        if plan.served().filter(|planned| is_stdout(planned.kind)).count() > 1 {
+
+        let stdout_count = plan.served().filter(|planned| is_stdout(planned.kind)).count();
+        if stdout_count > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
         }
         Ok(plan)
@@ -245,14 +251,16 @@ impl Plan {
 
     /// Validates the settings of the relay and of each served destination, by building a relay that is not run.
     pub(crate) fn validate(&self, settings: &RelayArgs) -> Result<(), Failure> {
-        if let Some(Planned { name, .. }) =
-            self.served().find(|it| !self.routes.is_named(&it.name) && !it.has_branch())
-        {
+        let unused =
+            self.served().find(|planned| !self.routes.is_named(&planned.name) && !planned.has_branch());
+        if let Some(Planned { name, .. }) = unused {
             return Err(Failure::bad_input(format!("no route refers to the destination `{name}`")).hint(
                 "add a route or remove the destination; after fan-out, set `branch = true` on it to deliver what is left",
             ));
         }
-        let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
+
+        let store = Arc::new(MemoryStore::new(1));
+        let builder = settings.configure(Relay::builder(store));
         let publishers: Vec<_> =
             self.served().map(|planned| Running::new(self, planned, Arc::new(Null))).collect();
         self.attach(builder, &Running::by_name(publishers), &[], settings, None).build()?;
@@ -282,32 +290,40 @@ impl Plan {
             planned.has_branch() || used.as_ref().is_none_or(|used| used.contains(&planned.name))
         };
         for planned in self.destinations.iter().filter(is_used) {
-            let running =
-                shared.get(&*planned.name).or(own.iter().find(|it| it.planned.name == planned.name));
+            let own_publisher = own.iter().find(|running| running.planned.name == planned.name);
+            let running = shared.get(&*planned.name).or(own_publisher);
             builder = match running.map(|running| running.traced.clone()) {
                 Some(publisher) if planned.name == DEFAULT_DESTINATION => {
-                    let named =
-                        settings.publisher_name().into_iter().fold(builder, RelayBuilder::publisher_name);
-                    named.publish_timeout(planned.relay_timeout).publisher(publisher)
+                    if let Some(name) = settings.publisher_name() {
+                        builder = builder.publisher_name(name);
+                    }
+                    builder.publish_timeout(planned.relay_timeout).publisher(publisher)
                 }
                 Some(publisher) => builder.destination(planned.destination(publisher, settings)),
-                None => builder.destination(
-                    posthaste::Destination::elsewhere(&planned.name).branch(planned.has_branch()),
-                ),
+                None => {
+                    let elsewhere = posthaste::Destination::elsewhere(&planned.name);
+                    builder.destination(elsewhere.branch(planned.has_branch()))
+                }
             };
         }
-        let routes = outbox.map_or_else(|| self.routes.of_any_outbox(), |outbox| self.routes.of(outbox));
+
+        let routes = match outbox {
+            Some(outbox) => self.routes.of(outbox),
+            None => self.routes.of_any_outbox(),
+        };
         routes.into_iter().fold(builder, RelayBuilder::route_by)
     }
 }
 
 impl Planned {
     fn new(destination: &Destination, settings: &RelayArgs, recipe_of: RecipeOf) -> Result<Self, Failure> {
-        let (name, args, serve) =
-            (destination.name.clone(), destination.args.clone(), &settings.routing.serve);
+        let name = destination.name.clone();
+        let args = destination.args.clone();
+        let serve = &settings.routing.serve;
         let to = args.to.as_ref().unwrap_or(&settings.to);
         let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
         let is_served = serve.iter().all(String::is_empty) || serve.contains(&name);
+
         let recipe = recipe_of(destination, to, timeout)?;
         let kind = recipe.kind;
         let publishers = if !is_served {
@@ -318,6 +334,7 @@ impl Planned {
         } else {
             Publishers::Shared(recipe.configure()?)
         };
+
         let relay_timeout = timeout.saturating_mul(2).min(posthaste::MAX_DELAY).max(timeout);
         Ok(Self { name, kind, args, relay_timeout, publishers })
     }
@@ -397,7 +414,8 @@ struct Running<'a> {
 
 impl<'a> Running<'a> {
     fn new(plan: &Plan, planned: &'a Planned, client: Arc<dyn Publisher>) -> Self {
-        Self { planned, traced: plan.traces.wrap(client.clone(), &planned.name, planned.kind), client }
+        let traced = plan.traces.wrap(client.clone(), &planned.name, planned.kind);
+        Self { planned, client, traced }
     }
 
     fn by_name(all: Vec<Self>) -> BTreeMap<&'a str, Self> {
@@ -433,6 +451,7 @@ impl Served<'_> {
         for (planned, config) in self.plan.own(outbox) {
             configs.push((planned, config?));
         }
+
         let mut own = Vec::new();
         for (planned, config) in configs {
             let running = own.push_mut(Running::new(self.plan, planned, config.start()?));
@@ -440,11 +459,13 @@ impl Served<'_> {
                 running.check().await?;
             }
         }
+
         let builder = settings.configure(Relay::builder(store));
         let builder = if self.plan.has_outboxes { builder.one_of_several() } else { builder };
         #[cfg(feature = "failpoints")]
         let builder = with_test_maintenance_interval(builder);
         let relay = self.plan.attach(builder, &self.shared, &own, settings, Some(outbox));
+
         let clients: Vec<_> = own.into_iter().map(|running| running.client).collect();
         let close = async move { _ = join_all(clients.iter().map(Publisher::close)).await };
         Ok(Opened { relay, admin, close: close.boxed() })

@@ -80,7 +80,8 @@ impl Drain {
         let deadline = (!self.is_strict).then(|| Instant::now() + TIME_LIMIT);
         let inspections = stream::iter(&outboxes).map(async |(name, outbox)| {
             let must_search = self.is_strict || summary.retried > 0 || !outbox.routes.is_empty();
-            (name, outbox.problems(must_search, deadline).await, outbox.dead_before)
+            let problems = outbox.problems(must_search, deadline).await;
+            (name, problems, outbox.dead_before)
         });
         let mut inspections = inspections.buffered(CONCURRENT_OUTBOXES);
 
@@ -88,7 +89,9 @@ impl Drain {
         while let Some((name, problems, dead_before)) = inspections.next().await {
             let prefix = if is_many { format!("outbox {name}: ") } else { String::new() };
             for problem in problems {
-                logs.status(all.push_mut(format!("{prefix}{problem}")));
+                let line = format!("{prefix}{problem}");
+                logs.status(&line);
+                all.push(line);
             }
             if let Some(count @ 1..) = dead_before {
                 logs.status(&format!("{prefix}not counted: {} dead before this drain", messages(count)));
@@ -153,7 +156,8 @@ impl Drained {
         }
 
         if let Some(before) = self.dead_before {
-            found.new_dead = self.admin.stats(None).await?.dead.count.saturating_sub(before);
+            let stats = self.admin.stats(None).await?;
+            found.new_dead = stats.dead.count.saturating_sub(before);
         }
         Ok(())
     }
@@ -179,7 +183,9 @@ impl Leftovers {
         let mut search = Search::new(Filter::by_ids(blocked.keys().map(|(id, _)| *id)));
         search.filter.state = Some(StateFilter::Dead);
         search.limit = usize::MAX;
-        for dead in operations.clone().with_time_limit(Duration::MAX).search(&search).await?.messages {
+        let without_time_limit = operations.clone().with_time_limit(Duration::MAX);
+        let dead_blockers = without_time_limit.search(&search).await?.messages;
+        for dead in dead_blockers {
             let event_types = blocked.remove(&(dead.info.id, dead.destination)).unwrap_or_default();
             event_types.into_iter().for_each(|event_type| self.parked.add(event_type));
         }

@@ -50,8 +50,10 @@ impl Peers {
         let reports = self.admin.relay_reports().await?;
         let mut peers = live_peers(relays, own_name, &reports);
         // A relay without a report may have stopped between the two queries, so check that it is still running.
-        if peers.iter().any(|peer| reports.iter().all(|stored| stored.relay != peer.id)) {
-            let remaining = live_peers(self.admin.stats(Some(0)).await?.relays, None, &[]);
+        let lacks_report = |peer: &RelayInfo| reports.iter().all(|stored| stored.relay != peer.id);
+        if peers.iter().any(lacks_report) {
+            let stats = self.admin.stats(Some(0)).await?;
+            let remaining = live_peers(stats.relays, None, &[]);
             peers.retain(|peer| remaining.iter().any(|relay| relay.id == peer.id));
         }
 
@@ -61,8 +63,8 @@ impl Peers {
             let exposed =
                 peer.destinations.iter().filter(|name| *name != COPIER && !self.sinks.real.contains(name));
             let verdicts: Vec<_> = exposed.map(|name| is_sink(&reports, &peer, name)).collect();
-            if verdicts.iter().any(|verdict| *verdict != Some(true)) && self.reported.insert(peer.id.clone())
-            {
+            let may_be_real = verdicts.iter().any(|verdict| *verdict != Some(true));
+            if may_be_real && self.reported.insert(peer.id.clone()) {
                 is_certain |= verdicts.contains(&Some(false));
                 names.push(if peer.name.is_empty() { peer.id } else { peer.name });
             }
@@ -124,7 +126,8 @@ pub(super) async fn confirm(
     }
     let is_shared = async |outbox: &Outbox| {
         let Some(sinks) = plan.sinks(&outbox.name) else { return Ok(false) };
-        let warning = Peers::new(outbox.target.open().await?.admin, sinks).check(None).await?;
+        let database = outbox.target.open().await?;
+        let warning = Peers::new(database.admin, sinks).check(None).await?;
         Ok(warning.inspect(|text| warn(text)).is_some())
     };
     // The relay reports an outbox that cannot be opened, or waits for it.

@@ -40,7 +40,8 @@ impl<'a> Configured<'a> {
         config: &'a Configuration,
         drain: Option<&'a Drain>,
     ) -> Self {
-        let (logged, has_opened) = Default::default();
+        let logged = Mutex::default();
+        let has_opened = AtomicBool::new(false);
         let source = Self { outboxes, waiting, served, settings, config, drain, logged, has_opened };
         source.warn_about_routes(&outboxes.names(), false);
         source
@@ -78,7 +79,8 @@ impl Source for Configured<'_> {
 
     async fn search(&self) -> Result<Vec<(String, Option<Target>)>, Failure> {
         let found = self.outboxes.discover().await?;
-        self.warn_about_routes(&found.iter().map(|outbox| outbox.name.clone()).collect::<Vec<_>>(), true);
+        let names: Vec<_> = found.iter().map(|outbox| outbox.name.clone()).collect();
+        self.warn_about_routes(&names, true);
         Ok(found.into_iter().map(entry).collect())
     }
 
@@ -96,8 +98,13 @@ impl Source for Configured<'_> {
         outboxes: usize,
         is_final: bool,
     ) -> Result<Opened, Failure> {
+        // This fails if no route leads from the outbox to a served destination.
         self.served.plan.names(name)?;
-        let target = target.clone().map_or_else(|| self.outboxes.load(name), Ok)?;
+
+        let target = match target {
+            Some(target) => target.clone(),
+            None => self.outboxes.load(name)?,
+        };
         let database = target.open().await?;
         self.outboxes.check_unique(name, &target).await?;
         // The relay retries transient errors itself, but would never recover from a read-only file.
@@ -106,6 +113,7 @@ impl Source for Configured<'_> {
         if is_final {
             target.open_unchecked()?.check_readable().await?;
         }
+
         let warnings = database.tables().warnings().await.unwrap_or_default();
         let must_be_reachable = is_final && self.settings.limits.fail_fast;
         let mut opened = self.served.open(name, database, self.settings, must_be_reachable).await?;
@@ -113,8 +121,10 @@ impl Source for Configured<'_> {
         for warning in warnings {
             tracing::warn!("{warning}");
         }
+
         if let Some(drain) = self.drain {
-            opened = drain.add(name, opened, self.config.routing.routes.of(name)).await?;
+            let routes = self.config.routing.routes.of(name);
+            opened = drain.add(name, opened, routes).await?;
         }
         if let Some(sinks) = self.served.plan.sinks(name) {
             opened = sharing::watch(opened, sinks, self.settings.name(), outboxes).await;

@@ -29,7 +29,8 @@ impl Batches for Plan {
 
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {
         // Dead messages come last, in batches of their own.
-        let (is_dead, before) = (self.remaining() <= self.dead(), self.done());
+        let is_dead = self.remaining() <= self.dead();
+        let before = self.done();
         let changed = self.apply_batch(max_rows).await?;
         report.add(changed, if is_dead { changed } else { 0 });
         Ok(self.done() - before)
@@ -76,7 +77,9 @@ pub(super) async fn run(
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress = Progress::new(total, action.past_tense());
-    let (mut result, mut done, mut backoff_ended) = (Ok(()), 0_u64, false);
+    let mut result = Ok(());
+    let mut done = 0_u64;
+    let mut backoff_ended = false;
     for (name, Job { report, work, admin, failure }) in jobs {
         while result.is_ok() && failure.is_none() && work.remaining() > 0 {
             progress.set(done);

@@ -84,13 +84,16 @@ impl<'a> Report<'a> {
 
     /// The totals of all outboxes. `unknown` are the ids that none of them has.
     pub(super) fn sum(repair: &'a Repair, jobs: &Batch<Job<'_>>, unknown: &[Skipped]) -> Self {
-        let (mut sum, mut matched, mut limit_reached) = (Self::new(repair), Tally::default(), false);
+        let mut sum = Self::new(repair);
+        let mut matched = Tally::default();
+        let mut limit_reached = false;
         sum.skipped = unknown.to_vec();
         for outcome in &jobs.outcomes {
             sum.complete &= outcome.result.as_ref().is_ok_and(|job| job.report.complete);
             let Ok(Job { report, .. }) = &outcome.result else { continue };
             let own = report.matched.unwrap_or(report.changed);
-            (matched.total, matched.dead) = (matched.total + own.total, matched.dead + own.dead);
+            matched.total += own.total;
+            matched.dead += own.dead;
             sum.add(report.changed.total, report.changed.dead);
             sum.may_be_in_flight += report.may_be_in_flight;
             sum.skipped.extend_from_slice(&report.skipped);

@@ -61,7 +61,8 @@ impl<'a> Discovery<'a> {
             let outbox = if let Some(target) = target.cloned() {
                 posthaste_ui::Outbox::lazy(name, opener(move || target.open_unchecked()))
             } else {
-                let (outboxes, own) = (self.outboxes.clone(), name.to_owned());
+                let outboxes = self.outboxes.clone();
+                let own = name.to_owned();
                 posthaste_ui::Outbox::lazy(name, opener(move || outboxes.load(&own)?.open_unchecked()))
             };
             self.shown.insert(outbox.routes(self.config.routing.relay_routes(name)));

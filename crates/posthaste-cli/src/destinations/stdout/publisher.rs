@@ -342,7 +342,8 @@ mod tests {
     #[tokio::test]
     async fn a_blocked_line_is_not_written_twice() {
         let mut fixture = fixture();
-        let (first, second) = (record(None), record(None));
+        let first = record(None);
+        let second = record(None);
         tokio::select! {
             biased;
             _ = fixture.publisher.publish(first.clone()) => panic!("acknowledged while the output is blocked"),
@@ -359,7 +360,8 @@ mod tests {
         fixture.publisher.publish(first.clone()).await.unwrap();
         fixture.publisher.publish(second.clone()).await.unwrap();
         let written: String = fixture.written.try_iter().collect();
-        let (first, second) = (render(&first, None).unwrap(), render(&second, None).unwrap());
+        let first = render(&first, None).unwrap();
+        let second = render(&second, None).unwrap();
         assert_eq!(written.into_bytes(), [first, second].concat());
     }
 
