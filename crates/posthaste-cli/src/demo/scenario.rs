@@ -95,27 +95,27 @@ impl Scenario {
         let mut ticks = interval(Duration::from_millis(20));
         let result = loop {
             tokio::select! {
-                            () = requests.next() => break Err(Failure::failed("interrupted")),
-                            Some(joined) = producers.join_next() => match joined {
-                                Ok(Ok(share)) => produced.push(share),
-                                Ok(Err(failure)) => break Err(failure),
-                                Err(panic) => break Err(Failure::failed(format!("a producer ended early: {panic}"))),
-                            },
-                            _ = ticks.tick() => {
-                                let summary = relay.summary();
-                                progress.set(summary.published);
-                                let settled = summary.published + summary.dead;
-                                if settled != last_settled || !producers.is_empty() {
-            last_settled = settled;
-            progressed_at = Instant::now();
-                                }
-                                // The audit reports a stall as lost messages.
-                                let is_stalled = progressed_at.elapsed() > STALL_TIMEOUT;
-                                if is_stalled || producers.is_empty() && settled >= parameters.messages {
-                                    break Ok(());
-                                }
-                            }
-                        }
+                () = requests.next() => break Err(Failure::failed("interrupted")),
+                Some(joined) = producers.join_next() => match joined {
+                    Ok(Ok(share)) => produced.push(share),
+                    Ok(Err(failure)) => break Err(failure),
+                    Err(panic) => break Err(Failure::failed(format!("a producer ended early: {panic}"))),
+                },
+                _ = ticks.tick() => {
+                    let summary = relay.summary();
+                    progress.set(summary.published);
+                    let settled = summary.published + summary.dead;
+                    if settled != last_settled || !producers.is_empty() {
+                        last_settled = settled;
+                        progressed_at = Instant::now();
+                    }
+                    // The audit reports a stall as lost messages.
+                    let is_stalled = progressed_at.elapsed() > STALL_TIMEOUT;
+                    if is_stalled || producers.is_empty() && settled >= parameters.messages {
+                        break Ok(());
+                    }
+                }
+            }
         };
         stop.store(true, Ordering::Relaxed);
         progress.finish();
