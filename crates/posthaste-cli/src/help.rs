@@ -18,7 +18,22 @@ const GROUPS: &[(&str, &[&str])] = &[
 const EVERYDAY_OPTIONS: &[(&[&str], &[&str])] = &[
     (
         &["relay"],
-        &["to", "set", "drain", "max-attempts", "grace-period", "retain", "http", "log-format", "verbose"],
+        &[
+            "to",
+            "to-file",
+            "set",
+            "once",
+            "drain",
+            "fail-fast",
+            "max-in-flight",
+            "max-attempts",
+            "grace-period",
+            "on-dead",
+            "retain",
+            "http",
+            "log-format",
+            "verbose",
+        ],
     ),
     (&["doctor"], &["json", "max-transaction-age", "to", "set", "retain"]),
     (&["config check"], &["to", "set", "route"]),

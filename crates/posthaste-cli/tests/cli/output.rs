@@ -115,8 +115,8 @@ fn a_closed_stdout_causes_a_warning() {
 fn help_lists_options_under_the_heading_of_their_subject() {
     for (command, option, heading) in [
         (&["relay", "-h"][..], "--to <", "Destinations and routes"),
-        (&["relay", "--help"], "--to-file <", "Destinations and routes"),
-        (&["relay", "--help"], "--fail-fast", "Startup"),
+        (&["relay", "-h"], "--to-file <", "Destinations and routes"),
+        (&["relay", "-h"], "--fail-fast", "Startup"),
         (&["relay", "-h"], "--drain", "When to exit"),
         (&["doctor", "-h"], "--to <", "Destinations and routes"),
         (&["bench", "drain", "-h"], "--json", "Output"),
