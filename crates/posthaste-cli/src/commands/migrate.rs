@@ -98,9 +98,9 @@ MySQL and MariaDB:
 by time and id. --add sequence adds the column, which locks and copies the table.
 
 Many outboxes:
-  The command migrates or checks each outbox. A failure in one does not stop the others. If --outboxes names a \
-table, as in 'tenant_*.outbox', that table is created in each matching schema that lacks it. --print needs \
---outbox NAME, except with --grant.
+  The command migrates or checks each outbox. A failure in one does not stop the others. With a pattern such as \
+'tenant_*.outbox', it creates the table in each matching schema that lacks it. To use --print without --grant, \
+select one outbox with --outbox NAME.
 
 Examples:
   posthaste migrate --database-url sqlite:outbox.db
