@@ -1,29 +1,25 @@
 //! Prometheus metrics: counters of the relay's [`events`], gauges of its [`state`], and statistics of the [`table`].
 
-mod encoder;
 mod events;
-mod merge;
 mod messages;
-mod register;
+mod scrape;
 mod state;
 mod table;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use posthaste::{Admin, Event, Observer, Relay};
 use prometheus_client::encoding::prometheus_text;
-use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 
 use self::events::EventMetrics;
-use self::merge::Exposition;
+use self::scrape::{Combine, Scrape};
 use self::state::{Running, State};
 use self::table::TableStats;
+use crate::escape::printable;
 use crate::health::{Readiness, Scope};
 
 /// The content type of `/metrics`.
@@ -43,22 +39,18 @@ pub(crate) struct Metrics {
     outboxes: Mutex<Outboxes>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Outboxes {
     by_name: BTreeMap<String, Arc<Outbox>>,
-    /// The counters of each label. They end with the last outbox that has it.
-    events: BTreeMap<String, Weak<Events>>,
+    /// The event metrics of each label. They are dropped with the last outbox that has the label.
+    events: BTreeMap<String, Weak<EventMetrics>>,
 }
 
 struct Outbox {
-    registry: Registry,
-    state: Arc<State>,
-    events: Arc<Events>,
-}
-
-struct Events {
-    registry: Registry,
-    metrics: EventMetrics,
+    /// The value of the label `outbox`.
+    label: String,
+    state: State,
+    events: Arc<EventMetrics>,
 }
 
 impl Metrics {
@@ -67,31 +59,26 @@ impl Metrics {
         Self { scope, count_every, counting, outboxes: Mutex::default() }
     }
 
-    /// Registers every metric family for an outbox, with initial samples for `destinations`.
+    /// Adds an outbox, with initial samples for `destinations`.
     pub(crate) fn add(&self, outbox: &str, destinations: &[String]) {
         let mut outboxes = self.outboxes();
         outboxes.events.retain(|_, events| events.strong_count() > 0);
         let labels = outboxes.events.keys().filter(|label| *label != OTHER).count();
-        let label = if labels < MAX_OUTBOX_LABELS { outbox } else { OTHER };
-        let registry = || {
-            let labels = (self.scope == Scope::Many).then(|| ("outbox".into(), label.to_owned().into()));
-            Registry::with_prefix_and_labels("posthaste", labels.into_iter())
-        };
-        let events = outboxes.events.get(label).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let mut registry = registry();
-            Arc::new(Events { metrics: EventMetrics::new(destinations, &mut registry), registry })
-        });
-        outboxes.events.insert(label.to_owned(), Arc::downgrade(&events));
-        let (mut registry, state) = (registry(), Arc::new(State::default()));
-        registry.register_collector(Box::new(state.clone()));
-        outboxes.by_name.insert(outbox.to_owned(), Arc::new(Outbox { registry, state, events }));
+        let label = printable(if labels < MAX_OUTBOX_LABELS { outbox } else { OTHER });
+
+        let shared_events = outboxes.events.get(&label).and_then(Weak::upgrade);
+        let events = shared_events.unwrap_or_else(|| Arc::new(EventMetrics::new(destinations)));
+        outboxes.events.insert(label.clone(), Arc::downgrade(&events));
+
+        let metrics = Outbox { label, state: State::default(), events };
+        outboxes.by_name.insert(outbox.to_owned(), Arc::new(metrics));
     }
 
     pub(crate) fn remove(&self, outbox: &str) {
         self.outboxes().by_name.remove(outbox);
     }
 
-    /// Records the events of an outbox's relay.
+    /// Returns the observer that records the events of an outbox's relay.
     pub(crate) fn observer(&self, outbox: &str) -> Option<impl Observer + use<>> {
         Some(EventObserver(self.outboxes().by_name.get(outbox)?.events.clone()))
     }
@@ -105,37 +92,35 @@ impl Metrics {
         }
     }
 
-    /// Encodes all metrics in the Prometheus text format.
+    /// Collects all metrics, and renders them in the Prometheus text format.
     pub(crate) async fn scrape(&self, readiness: &Readiness) -> Result<String, std::fmt::Error> {
-        let (outboxes, events): (_, Vec<_>) = {
-            let outboxes = self.outboxes();
-            (outboxes.by_name.clone(), outboxes.events.values().filter_map(Weak::upgrade).collect())
-        };
-        let running: Vec<_> = outboxes.values().filter_map(|outbox| outbox.state.running()).collect();
+        let outboxes = self.outboxes().clone();
+        let running: Vec<_> = outboxes.by_name.values().filter_map(|outbox| outbox.state.running()).collect();
         join_all(running.iter().map(|running| running.table.refresh())).await;
-        let mut exposition = Exposition::default();
-        for events in &events {
-            exposition.add(&events.registry)?;
+
+        let mut scrape = Scrape::default();
+        let has_labels = self.scope == Scope::Many;
+        for (label, events) in &outboxes.events {
+            if let Some(events) = events.upgrade() {
+                let mut samples = scrape.samples(has_labels.then_some(label.as_str()));
+                events.collect(&mut samples);
+            }
         }
-        for (name, outbox) in &outboxes {
-            outbox.state.ready.store(readiness.is_ready_for(name), Ordering::Relaxed);
-            exposition.add(&outbox.registry)?;
+        for (name, outbox) in &outboxes.by_name {
+            let mut samples = scrape.samples(has_labels.then_some(outbox.label.as_str()));
+            outbox.state.collect(&mut samples, readiness.is_ready_for(name));
         }
-        if outboxes.is_empty() {
+
+        let mut process = scrape.samples(None);
+        if outboxes.by_name.is_empty() {
             // A relay that cannot search for outboxes must raise the alert too.
-            let mut process = Registry::with_prefix("posthaste");
-            process.register(
-                "ready",
-                "Whether /readyz reports ready",
-                ConstGauge::new(f64::from(readiness.is_ready())),
-            );
-            exposition.add(&process)?;
+            let ready = f64::from(readiness.is_ready());
+            process.gauge("ready", Combine::Min, "Whether /readyz reports ready.", Some(ready));
         }
-        let version = std::iter::once(("version".into(), env!("CARGO_PKG_VERSION").into()));
-        let mut build = Registry::with_prefix_and_labels("posthaste", version);
-        build.register("build_info", "The version of this program", ConstGauge::new(1.0));
-        exposition.add(&build)?;
-        Ok(exposition.to_string())
+        let version = vec![("version", env!("CARGO_PKG_VERSION"))];
+        process.gauges("build_info", Combine::Max, "The version of this program.", [(version, 1.0)]);
+
+        scrape.render()
     }
 
     fn outboxes(&self) -> MutexGuard<'_, Outboxes> {
@@ -143,11 +128,11 @@ impl Metrics {
     }
 }
 
-struct EventObserver(Arc<Events>);
+struct EventObserver(Arc<EventMetrics>);
 
 impl Observer for EventObserver {
     fn event(&self, event: &Event<'_>) {
-        self.0.metrics.record(event);
+        self.0.record(event);
     }
 }
 
@@ -175,5 +160,17 @@ mod tests {
             );
             assert_eq!(text.matches(&format!("# TYPE {name} ")).count(), 1, "{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn outboxes_with_the_same_escaped_name_share_their_histograms() {
+        let metrics = Metrics::new(Scope::Many, Duration::MAX);
+        for name in ["a\n", r"a\n"] {
+            metrics.add(name, &[]);
+            metrics.observer(name).unwrap().event(&Event::Read { records: 1, took: Duration::ZERO });
+        }
+
+        let text = metrics.scrape(&Readiness::default()).await.unwrap();
+        assert!(text.contains(r#"posthaste_read_duration_seconds_count{outbox="a\\n"} 2"#), "{text}");
     }
 }

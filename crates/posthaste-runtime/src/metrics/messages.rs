@@ -1,89 +1,50 @@
 //! Message metrics by destination and event type, with bounded cardinality.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::Registry;
 
-use super::register::{
-    ByDestination, Counters, DURATION_BUCKETS, END_TO_END_BUCKETS, Histograms, counters, histograms,
-};
+use super::scrape::Samples;
+use crate::escape::printable;
+
+/// In seconds, from a fast local broker to one that is close to timing out.
+pub(super) const DURATION_BUCKETS: [f64; 15] =
+    [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
+/// In seconds. The range is wider because it includes the time in the backlog.
+const END_TO_END_BUCKETS: [f64; 15] =
+    [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0];
 
 /// The number of event types per destination that get their own label. Later ones are counted as [`OTHER`], because
 /// producers choose event types and must not be able to overload a monitoring system.
 const MAX_EVENT_TYPES: usize = 100;
 const OTHER: &str = "other";
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Labels {
-    destination: String,
-    event_type: String,
-}
-
 /// Counters and histograms of publish outcomes.
 pub(super) struct Messages {
-    published: Counters<Labels>,
-    failed: Counters<Labels>,
-    retried: Counters<Labels>,
-    dead: Counters<Labels>,
-    publish_duration: Histograms,
-    end_to_end: Histograms,
-    /// Cached handles, so that counting does not clone or hash a label set.
+    /// The keys are [printable], so that destinations with the same label share their histograms.
     destinations: Mutex<HashMap<String, DestinationMetrics>>,
 }
 
+#[derive(Clone)]
 struct DestinationMetrics {
     publish_duration: Histogram,
     end_to_end: Histogram,
-    by_event_type: HashMap<String, EventTypeCounters>,
+    by_event_type: HashMap<String, Outcomes>,
 }
 
-#[derive(Clone)]
-struct EventTypeCounters {
-    published: Counter,
-    failed: Counter,
-    retried: Counter,
-    dead: Counter,
+#[derive(Clone, Default)]
+struct Outcomes {
+    published: u64,
+    retried: u64,
+    dead: u64,
 }
 
 impl Messages {
-    pub(super) fn new(destinations: &[String], registry: &mut Registry) -> Self {
-        let by = "by destination and event type";
-        let messages = Self {
-            published: counters(
-                registry,
-                "published",
-                &format!("Messages confirmed by the destination, {by}"),
-            ),
-            failed: counters(
-                registry,
-                "failed",
-                &format!("Failed attempts, excluding destination outages, {by}"),
-            ),
-            retried: counters(registry, "retried", &format!("Retries scheduled, {by}")),
-            dead: counters(registry, "dead", &format!("Messages dead-lettered, {by}")),
-            publish_duration: histograms(
-                registry,
-                "publish_duration",
-                "Time from the start of a publish to its confirmation",
-                || Histogram::new(DURATION_BUCKETS),
-            ),
-            end_to_end: histograms(
-                registry,
-                "end_to_end_duration",
-                "Time from enqueue (database clock) to confirmation (relay clock)",
-                || Histogram::new(END_TO_END_BUCKETS),
-            ),
-            destinations: Mutex::default(),
-        };
-        for destination in destinations {
-            messages.with_destination(destination, |_| {});
-        }
-        messages
+    pub(super) fn new(destinations: &[String]) -> Self {
+        let destinations = destinations.iter().map(|name| (printable(name), DestinationMetrics::new()));
+        Self { destinations: Mutex::new(destinations.collect()) }
     }
 
     pub(super) fn published(
@@ -93,83 +54,118 @@ impl Messages {
         elapsed: Duration,
         end_to_end: Duration,
     ) {
-        self.with_destination(destination, |metrics| {
+        self.update(destination, |metrics| {
             metrics.publish_duration.observe(elapsed.as_secs_f64());
             metrics.end_to_end.observe(end_to_end.as_secs_f64());
+            metrics.count(event_type, |outcomes| outcomes.published += 1);
         });
-        self.count(destination, event_type, |metrics| metrics.published.inc());
     }
 
     pub(super) fn retried(&self, destination: &str, event_type: &str) {
-        self.count(destination, event_type, |metrics| {
-            metrics.failed.inc();
-            metrics.retried.inc()
-        });
+        self.update(destination, |metrics| metrics.count(event_type, |outcomes| outcomes.retried += 1));
     }
 
     pub(super) fn dead_lettered(&self, destination: &str, event_type: &str) {
-        self.count(destination, event_type, |metrics| {
-            metrics.failed.inc();
-            metrics.dead.inc()
-        });
+        self.update(destination, |metrics| metrics.count(event_type, |outcomes| outcomes.dead += 1));
     }
 
-    fn with_destination<T>(&self, destination: &str, update: impl FnOnce(&mut DestinationMetrics) -> T) -> T {
-        let mut destinations = self.destinations.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(metrics) = destinations.get_mut(destination) {
-            return update(metrics);
-        }
-        let labels = ByDestination { destination: destination.to_owned() };
-        let metrics = DestinationMetrics {
-            publish_duration: self.publish_duration.get_or_create(&labels).clone(),
-            end_to_end: self.end_to_end.get_or_create(&labels).clone(),
-            by_event_type: HashMap::new(),
-        };
-        update(destinations.entry(labels.destination).or_insert(metrics))
-    }
+    pub(super) fn collect(&self, samples: &mut Samples<'_>) {
+        // The scrape works on a copy, so that the relay does not wait for it.
+        let destinations = self.destinations().clone();
 
-    fn count(&self, destination: &str, event_type: &str, update: impl FnOnce(&EventTypeCounters) -> u64) {
-        self.with_destination(destination, |metrics| {
-            if let Some(metrics) = metrics.by_event_type.get(event_type) {
-                update(metrics);
-                return;
+        let mut rows = Vec::new();
+        for (destination, metrics) in &destinations {
+            for (event_type, outcomes) in &metrics.by_event_type {
+                let labels = vec![("destination", destination.as_str()), ("event_type", event_type.as_str())];
+                rows.push((labels, outcomes));
             }
-            let is_full = metrics.by_event_type.len() >= MAX_EVENT_TYPES;
-            let name = if is_full { OTHER } else { event_type };
-            let known = metrics.by_event_type.entry(name.to_owned());
-            update(known.or_insert_with(|| self.event_type_counters(destination, name)));
+        }
+        let mut counter = |name, help, count: fn(&Outcomes) -> u64| {
+            samples.counters(
+                name,
+                help,
+                rows.iter().map(|(labels, outcomes)| (labels.clone(), count(outcomes))),
+            );
+        };
+        counter("published", "Messages confirmed by the destination, by destination and event type.", |it| {
+            it.published
         });
+        counter(
+            "failed",
+            "Failed attempts, excluding destination outages, by destination and event type.",
+            |it| it.retried + it.dead,
+        );
+        counter("retried", "Retries scheduled, by destination and event type.", |it| it.retried);
+        counter("dead", "Messages dead-lettered, by destination and event type.", |it| it.dead);
+
+        samples.histograms(
+            "publish_duration_seconds",
+            "Time from the start of a publish to its confirmation.",
+            destinations
+                .iter()
+                .map(|(name, it)| (vec![("destination", name.as_str())], &it.publish_duration)),
+        );
+        samples.histograms(
+            "end_to_end_duration_seconds",
+            "Time from enqueue (database clock) to confirmation (relay clock).",
+            destinations.iter().map(|(name, it)| (vec![("destination", name.as_str())], &it.end_to_end)),
+        );
     }
 
-    fn event_type_counters(&self, destination: &str, event_type: &str) -> EventTypeCounters {
-        let labels = Labels { destination: destination.to_owned(), event_type: event_type.to_owned() };
-        EventTypeCounters {
-            published: self.published.get_or_create(&labels).clone(),
-            failed: self.failed.get_or_create(&labels).clone(),
-            retried: self.retried.get_or_create(&labels).clone(),
-            dead: self.dead.get_or_create(&labels).clone(),
+    fn update(&self, destination: &str, update: impl FnOnce(&mut DestinationMetrics)) {
+        let mut destinations = self.destinations();
+        // This runs for every message, so the usual case does not allocate a key.
+        match destinations.get_mut(destination) {
+            Some(metrics) => update(metrics),
+            None => {
+                update(destinations.entry(printable(destination)).or_insert_with(DestinationMetrics::new));
+            }
         }
+    }
+
+    fn destinations(&self) -> MutexGuard<'_, HashMap<String, DestinationMetrics>> {
+        self.destinations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl DestinationMetrics {
+    fn new() -> Self {
+        Self {
+            publish_duration: Histogram::new(DURATION_BUCKETS),
+            end_to_end: Histogram::new(END_TO_END_BUCKETS),
+            by_event_type: HashMap::new(),
+        }
+    }
+
+    fn count(&mut self, event_type: &str, update: impl FnOnce(&mut Outcomes)) {
+        if let Some(outcomes) = self.by_event_type.get_mut(event_type) {
+            update(outcomes);
+            return;
+        }
+        let is_full = self.by_event_type.len() >= MAX_EVENT_TYPES;
+        let label = if is_full { OTHER } else { event_type };
+        update(self.by_event_type.entry(label.to_owned()).or_default());
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use prometheus_client::encoding::prometheus_text::encode;
-
     use super::*;
+    use crate::metrics::scrape::Scrape;
 
     #[test]
     fn event_type_labels_are_limited() {
-        let mut registry = Registry::default();
-        let messages = Messages::new(&["a".to_owned()], &mut registry);
+        let messages = Messages::new(&["a".to_owned()]);
         for number in 0..1_000 {
             messages.retried("a", &format!("type {number}"));
         }
         messages.dead_lettered("a", "type 7");
-        let mut text = String::new();
-        encode(&mut text, &registry).unwrap();
+
+        let mut scrape = Scrape::default();
+        messages.collect(&mut scrape.samples(None));
+        let text = scrape.render().unwrap();
         assert_eq!(
-            text.lines().filter(|line| line.starts_with("failed_total{")).count(),
+            text.lines().filter(|line| line.starts_with("posthaste_failed_total{")).count(),
             MAX_EVENT_TYPES + 1
         );
         assert!(text.contains("failed_total{destination=\"a\",event_type=\"other\"} 900\n"), "{text}");

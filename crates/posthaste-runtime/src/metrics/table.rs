@@ -1,7 +1,6 @@
 //! Cached table statistics. Counting rows loads the database, so counts are capped, run one at a time, and start at
 //! most once per interval however often metrics are scraped. A scrape returns the latest result.
 
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,7 +10,8 @@ use posthaste::{Admin, DestinationInfo, Stats};
 use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
 
-use super::encoder::Encoder;
+use super::scrape::Combine::{Max, Min, Sum};
+use super::scrape::Samples;
 
 /// Twice the cap is enough for exact counts while no state exceeds it.
 const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 20_000 };
@@ -96,8 +96,8 @@ impl TableStats {
     }
 }
 
-/// Encodes the statistics. Until the first count completes, the families have no samples.
-pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> fmt::Result {
+/// Collects the statistics. Until the first count completes, the families have no samples.
+pub(super) fn collect(samples: &mut Samples<'_>, table: Option<&TableStats>) {
     let cache = table.map(|table| table.cache().clone());
     let latest = cache.as_ref().and_then(|cache| cache.latest.as_ref());
     let reading = latest.map(|(reading, _)| &**reading);
@@ -107,80 +107,92 @@ pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> f
         [("ready", stats.ready), ("waiting", stats.waiting), ("blocked", stats.blocked), ("dead", stats.dead)]
     });
     let counts = || counts.into_iter().flatten();
-    let mut samples = counts().map(|(state, count)| (vec![("state", state)], count.count as f64));
-    encoder.gauges("messages", "Messages in the table, by state; counting stops at 10000", &mut samples)?;
-    let mut samples = counts().map(|(state, count)| (vec![("state", state)], f64::from(count.capped)));
-    encoder.gauges("messages_capped", "Whether the count of messages is a lower bound", &mut samples)?;
-    encoder.gauge(
+
+    let values = counts().map(|(state, count)| (vec![("state", state)], count.count as f64));
+    samples.gauges("messages", Sum, "Messages in the table, by state; counting stops at 10000", values);
+
+    let values = counts().map(|(state, count)| (vec![("state", state)], f64::from(count.capped)));
+    samples.gauges("messages_capped", Max, "Whether the count of messages is a lower bound", values);
+    samples.gauge(
         "oldest_ready_age_seconds",
+        Max,
         "How long the oldest ready message has been ready, or 0 if there is none",
         sample(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
-    )?;
-    encoder.gauge(
+    );
+    samples.gauge(
         "lag_seconds",
+        Max,
         "How long the oldest undelivered message has been overdue, or 0 if there is none",
         reading.map(|reading| reading.lag.age.as_secs_f64()),
-    )?;
-    encoder.gauge(
+    );
+    samples.gauge(
         "lag_capped",
+        Max,
         "Whether the lag is a lower bound",
         reading.map(|reading| f64::from(reading.lag.capped)),
-    )?;
-    encoder.gauge("lanes", "Total number of lanes", sample(|stats| stats.lanes_total as f64))?;
-    encoder.gauge(
+    );
+    samples.gauge("lanes", Sum, "Total number of lanes", sample(|stats| stats.lanes_total as f64));
+    samples.gauge(
         "lanes_leased",
+        Sum,
         "Lanes that any live relay holds",
         sample(|stats| stats.lanes_leased as f64),
-    )?;
-    encoder.gauge(
+    );
+    samples.gauge(
         "relays",
+        Min,
         "Relays with a valid lease",
         sample(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
-    )?;
-    encode_destinations(encoder, stats.map(|stats| stats.destinations.as_slice()).unwrap_or_default())?;
-    encode_backlogs(encoder, reading)?;
+    );
+    collect_destinations(samples, stats.map(|stats| stats.destinations.as_slice()).unwrap_or_default());
+    collect_backlogs(samples, reading);
+
     let age = latest.map(|(_, at)| at.elapsed().as_secs_f64());
-    encoder.gauge("figures_age_seconds", "Time since table statistics were last collected", age)?;
-    encoder.counter(
+    samples.gauge("figures_age_seconds", Max, "Time since table statistics were last collected", age);
+    samples.counter(
         "figures_failures",
         "Failed attempts to collect table statistics",
         cache.map(|cache| cache.failures),
-    )
+    );
 }
 
-fn encode_destinations(encoder: &mut Encoder<'_>, all: &[DestinationInfo]) -> fmt::Result {
-    let mut gauge = |name, help, value: fn(&DestinationInfo) -> f64| {
-        encoder.gauges(name, help, &mut all.iter().map(|it| (vec![("destination", &*it.name)], value(it))))
+fn collect_destinations(samples: &mut Samples<'_>, all: &[DestinationInfo]) {
+    let mut gauge = |name, rule, help, value: fn(&DestinationInfo) -> f64| {
+        samples.gauges(name, rule, help, all.iter().map(|it| (vec![("destination", &*it.name)], value(it))));
     };
-    gauge("destination_paused", "Whether an operator paused a destination", |it| {
+    gauge("destination_paused", Max, "Whether an operator paused a destination", |it| {
         f64::from(it.paused_for.is_some())
-    })?;
-    gauge("destination_relays", "Live relays that serve a destination", |it| it.relays as f64)?;
-    gauge("destination_lanes", "Lanes that live relays hold for a destination", |it| it.lanes as f64)
+    });
+    gauge("destination_relays", Min, "Live relays that serve a destination", |it| it.relays as f64);
+    gauge("destination_lanes", Sum, "Lanes that live relays hold for a destination", |it| it.lanes as f64);
 }
 
-fn encode_backlogs(encoder: &mut Encoder<'_>, reading: Option<&Reading>) -> fmt::Result {
-    let mut gauge = |name, help, value: fn(&DestinationReading) -> Option<f64>| {
+fn collect_backlogs(samples: &mut Samples<'_>, reading: Option<&Reading>) {
+    let mut gauge = |name, rule, help, value: fn(&DestinationReading) -> Option<f64>| {
         let current = reading.iter().flat_map(|it| &it.destinations).filter(|(_, it)| !it.is_gone());
-        let mut samples =
+        let values =
             current.filter_map(|(name, it)| Some((vec![("destination", name.as_str())], value(it)?)));
-        encoder.gauges(name, help, &mut samples)
+        samples.gauges(name, rule, help, values);
     };
     gauge(
         "destination_lag_seconds",
+        Max,
         "How long the oldest message for a destination has been overdue, or 0",
         |it| Some(it.lag().age.as_secs_f64()),
-    )?;
-    gauge("destination_lag_capped", "Whether the lag of a destination is a lower bound", |it| {
+    );
+    gauge("destination_lag_capped", Max, "Whether the lag of a destination is a lower bound", |it| {
         Some(f64::from(it.lag().capped))
-    })?;
+    });
     gauge(
         "destination_lag_shared",
+        Min,
         "Whether the lag is that of a message that may be for another destination",
         |it| Some(f64::from(it.is_lag_shared())),
-    )?;
-    gauge("destination_backlog_messages", "Ready and waiting messages for a destination", |it| {
+    );
+    gauge("destination_backlog_messages", Sum, "Ready and waiting messages for a destination", |it| {
         Some(it.backlog().count as f64)
-    })?;
-    gauge("destination_dead_messages", "Dead letters of a destination", |it| Some(it.dead()?.count as f64))
+    });
+    gauge("destination_dead_messages", Sum, "Dead letters of a destination", |it| {
+        Some(it.dead()?.count as f64)
+    });
 }
