@@ -10,16 +10,16 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 
 use crate::escape::printable_json;
-use crate::health::Health;
+use crate::health::ProcessHealth;
 use crate::metrics::{self, Metrics};
 
 /// The state that the endpoints report.
 struct Endpoints {
-    health: Arc<Health>,
+    health: Arc<ProcessHealth>,
     metrics: Arc<Metrics>,
 }
 
-pub(crate) fn router<S>(health: Arc<Health>, metrics: Arc<Metrics>) -> Router<S> {
+pub(crate) fn router<S>(health: Arc<ProcessHealth>, metrics: Arc<Metrics>) -> Router<S> {
     Router::new()
         .route("/livez", get(liveness))
         .route("/readyz", get(readiness))

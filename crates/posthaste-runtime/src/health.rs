@@ -28,7 +28,7 @@ pub enum Scope {
 }
 
 /// The health of the relays of a process, from startup to shutdown.
-pub(crate) struct Health {
+pub(crate) struct ProcessHealth {
     state: Mutex<State>,
     scope: Scope,
 }
@@ -85,7 +85,7 @@ impl Readiness {
     }
 }
 
-impl Health {
+impl ProcessHealth {
     pub(crate) fn new(scope: Scope) -> Self {
         let state = State {
             outboxes: BTreeMap::new(),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     /// Returns the time until the readiness equals `ready`.
-    async fn wait_for_readiness(health: &Health, ready: bool) -> Duration {
+    async fn wait_for_readiness(health: &ProcessHealth, ready: bool) -> Duration {
         let started = Instant::now();
         while health.readiness().ready != ready {
             assert!(started.elapsed() < Duration::from_secs(100), "{:?}", health.readiness());
@@ -306,7 +306,7 @@ mod tests {
             .idle_poll(Duration::from_millis(400))
             .build()
             .unwrap();
-        let health = Health::new(Scope::One);
+        let health = ProcessHealth::new(Scope::One);
         assert!(!health.readiness().ready, "the relay has not started");
         health.running("outbox", &relay);
         let task = tokio::spawn(relay.run_until(std::future::pending()));

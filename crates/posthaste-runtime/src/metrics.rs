@@ -139,11 +139,11 @@ impl Observer for EventObserver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::Health;
+    use crate::health::ProcessHealth;
 
     #[tokio::test]
     async fn outbox_labels_are_limited_and_reused() {
-        let (metrics, health) = (Metrics::new(Scope::Many, Duration::MAX), Health::new(Scope::Many));
+        let (metrics, health) = (Metrics::new(Scope::Many, Duration::MAX), ProcessHealth::new(Scope::Many));
         for number in 0..150 {
             metrics.add(&format!("tenant \"{number}\""), &[]);
         }

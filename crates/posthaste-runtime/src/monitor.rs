@@ -8,14 +8,14 @@ use axum::Router;
 use posthaste::{Admin, Relay, RelayBuilder};
 
 use crate::endpoints;
-use crate::health::{Health, Publishers, Scope};
+use crate::health::{ProcessHealth, Publishers, Scope};
 use crate::metrics::Metrics;
 
 /// The state behind `/livez`, `/readyz` and `/metrics`. Clones share it.
 #[derive(Clone)]
 pub struct Monitor {
     pub(crate) scope: Scope,
-    pub(crate) health: Arc<Health>,
+    pub(crate) health: Arc<ProcessHealth>,
     metrics: Option<Arc<Metrics>>,
 }
 
@@ -23,7 +23,7 @@ impl Monitor {
     /// `count_every` is the minimum interval between two counts of a table. Without it, no metrics are collected.
     pub fn new(scope: Scope, count_every: Option<Duration>) -> Self {
         let metrics = count_every.map(|interval| Arc::new(Metrics::new(scope, interval)));
-        Self { scope, health: Arc::new(Health::new(scope)), metrics }
+        Self { scope, health: Arc::new(ProcessHealth::new(scope)), metrics }
     }
 
     /// The endpoints. There are none without metrics.

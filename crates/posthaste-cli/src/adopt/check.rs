@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::catalog::Table;
 use super::dialect::Dialect;
-use super::health::{Health, health};
+use super::health::{AdoptionHealth, health};
 use super::registry::{Adoption, RECEIPT, REGISTRY};
 use super::results::{CHECK, Results};
 use super::session::{Fault, Session};
@@ -37,7 +37,7 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
     for adoption in &all {
         let source = adoption.source(session);
         let mut health = health(session, adoption).await?;
-        if matches!(health, Health::Broken(_))
+        if matches!(health, AdoptionHealth::Broken(_))
             && let Some(finding) = renamed(session, adoption).await?
         {
             findings.push(finding);
@@ -45,12 +45,14 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
         }
 
         let mut results = Results::default();
-        if matches!(health, Health::Working | Health::Unverified(_) | Health::Unknown(_))
-            && let Some(table) = Table::describe(session, &source).await?
+        if matches!(
+            health,
+            AdoptionHealth::Working | AdoptionHealth::Unverified(_) | AdoptionHealth::Unknown(_)
+        ) && let Some(table) = Table::describe(session, &source).await?
         {
             match results.check(session, adoption.clone(), &table).await {
-                Err(fault) if fault.is_denied() && matches!(health, Health::Unknown(_)) => {}
-                Err(fault) if fault.is_denied() => health = Health::Unverified("its rows"),
+                Err(fault) if fault.is_denied() && matches!(health, AdoptionHealth::Unknown(_)) => {}
+                Err(fault) if fault.is_denied() => health = AdoptionHealth::Unverified("its rows"),
                 Err(fault) if fault.is_late() || fault.is_busy() => {
                     let message =
                         format!("{source} has its triggers, but its rows could not be checked in time");
@@ -68,29 +70,32 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
             continue;
         }
         findings.push(match health {
-            Health::Working if results.has_checked_rows => {
+            AdoptionHealth::Working if results.has_checked_rows => {
                 Finding::ok(CHECK, format!("{source} is forwarded into the outbox"))
             }
-            Health::Working => Finding::ok(
+            AdoptionHealth::Working => Finding::ok(
                 CHECK,
                 format!("{source} is forwarded into the outbox; nothing tells whether a row was missed"),
             ),
-            Health::Unverified(what) => Finding::info(
+            AdoptionHealth::Unverified(what) => Finding::info(
                 CHECK,
                 format!("{source} has its triggers, but this user cannot check {what}"),
                 format!("run doctor as an administrator, or grant SELECT on {source} to check its rows"),
             ),
-            Health::Unknown(_) if results.has_checked_rows => Finding::info(
+            AdoptionHealth::Unknown(_) if results.has_checked_rows => Finding::info(
                 CHECK,
                 format!("no row of {source} was missed, but this user cannot check its triggers"),
                 "run doctor as a user with the TRIGGER privilege",
             ),
-            Health::Unknown(name) => Finding::warning(
+            AdoptionHealth::Unknown(name) => Finding::warning(
                 CHECK,
                 format!("the trigger {name} of {source} is missing or was renamed, and this user cannot see which"),
                 format!("run doctor as a user with the TRIGGER privilege, or grant SELECT on {source} to check its rows"),
             ),
-            Health::Unpruned(problem) | Health::Duplicated(problem) | Health::Unmarked(problem) | Health::Broken(problem) => Finding::error(
+            AdoptionHealth::Unpruned(problem)
+            | AdoptionHealth::Duplicated(problem)
+            | AdoptionHealth::Unmarked(problem)
+            | AdoptionHealth::Broken(problem) => Finding::error(
                 CHECK,
                 format!("{source} is adopted, but {problem}"),
                 format!(

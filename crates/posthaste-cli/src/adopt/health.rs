@@ -9,7 +9,7 @@ use super::visibility::{is_hidden, sees_triggers};
 
 /// The state of an adoption, from best to worst.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
+pub(super) enum AdoptionHealth {
     Working,
     /// The triggers exist, but the user may not see this.
     Unverified(&'static str),
@@ -25,12 +25,12 @@ pub(super) enum Health {
     Broken(String),
 }
 
-pub(super) async fn health(session: &mut Session, adoption: &Adoption) -> Result<Health, Fault> {
+pub(super) async fn health(session: &mut Session, adoption: &Adoption) -> Result<AdoptionHealth, Fault> {
     let source = adoption.source(session);
     let is_mysql = session.dialect == Dialect::MySql;
     let table = Table::describe(session, &source).await?;
     if table.is_none() && !(is_mysql && is_denied(session, &source).await) {
-        return Ok(Health::Broken("the table does not exist".to_owned()));
+        return Ok(AdoptionHealth::Broken("the table does not exist".to_owned()));
     }
 
     let mut health = trigger_health(session, adoption, Role::Forward).await?;
@@ -41,23 +41,23 @@ pub(super) async fn health(session: &mut Session, adoption: &Adoption) -> Result
             health = health.max(trigger_health(session, adoption, role).await?);
         }
     }
-    if matches!(health, Health::Broken(_)) {
+    if matches!(health, AdoptionHealth::Broken(_)) {
         return Ok(health);
     }
 
     let Some(table) = table else {
-        return Ok(if matches!(health, Health::Unverified(_)) {
-            Health::Unverified("its columns")
+        return Ok(if matches!(health, AdoptionHealth::Unverified(_)) {
+            AdoptionHealth::Unverified("its columns")
         } else {
             health
         });
     };
     let is_missing = |name: &&String| table.columns.iter().all(|column| column.name != **name);
     if let Some(name) = adoption.columns.iter().find(is_missing) {
-        return Ok(Health::Broken(format!("its column {name:?} was renamed or dropped")));
+        return Ok(AdoptionHealth::Broken(format!("its column {name:?} was renamed or dropped")));
     }
     if !has_routine(session, adoption).await? {
-        return Ok(Health::Broken(format!(
+        return Ok(AdoptionHealth::Broken(format!(
             "{} is missing, so every INSERT fails",
             adoption.object("enqueue")
         )));
@@ -65,21 +65,31 @@ pub(super) async fn health(session: &mut Session, adoption: &Adoption) -> Result
     Ok(health)
 }
 
-async fn trigger_health(session: &mut Session, adoption: &Adoption, role: Role) -> Result<Health, Fault> {
+async fn trigger_health(
+    session: &mut Session,
+    adoption: &Adoption,
+    role: Role,
+) -> Result<AdoptionHealth, Fault> {
     let source = adoption.source(session);
-    let (suffix, table, effect, failed): (_, _, _, fn(String) -> Health) = match role {
+    let (suffix, table, effect, failed): (_, _, _, fn(String) -> AdoptionHealth) = match role {
         Role::Forward | Role::Caller => {
-            ("forward", source.clone(), "new rows are not published", Health::Broken)
+            ("forward", source.clone(), "new rows are not published", AdoptionHealth::Broken)
         }
-        Role::Mark => ("mark", source.clone(), "forwarded rows are not marked as sent", Health::Unmarked),
-        Role::Prune => ("prune", session.own("key"), "the table keeps growing", Health::Unpruned),
+        Role::Mark => {
+            ("mark", source.clone(), "forwarded rows are not marked as sent", AdoptionHealth::Unmarked)
+        }
+        Role::Prune => ("prune", session.own("key"), "the table keeps growing", AdoptionHealth::Unpruned),
     };
     let name = adoption.object(suffix);
     if !sees_triggers(session, &table).await? {
         // This is the usual suffix with gh-ost.
         let exists = is_hidden(session, &table.schema, &name).await
             || is_hidden(session, &table.schema, &format!("{name}_gho")).await;
-        return Ok(if exists { Health::Unverified("their definer") } else { Health::Unknown(name) });
+        return Ok(if exists {
+            AdoptionHealth::Unverified("their definer")
+        } else {
+            AdoptionHealth::Unknown(name)
+        });
     }
 
     let all = Trigger::on(session, &table).await?;
@@ -98,7 +108,7 @@ async fn trigger_health(session: &mut Session, adoption: &Adoption, role: Role) 
         session.dialect == Dialect::Sqlite && !first.code.to_lowercase().contains(&wanted.to_lowercase())
     };
     Ok(match (role, &enabled[..]) {
-        _ if matches!(owner, Health::Broken(_)) => owner,
+        _ if matches!(owner, AdoptionHealth::Broken(_)) => owner,
         _ if found.is_empty() => failed(format!("the trigger {name} has other code, so {effect}")),
         (_, []) => failed(format!("the trigger {name} is disabled, so {effect}")),
         (Role::Forward | Role::Mark, [_, second, ..]) => {
@@ -109,10 +119,13 @@ async fn trigger_health(session: &mut Session, adoption: &Adoption, role: Role) 
             } else {
                 "rows can be published twice"
             };
-            Health::Duplicated(format!("the triggers {name} and {} are duplicates, so {effect}", second.name))
+            AdoptionHealth::Duplicated(format!(
+                "the triggers {name} and {} are duplicates, so {effect}",
+                second.name
+            ))
         }
         (Role::Forward, _) if adoption.marks_rows && lacks("SET") => {
-            Health::Unmarked(format!("the trigger {name} marks the rows of another table"))
+            AdoptionHealth::Unmarked(format!("the trigger {name} marks the rows of another table"))
         }
         (Role::Prune, _) if lacks("WHERE") => {
             failed(format!("the trigger {name} deletes from another table"))
@@ -136,10 +149,10 @@ pub(super) async fn has_routine(session: &mut Session, adoption: &Adoption) -> R
     }
 }
 
-async fn owner_health(session: &mut Session, owner: &str) -> Result<Health, Fault> {
+async fn owner_health(session: &mut Session, owner: &str) -> Result<AdoptionHealth, Fault> {
     let (dialect, user) = (session.dialect, session.dialect.literal(owner));
     let (sql, problem) = match dialect {
-        Dialect::Sqlite => return Ok(Health::Working),
+        Dialect::Sqlite => return Ok(AdoptionHealth::Working),
         Dialect::MySql => (
             format!("SELECT COUNT(*) FROM mysql.user WHERE CONCAT(User, '@', Host) = {user}"),
             "does not exist",
@@ -153,11 +166,11 @@ async fn owner_health(session: &mut Session, owner: &str) -> Result<Health, Faul
         }
     };
     match session.count(&sql).await {
-        Ok(0) => {
-            Ok(Health::Broken(format!("the trigger's definer {owner} {problem}, so every INSERT fails")))
-        }
-        Ok(_) => Ok(Health::Working),
-        Err(fault) if fault.is_denied() => Ok(Health::Unverified("their definer")),
+        Ok(0) => Ok(AdoptionHealth::Broken(format!(
+            "the trigger's definer {owner} {problem}, so every INSERT fails"
+        ))),
+        Ok(_) => Ok(AdoptionHealth::Working),
+        Err(fault) if fault.is_denied() => Ok(AdoptionHealth::Unverified("their definer")),
         Err(fault) => Err(fault),
     }
 }

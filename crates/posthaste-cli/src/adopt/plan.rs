@@ -4,7 +4,7 @@ use super::catalog::{Kind, Table};
 use super::dialect::{Dialect, Values, fill, owned, sql};
 use super::doubts;
 use super::expressions::Expressions;
-use super::health::{Health, has_routine, health};
+use super::health::{AdoptionHealth, has_routine, health};
 use super::identify::{Relation, identify};
 use super::mapping::{Columns, Layout, Mapping};
 use super::missed::Rows;
@@ -111,8 +111,8 @@ impl Plan {
         let obstacles = Obstacles::find(session, &source, &table, &columns).await?;
         obstacles.record(&mut adoption, &table);
         adoption.may_stay_unmarked |= adoption.marks_rows && earlier.iter().any(|it| !it.marks_rows);
-        adoption.may_stay_unmarked |= matches!(state, Some(Health::Unmarked(_)));
-        adoption.may_stay_undeleted |= matches!(state, Some(Health::Unpruned(_)));
+        adoption.may_stay_unmarked |= matches!(state, Some(AdoptionHealth::Unmarked(_)));
+        adoption.may_stay_undeleted |= matches!(state, Some(AdoptionHealth::Unpruned(_)));
         adoption.version = VERSION;
         let (choice, is_undecided) = (backlog, backlog.is_none() && !adoption.marks_rows);
         let backlog = choice.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
@@ -152,7 +152,7 @@ impl Plan {
             dialect,
             values,
         };
-        let is_working = !matches!(state, None | Some(Health::Broken(_)));
+        let is_working = !matches!(state, None | Some(AdoptionHealth::Broken(_)));
         let is_repair = plan.compare(session, state, &expressions, choice).await?;
         plan.survey(session, &columns, mapping.layout).await?;
         if plan.unsent > 0 && !is_repair {
@@ -168,14 +168,14 @@ impl Plan {
     async fn compare(
         &mut self,
         session: &mut Session,
-        state: Option<Health>,
+        state: Option<AdoptionHealth>,
         row: &Expressions<'_>,
         choice: Option<Backlog>,
     ) -> Result<bool, Failure> {
         let statements = [self.fill(sql!(self.dialect, "drop_forward")), self.triggers()].concat();
         self.adoption.fingerprint = hash(&statements.concat());
 
-        let is_broken = matches!(state, Some(Health::Broken(_)));
+        let is_broken = matches!(state, Some(AdoptionHealth::Broken(_)));
         let is_repair = match self.earlier.clone().filter(|it| !is_broken && it.fingerprint != 0) {
             Some(earlier) => self.follow(session, &earlier, row, choice).await?,
             None => false,
@@ -184,12 +184,12 @@ impl Plan {
             self.settle_skipped(session, row, choice);
         }
 
-        self.is_installed = matches!(state, Some(Health::Working | Health::Unverified(_)))
+        self.is_installed = matches!(state, Some(AdoptionHealth::Working | AdoptionHealth::Unverified(_)))
             && self.earlier.as_ref() == Some(&self.adoption);
         if !self.is_installed {
             self.warnings.extend(self.removal.warnings(&self.adoption.source(session)));
         }
-        if let Some(Health::Duplicated(problem)) = state {
+        if let Some(AdoptionHealth::Duplicated(problem)) = state {
             self.warnings.push(format!("until this command replaces them, {problem}"));
         }
         Ok(is_repair)

@@ -67,7 +67,8 @@ enum Effect {
     Unknown(Failure),
 }
 
-struct Pause<'a> {
+/// One run of `posthaste pause`, or of `posthaste resume` if `paused` is false.
+struct PauseCommand<'a> {
     destination: &'a str,
     paused: bool,
     is_many: bool,
@@ -82,9 +83,9 @@ pub(crate) fn run<'a>(
 ) -> CommandFuture<'a> {
     Box::pin(async move {
         let is_many = outboxes.is_many();
-        let pause = Pause { destination: &args.destination, paused, is_many, dry_run: args.dry_run };
+        let pause = PauseCommand { destination: &args.destination, paused, is_many, dry_run: args.dry_run };
         if is_many && !args.dry_run && !args.yes && confirm::is_interactive() {
-            let preview = Pause { dry_run: true, ..pause };
+            let preview = PauseCommand { dry_run: true, ..pause };
             let effects = preview.apply_all(outboxes, config).await?;
             note(&preview.lines(&effects).join("\n"));
             let count =
@@ -108,7 +109,7 @@ pub(crate) fn run<'a>(
     })
 }
 
-impl Pause<'_> {
+impl PauseCommand<'_> {
     fn verb(&self) -> &'static str {
         if self.paused { "pause" } else { "resume" }
     }

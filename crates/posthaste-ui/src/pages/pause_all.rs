@@ -25,8 +25,9 @@ use crate::view::{Tone, badge, card, notice};
 const LATER: &str =
     "The pause does not cover an outbox that appears later. Pause the destination again for it.";
 
+/// A request to pause a destination in all outboxes, or to resume it if `paused` is false.
 #[derive(Clone)]
-struct Pause {
+struct PauseAllRequest {
     destination: String,
     paused: bool,
 }
@@ -72,14 +73,14 @@ pub(super) fn destinations<'a>(
 
 pub(super) async fn confirm(State(site): State<Arc<Site>>, request: Request) -> Response {
     let root = root_url(request.uri(), request.extensions());
-    let page = Pause::parse(&site.settings, &request)
+    let page = PauseAllRequest::parse(&site.settings, &request)
         .map_or_else(|refusal| *refusal, |it| it.confirmation(&site, &root));
     page.respond_in(&frame(&site.settings, &root, None))
 }
 
 pub(super) async fn submit(State(site): State<Arc<Site>>, request: Request) -> Response {
     let (root, actor) = (root_url(request.uri(), request.extensions()), Actor::of(request.extensions()));
-    let page = match Pause::parse(&site.settings, &request) {
+    let page = match PauseAllRequest::parse(&site.settings, &request) {
         // In its own task, so that closing the tab neither interrupts the change nor loses its log lines.
         Ok(pause) => {
             tokio::spawn(pause.apply_all(site.clone(), root.clone(), actor)).await.unwrap_or_else(|error| {
@@ -95,7 +96,7 @@ pub(super) async fn submit(State(site): State<Arc<Site>>, request: Request) -> R
     page.respond_in(&frame(&site.settings, &root, None))
 }
 
-impl Pause {
+impl PauseAllRequest {
     fn parse(settings: &Settings, request: &Request) -> Result<Self, Box<Page>> {
         let query = Query::of(request.uri());
         Err(Box::new(match (request.uri().path().rsplit('/').next(), query.get("destination")) {
