@@ -145,7 +145,8 @@ pub(crate) fn sanitize(text: &str) -> String {
     }
     // The cause may come before or after the quoted input, so both ends are kept.
     let kept = MAX_MESSAGE_BYTES / 4;
-    let (head, tail) = (line.floor_char_boundary(kept), line.floor_char_boundary(line.len() - kept));
+    let head = line.floor_char_boundary(kept);
+    let tail = line.floor_char_boundary(line.len() - kept);
     format!("{}[... {} bytes omitted ...]{}", &line[..head], tail - head, &line[tail..])
 }
 

@@ -42,9 +42,11 @@ impl Catalog {
         patterns: &[Pattern],
         side_table: impl Fn(&str, &str, &str) -> Option<String>,
     ) -> (BTreeMap<(&str, String), Match>, Vec<String>) {
-        let (mut matches, mut unmatched) = (BTreeMap::new(), Vec::new());
+        let mut matches = BTreeMap::new();
+        let mut unmatched = Vec::new();
         for pattern in patterns {
-            let (literal, mut is_matched) = (pattern.literal_table(), false);
+            let literal = pattern.literal_table();
+            let mut is_matched = false;
             for (schema, tables) in &self.schemas {
                 if !pattern.matches_schema(schema, &self.default_schema) {
                     continue;

@@ -95,7 +95,9 @@ impl RuntimeBuilder {
         store: Arc<impl Store + Admin>,
         configure: impl Fn(RelayBuilder) -> RelayBuilder + Send + Sync + 'static,
     ) -> Self {
-        let (name, configure, admin) = (name.into(), Box::new(configure), store.clone());
+        let name = name.into();
+        let configure = Box::new(configure);
+        let admin = store.clone();
         self.outboxes.0.push(Outbox { name, store, admin, configure, destinations: Vec::new() });
         self
     }
@@ -105,7 +107,8 @@ impl RuntimeBuilder {
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if there is no outbox, two have the same name, or [`RelayBuilder::build`] fails.
     pub fn build(self) -> Result<Runtime, Error> {
-        let (Self { mut outboxes }, mut names) = (self, BTreeSet::new());
+        let Self { mut outboxes } = self;
+        let mut names = BTreeSet::new();
         let invalid = |text: String| Error::new(ErrorKind::InvalidInput, text);
         let scope = match outboxes.0.len() {
             0 => return Err(invalid("the runtime has no outbox".to_owned())),
@@ -159,7 +162,8 @@ impl Source for Outboxes {
             let text = "the outbox is missing or has pending migrations; run `posthaste migrate`";
             return Err(Error::new(ErrorKind::NotMigrated, text));
         }
-        let (relay, admin) = (outbox.relay(outboxes), outbox.admin.clone());
+        let relay = outbox.relay(outboxes);
+        let admin = outbox.admin.clone();
         Ok(Opened { relay, admin, close: async {}.boxed() })
     }
 }

@@ -137,7 +137,8 @@ impl ProcessHealth {
     pub(crate) fn readiness(&self) -> Readiness {
         let state = self.state();
         let mut faults: Vec<_> = known_faults(&state.shared).collect();
-        let (mut outboxes, mut snapshots) = (Vec::new(), Vec::new());
+        let mut outboxes = Vec::new();
+        let mut snapshots = Vec::new();
         for (name, phase) in &state.outboxes {
             let readiness = match phase {
                 Phase::Starting(reason) => Readiness::new(vec![reason.clone()], None),

@@ -9,7 +9,8 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), BoxError> {
-//! # let (store, shutdown) = (Arc::new(MemoryStore::new(4)), async {});
+//! # let store = Arc::new(MemoryStore::new(4));
+//! # let shutdown = async {};
 //! let publisher = Arc::new(publish_fn(|record| async move {
 //!     println!("{}", record.event_type);
 //!     Ok::<_, BoxError>(())

@@ -143,7 +143,8 @@ mod tests {
 
     #[tokio::test]
     async fn outbox_labels_are_limited_and_reused() {
-        let (metrics, health) = (Metrics::new(Scope::Many, Duration::MAX), ProcessHealth::new(Scope::Many));
+        let metrics = Metrics::new(Scope::Many, Duration::MAX);
+        let health = ProcessHealth::new(Scope::Many);
         for number in 0..150 {
             metrics.add(&format!("tenant \"{number}\""), &[]);
         }

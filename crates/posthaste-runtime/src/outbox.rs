@@ -72,14 +72,13 @@ impl<F> Ended<F> {
 
 impl<'a, S: Source> Context<'a, S> {
     pub(crate) fn new(source: &'a S, monitor: &'a Monitor, options: Options) -> Self {
-        let (count, started, group) = Default::default();
         Self {
             source,
             monitor,
             options,
-            count,
-            started,
-            group,
+            count: AtomicUsize::new(0),
+            started: OnceLock::new(),
+            group: RelayGroup::default(),
             openings: Semaphore::new(CONCURRENT_OPENINGS),
         }
     }
@@ -113,7 +112,9 @@ impl<'a, S: Source> Context<'a, S> {
         retries: bool,
         mut orders: watch::Receiver<Order>,
     ) -> Ended<S::Failure> {
-        let (mut failures, mut last, mut delay) = (0_u32, None::<S::Failure>, None);
+        let mut failures = 0_u32;
+        let mut last = None::<S::Failure>;
+        let mut delay = None;
         loop {
             let opening = async {
                 if let Some(delay) = delay {
@@ -150,7 +151,8 @@ impl<'a, S: Source> Context<'a, S> {
                 tracing::warn!(reason, "the outbox cannot be published; trying again");
             }
             self.monitor.health.starting(name, &reason);
-            (failures, last) = (failures.saturating_add(1), Some(failure));
+            failures = failures.saturating_add(1);
+            last = Some(failure);
         }
     }
 

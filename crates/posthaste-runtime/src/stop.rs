@@ -64,7 +64,8 @@ impl Shutdown {
 }
 
 fn failure_line(destination: &DestinationReport) -> Option<String> {
-    let (name, first_target) = (&destination.name, destination.targets.first());
+    let name = &destination.name;
+    let first_target = destination.targets.first();
     let (label, outage) = match &destination.outage {
         Some(outage) if destination.failing_targets != 1 => (format!("destination {name}"), outage),
         _ => (format!("target {} of destination {name}", first_target?.name), &first_target?.outage),

@@ -44,7 +44,8 @@ pub async fn supervise<S: Source>(
     options: Options,
     mut requests: watch::Receiver<Stop>,
 ) -> Report<S::Failure> {
-    let (context, began) = (Context::new(source, monitor, options), Instant::now());
+    let context = Context::new(source, monitor, options);
+    let began = Instant::now();
     let mut relays = Relays::new(&context);
     let mut search = source.search();
     let mut deadline = pin!(async {
@@ -122,7 +123,8 @@ impl<'a, S: Source> Relays<'a, S> {
     }
 
     fn start(&mut self, name: String, outbox: S::Outbox, is_named: bool) {
-        let (context, (orders, received)) = (self.context, watch::channel(Order::Stop(Stop::No)));
+        let context = self.context;
+        let (orders, received) = watch::channel(Order::Stop(Stop::No));
         self.tasks_started += 1;
         let task = self.tasks_started;
         self.current.insert(name.clone(), Current { task, is_named, orders });
@@ -143,7 +145,8 @@ impl<'a, S: Source> Relays<'a, S> {
 
     /// Starts the relays of new outboxes, and stops those of dropped ones. A failed search changes nothing.
     fn searched(&mut self, found: Result<Vec<(String, S::Outbox)>, S::Failure>) -> Result<(), S::Failure> {
-        let (context, is_first) = (self.context, !self.has_searched);
+        let context = self.context;
+        let is_first = !self.has_searched;
         self.is_searching = context.keeps_running();
         match found {
             Ok(found) => {
@@ -203,7 +206,8 @@ impl<'a, S: Source> Relays<'a, S> {
         total.abandoned += summary.abandoned;
         total.unsettled += summary.unsettled;
         if self.context.is_single() {
-            (self.report.remaining, self.report.failure) = (remaining, failure);
+            self.report.remaining = remaining;
+            self.report.failure = failure;
             return;
         }
         self.report.remaining.extend(remaining.iter().map(|line| format!("outbox {name}: {line}")));
@@ -222,7 +226,8 @@ impl<'a, S: Source> Relays<'a, S> {
 
     fn stop(&mut self, stop: Stop) {
         if stop > self.stop {
-            (self.stop, self.is_searching) = (stop, false);
+            self.stop = stop;
+            self.is_searching = false;
             self.context.monitor.health.stopping();
             self.context.source.stopping();
             self.current.values().for_each(|relay| _ = relay.orders.send_replace(Order::Stop(stop)));

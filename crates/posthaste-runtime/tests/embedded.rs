@@ -31,7 +31,8 @@ fn outboxes(names: &[&str], latency: Duration) -> RuntimeBuilder {
         Ok::<_, BoxError>(())
     }));
     names.iter().fold(Runtime::builder(), |builder, name| {
-        let (store, publisher) = (MemoryStore::new(2), publisher.clone());
+        let store = MemoryStore::new(2);
+        let publisher = publisher.clone();
         let mut transaction = store.begin();
         transaction.enqueue(&Message::new("paid")).unwrap();
         transaction.commit();
@@ -48,7 +49,8 @@ async fn the_endpoints_follow_the_relays_and_name_outboxes_only_if_there_are_sev
         [(&["a"][..], "posthaste_ready 1"), (&["a", "b"], "posthaste_ready{outbox=\"b\"} 1")]
     {
         let runtime = outboxes(names, Duration::ZERO).build().unwrap();
-        let (router, (stop, stopped)) = (runtime.router(), oneshot::channel());
+        let router = runtime.router();
+        let (stop, stopped) = oneshot::channel();
         assert_eq!(get(&router, "/readyz").await.0, 503);
         let running = tokio::spawn(runtime.run_until(async { stopped.await.unwrap() }));
         sleep(Duration::from_secs(1)).await;

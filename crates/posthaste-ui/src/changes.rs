@@ -137,8 +137,10 @@ impl Actor {
     }
 
     fn log(&self, settings: &Settings, change: &Change, changed: u64, error: Option<&String>, message: &str) {
-        let (user, peer) = (&self.user, self.peer.map(|peer| peer.ip().to_string()));
-        let (outbox, command) = (settings.outbox.as_deref(), settings.command(&change.command()));
+        let user = &self.user;
+        let peer = self.peer.map(|peer| peer.ip().to_string());
+        let outbox = settings.outbox.as_deref();
+        let command = settings.command(&change.command());
         tracing::info!(action = change.verb(), outbox, changed, user, peer, command, error, "{message}");
     }
 }

@@ -76,7 +76,8 @@ impl Table {
 
     /// The column with this name, or else one that differs only in case and underscores.
     pub(super) fn column(&self, name: &str) -> Option<&Column> {
-        let (name, fold) = (unquote(name), |name: &str| name.to_lowercase().replace('_', ""));
+        let name = unquote(name);
+        let fold = |name: &str| name.to_lowercase().replace('_', "");
         let exact = self.columns.iter().find(|column| column.name == name);
         exact.or_else(|| self.columns.iter().find(|column| fold(&column.name) == fold(&name)))
     }
@@ -118,7 +119,8 @@ pub(super) fn checks(definition: &str) -> impl Iterator<Item = &str> {
         definition.to_ascii_lowercase().match_indices("check").map(|(at, word)| at + word.len()).collect();
     starts.into_iter().filter_map(move |start| {
         let rest = definition[start..].trim_start().strip_prefix('(')?;
-        let (mut depth, mut is_in_string) = (1, false);
+        let mut depth = 1;
+        let mut is_in_string = false;
         let end = rest.find(|character| {
             match character {
                 '\'' => is_in_string = !is_in_string,

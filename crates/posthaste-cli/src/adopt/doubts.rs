@@ -43,7 +43,8 @@ pub(super) async fn order(
 pub(super) fn debezium(columns: &Columns, dialect: Dialect) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(key) = &columns.aggregate_id {
-        let (name, type_name) = (&key.name, &key.type_name);
+        let name = &key.name;
+        let type_name = &key.type_name;
         let difference = match key.kind {
             Kind::Text if !key.is_nullable => None,
             Kind::Text => Some(("may be NULL".to_owned(), "key_format=json_schema")),

@@ -17,7 +17,8 @@ impl Expressions<'_> {
 
     /// The arguments of `enqueue.sql` after the state.
     pub(super) fn arguments(&self, id_prefix: &str) -> String {
-        let (dialect, columns) = (self.dialect, self.columns);
+        let dialect = self.dialect;
+        let columns = self.columns;
         let name = |column: &Option<Column>| column.as_ref().map(|column| self.name(column));
         let text = |column: &Option<Column>| column.as_ref().map(|column| self.text(column));
         let fixed = |text: &Option<String>| text.as_ref().map(|text| dialect.literal(text));
@@ -119,7 +120,8 @@ impl Expressions<'_> {
     /// The row's entry in the table of idempotency keys. A key that is too long for it is hashed, and its row is kept.
     pub(super) fn receipt(&self, prefix: &str) -> String {
         let column = &self.columns.key;
-        let (key, room) = (self.of(column), 255 - prefix.len());
+        let key = self.of(column);
+        let room = 255 - prefix.len();
         let text = match (self.dialect, column.kind) {
             (Postgres, _) => format!(
                 "CASE WHEN octet_length({key}::text) > 2000 THEN hashtextextended({key}::text, 0)::text \
@@ -152,7 +154,8 @@ impl Expressions<'_> {
     /// Selects the row whose receipt `OLD` was deleted.
     pub(super) fn expired(&self, prefix: &str) -> String {
         let Column { name, kind, cast, .. } = &self.columns.key;
-        let (key, start) = (self.dialect.quote(name), prefix.len() + 1);
+        let key = self.dialect.quote(name);
+        let start = prefix.len() + 1;
         let rest = format!("substr(OLD.idempotency_key, {start})");
         let (row, matches) = match (self.dialect, kind) {
             (Postgres, _) => ("expired.", format!("= substr(OLD.key COLLATE \"default\", {start})::{cast}")),
@@ -186,7 +189,8 @@ impl Expressions<'_> {
 
     /// An identifier as text. Sixteen bytes are a UUID, and other bytes become hexadecimal digits.
     fn name(&self, column: &Column) -> String {
-        let (value, text) = (self.of(column), self.text(column));
+        let value = self.of(column);
+        let text = self.text(column);
         match (self.dialect, column.kind) {
             (Postgres, Kind::Binary) => {
                 let digits = format!("encode({value}, 'hex')");
@@ -214,7 +218,8 @@ impl Expressions<'_> {
     }
 
     fn payload(&self, column: &Column) -> String {
-        let (value, text) = (self.of(column), self.text(column));
+        let value = self.of(column);
+        let text = self.text(column);
         match (self.dialect, column.kind) {
             (Sqlite, _) => format!("CASE WHEN typeof({value}) = 'blob' THEN {value} ELSE {text} END"),
             (_, Kind::Binary) => value,
@@ -272,7 +277,8 @@ impl Expressions<'_> {
         if self.columns.trace_context.as_ref().is_none_or(|it| it.name != column.name) {
             return value;
         }
-        let (text, parent) = (self.text(column), self.property(column, "traceparent"));
+        let text = self.text(column);
+        let parent = self.property(column, "traceparent");
         format!("CASE WHEN substr({text}, 1, 1) <> '#' AND {parent} IS NULL THEN {value} END")
     }
 

@@ -150,7 +150,8 @@ pub(super) async fn has_routine(session: &mut Session, adoption: &Adoption) -> R
 }
 
 async fn owner_health(session: &mut Session, owner: &str) -> Result<AdoptionHealth, Fault> {
-    let (dialect, user) = (session.dialect, session.dialect.literal(owner));
+    let dialect = session.dialect;
+    let user = session.dialect.literal(owner);
     let (sql, problem) = match dialect {
         Dialect::Sqlite => return Ok(AdoptionHealth::Working),
         Dialect::MySql => (

@@ -275,7 +275,8 @@ impl Mapping {
             values.iter().map(|value| status_literal(&column, value, dialect)).collect()
         };
         let values = or_default(&self.sent_value, "sent");
-        let (sent, dead) = (literals(&values)?, literals(&or_default(&self.dead_value, "dead"))?);
+        let sent = literals(&values)?;
+        let dead = literals(&or_default(&self.dead_value, "dead"))?;
         match values.first() {
             None => Err(Failure::bad_input("--status-column needs --sent-value")),
             Some(mark) if column.max_length.is_some_and(|max| mark.chars().count() > max) => {

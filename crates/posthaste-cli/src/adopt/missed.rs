@@ -47,7 +47,8 @@ impl<'a> Rows<'a> {
 
     /// `None` if the table does not tell.
     pub(super) async fn missed(&self, session: &mut Session) -> Result<Option<Missed>, Fault> {
-        let (adoption, is_serial) = (self.adoption, self.row.columns.key.is_serial);
+        let adoption = self.adoption;
+        let is_serial = self.row.columns.key.is_serial;
         let skipped = adoption.skipped.or(adoption.imports_backlog.then(Skipped::default));
         let (condition, expected) = match skipped.filter(|_| !adoption.forgets_rows()) {
             Some(Skipped { rows: 0, .. }) => (Some("TRUE".to_owned()), 0),

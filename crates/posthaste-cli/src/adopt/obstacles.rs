@@ -35,7 +35,8 @@ impl Obstacles {
         table: &Table,
         columns: &Columns,
     ) -> Result<Self, Fault> {
-        let (dialect, marked) = (session.dialect, columns.marked().collect::<Vec<_>>());
+        let dialect = session.dialect;
+        let marked = columns.marked().collect::<Vec<_>>();
         // A rule about the marked columns alone must allow for sent rows.
         let ties_mark = |check: &str| {
             let mut mentioned = table.columns.iter().filter(|column| mentions(check, &column.name));
@@ -58,7 +59,10 @@ impl Obstacles {
                 "restricts" if restricts_mark && dialect == Dialect::Sqlite => found.skips_mark = it,
                 "restricts" if restricts_mark => found.refuses_mark = it,
                 "skips delete" => found.skips_delete = it,
-                "publishes delete" => (found.skips_delete, found.publication) = (it.clone(), it),
+                "publishes delete" => {
+                    found.skips_delete.clone_from(&it);
+                    found.publication = it;
+                }
                 "defines" if kind == "trigger" => found.add_sqlite_trigger(name, definition),
                 "defines" => {
                     let check = checks(definition).find(|check| ties_mark(check));
@@ -68,13 +72,15 @@ impl Obstacles {
             }
         }
         if marked.is_empty() {
-            (found.refuses_mark, found.skips_mark) = (None, None);
+            found.refuses_mark = None;
+            found.skips_mark = None;
         }
         Ok(found)
     }
 
     fn add_sqlite_trigger(&mut self, name: &str, definition: &str) {
-        let (it, words) = (format!("the trigger {name:?}"), keywords(definition));
+        let it = format!("the trigger {name:?}");
+        let words = keywords(definition);
         let has = |wanted: &str| words.iter().any(|word| word == wanted);
         let raises = words.windows(2).any(|pair| pair[0] == "raise" && pair[1] != "ignore");
         match words.iter().map(String::as_str).find(|word| ["insert", "update", "delete"].contains(word)) {
@@ -140,7 +146,8 @@ impl Obstacles {
 
 /// Whether an SQL expression has a column's name outside its string literals.
 fn mentions(expression: &str, column: &str) -> bool {
-    let (column, is_word) = (column.to_lowercase(), |c: char| c.is_alphanumeric() || c == '_');
+    let column = column.to_lowercase();
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
     expression.to_lowercase().split('\'').step_by(2).any(|code| {
         code.match_indices(&column)
             .any(|(at, _)| !code[..at].ends_with(is_word) && !code[at + column.len()..].starts_with(is_word))

@@ -114,7 +114,8 @@ impl Plan {
         adoption.may_stay_unmarked |= matches!(state, Some(AdoptionHealth::Unmarked(_)));
         adoption.may_stay_undeleted |= matches!(state, Some(AdoptionHealth::Unpruned(_)));
         adoption.version = VERSION;
-        let (choice, is_undecided) = (backlog, backlog.is_none() && !adoption.marks_rows);
+        let choice = backlog;
+        let is_undecided = backlog.is_none() && !adoption.marks_rows;
         let backlog = choice.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
         adoption.imports_backlog |= backlog == Backlog::Import;
         refuse_unsafe(&source, &table, &obstacles, &adoption)?;
@@ -386,7 +387,8 @@ impl Plan {
 
     /// Records the adoption, and creates everything but the triggers on the adopted table.
     pub(super) fn prepare(&self, session: &Session) -> Vec<String> {
-        let (dialect, mut unfinished) = (self.dialect, self.adoption.clone());
+        let dialect = self.dialect;
+        let mut unfinished = self.adoption.clone();
         unfinished.fingerprint = 0;
         unfinished.version = self.earlier.as_ref().map_or(VERSION, |earlier| earlier.version);
         let mut statements = self.fill(sql!(dialect, "registry"));

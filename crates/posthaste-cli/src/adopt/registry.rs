@@ -161,7 +161,8 @@ impl Adoption {
 
     /// The quoted names for the SQL files.
     pub(super) fn names(&self, session: &Session) -> Values {
-        let (dialect, home) = (session.dialect, session.own("").schema);
+        let dialect = session.dialect;
+        let home = session.own("").schema;
         let home = if self.schema.is_empty() { "" } else { &home };
         let name =
             |schema: &str, table: String| Some(Name { schema: schema.to_owned(), table }.qualified(dialect));

@@ -32,7 +32,8 @@ impl Results {
         mut adoption: Adoption,
         table: &Table,
     ) -> Result<(), Fault> {
-        let (dialect, source) = (session.dialect, adoption.source(session));
+        let dialect = session.dialect;
+        let source = adoption.source(session);
         let again = format!("run `posthaste adopt --from {source}` again with the table's columns");
         let triggers = Trigger::on(session, &source).await?;
         let forward = triggers.into_iter().find(|it| it.role(session, &adoption) == Some(Role::Forward));

@@ -58,8 +58,8 @@ async fn try_mark(session: &mut Session, plan: &Plan) -> Result<(), Failure> {
     match result {
         Err(fault) if fault.is_denied() => Err(fault.into()),
         Err(fault) if !fault.is_busy() => {
-            let (cause, rule) =
-                (Failure::from(fault).text(), plan.obstacle.as_deref().unwrap_or("the table's rules"));
+            let cause = Failure::from(fault).text();
+            let rule = plan.obstacle.as_deref().unwrap_or("the table's rules");
             Err(Failure::failed(format!("the backlog of {} cannot be marked as sent: {cause}", plan.from))
                 .hint(format!(
                     "nothing was changed; check {rule}, or let the old relay publish the backlog first"
@@ -75,7 +75,9 @@ async fn catch_up(
     wait: Duration,
     progress: &mut Progress,
 ) -> Result<u64, Failure> {
-    let (mut imported, mut previous, mut deadline) = (0, usize::MAX, None);
+    let mut imported = 0;
+    let mut previous = usize::MAX;
+    let mut deadline = None;
     loop {
         let keys = backlog(session, plan, deadline.is_none()).await?;
         for batch in keys.chunks(BATCH_ROWS) {
@@ -153,7 +155,8 @@ pub(super) async fn transact(
     statements: &[String],
     wait: Duration,
 ) -> Result<(), Failure> {
-    let (dialect, deadline) = (session.dialect, Instant::now() + wait);
+    let dialect = session.dialect;
+    let deadline = Instant::now() + wait;
     let statements = [dialect.begin(), statements.to_vec(), dialect.end("COMMIT")].concat();
     while let Err(fault) = session.execute(&statements).await {
         roll_back(session).await;

@@ -11,17 +11,21 @@ use crate::failure::Failure;
 
 /// The names of the adoption's objects, and the expressions over a row.
 pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption) -> Values {
-    let (dialect, prefix, key) = (row.dialect, adoption.receipt_prefix(), &row.columns.key);
+    let dialect = row.dialect;
+    let prefix = adoption.receipt_prefix();
+    let key = &row.columns.key;
     let mut values = adoption.names(session);
     let [source, keys, registry, name] =
         ["{source}", "{keys}", "{registry}", "{name}"].map(|name| fill(name, &values).concat());
-    let (receipt, key_name) = (row.receipt(&prefix), dialect.quote(&key.name));
+    let receipt = row.receipt(&prefix);
+    let key_name = dialect.quote(&key.name);
     let column = if dialect == Dialect::Postgres { "key" } else { "idempotency_key" };
     let find_receipt = format!("SELECT 1 FROM {keys} WHERE {keys}.{column} = {receipt}");
     let kept_id =
         format!("(SELECT json_extract(definition, '$.kept_id') FROM {registry} WHERE name = {name})");
     let unsent = row.is_unsent().unwrap_or_else(|| "TRUE".to_owned());
-    let (mut backlog, mut is_traceable) = (unsent.clone(), format!("{} IS NOT NULL", row.of(key)));
+    let mut backlog = unsent.clone();
+    let mut is_traceable = format!("{} IS NOT NULL", row.of(key));
     if adoption.relies_on_receipts() {
         backlog = format!("{backlog} AND NOT EXISTS ({find_receipt})");
         is_traceable = row.is_found_by_receipt(&prefix);
@@ -65,7 +69,8 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
 
 /// The values that depend on the rules and the partitions of a PostgreSQL table.
 pub(super) fn rule_values(row: &Expressions<'_>, obstacles: &Obstacles, source: &str) -> Values {
-    let (dialect, keys) = (row.dialect, &obstacles.partition_keys);
+    let dialect = row.dialect;
+    let keys = &obstacles.partition_keys;
     let when = |condition: bool| condition.then(String::new);
     let search_path = |has_rules: bool| match &obstacles.schemas {
         Some(schemas) if has_rules => Some(format!("pg_catalog, {schemas}, pg_temp")),

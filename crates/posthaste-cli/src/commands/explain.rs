@@ -63,7 +63,8 @@ Examples:
 
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
-        let (filter, limit) = (Filter::from(args.filter), args.limit.get());
+        let filter = Filter::from(args.filter);
+        let limit = args.limit.get();
         let mut other_conditions = filter.clone();
         let key = other_conditions.aggregate.take();
         let operations = |outbox: &Outbox, database| {

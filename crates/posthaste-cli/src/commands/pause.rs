@@ -90,7 +90,8 @@ pub(crate) fn run<'a>(
             note(&preview.lines(&effects).join("\n"));
             let count =
                 effects.outcomes.iter().filter(|it| matches!(it.result, Ok(Effect::Set { .. }))).count();
-            let (verb, name) = (preview.verb(), printable(preview.destination));
+            let verb = preview.verb();
+            let name = printable(preview.destination);
             confirm::require(&format!("This will {verb} {name} in {}. Continue?", outbox_count(count)))?;
         }
         let effects = pause.apply_all(outboxes, config).await?;
@@ -176,7 +177,8 @@ impl PauseCommand<'_> {
     }
 
     fn lines(&self, effects: &Batch<Effect>) -> Vec<String> {
-        let (name, verb) = (self.destination, self.verb());
+        let name = self.destination;
+        let verb = self.verb();
         let line = |Outcome { name: outbox, result, .. }: &Outcome<Effect>| {
             let text = match result {
                 Ok(Effect::Set { changed: true, .. }) if self.dry_run => format!("would {verb} {name}"),

@@ -59,7 +59,8 @@ impl TableStats {
     /// Starts a count if one is due. Waits briefly if there are no statistics yet.
     pub(super) async fn refresh(self: &Arc<Self>) {
         {
-            let (mut cache, now) = (self.cache(), Instant::now());
+            let mut cache = self.cache();
+            let now = Instant::now();
             let is_due = cache.started_at.is_none_or(|started_at| now - started_at >= self.interval);
             if is_due && !cache.in_progress {
                 cache.in_progress = true;

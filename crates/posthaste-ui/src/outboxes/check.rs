@@ -42,7 +42,8 @@ impl Checker {
             let is_due = member.check.send_if_modified(|check| {
                 let is_due = !check.is_running && check.since.is_none_or(|since| since + interval <= now);
                 if is_due {
-                    (check.is_running, check.since) = (true, Some(now));
+                    check.is_running = true;
+                    check.since = Some(now);
                 }
                 is_due
             });

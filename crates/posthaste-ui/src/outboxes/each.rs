@@ -21,7 +21,8 @@ pub(crate) async fn run<T: Send + 'static, F: Future<Output = Result<T, Error>> 
 ) -> Vec<(Arc<Member>, Result<T, Error>)> {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
     let tasks = members.into_iter().map(|member| {
-        let (permits, work) = (permits.clone(), work.clone());
+        let permits = permits.clone();
+        let work = work.clone();
         async move {
             let permit = permits.acquire().await;
             let result = {

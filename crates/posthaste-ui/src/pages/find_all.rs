@@ -30,11 +30,13 @@ struct Found {
 }
 
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
-    let (root, query) = (root_url(request.uri(), request.extensions()), Query::of(request.uri()));
+    let root = root_url(request.uri(), request.extensions());
+    let query = Query::of(request.uri());
     let Some(text) = query.get("q").map(str::trim) else {
         return Redirect::to(&format!("{root}outboxes")).into_response();
     };
-    let (members, wanted) = (site.outboxes.members(), text.to_lowercase());
+    let members = site.outboxes.members();
+    let wanted = text.to_lowercase();
     let names = members.iter().map(|member| member.name().to_owned());
     let names: Vec<_> = names.filter(|name| name.to_lowercase().contains(&wanted)).collect();
     let mut results = Vec::new();
@@ -80,7 +82,8 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
 }
 
 fn filters(text: &str) -> impl Iterator<Item = Filter> + use<> {
-    let (mut exact, mut by_idempotency_key) = (Filter::default(), Filter::default());
+    let mut exact = Filter::default();
+    let mut by_idempotency_key = Filter::default();
     exact.ids.extend(parse_id(text));
     exact.aggregate = parse_aggregate(text).ok().filter(|_| text.contains('/'));
     by_idempotency_key.idempotency_key = Some(text.to_owned());
@@ -89,7 +92,8 @@ fn filters(text: &str) -> impl Iterator<Item = Filter> + use<> {
 
 async fn find(operations: Operations, filter: Filter) -> Result<Found, Error> {
     let mut search = Search::new(filter);
-    (search.limit, search.newest_first) = (MAX_PER_OUTBOX, true);
+    search.limit = MAX_PER_OUTBOX;
+    search.newest_first = true;
     let page = operations.search(&search).await?;
     Ok(Found {
         has_more: page.next.is_some() && !page.timed_out,
@@ -106,7 +110,8 @@ fn table(root: &str, rows: &[(&str, &Entry)]) -> Markup {
             thead { tr { th { "Outbox" } th { "Message" } th { "State" } th { "Key" } th { "Enqueued" } } }
             tbody {
                 @for (name, entry) in rows {
-                    @let (info, base) = (&entry.info, format!("{root}outboxes/{}/", segment(name)));
+                    @let info = &entry.info;
+                    @let base = format!("{root}outboxes/{}/", segment(name));
                     @let key = format_aggregate(&Key::new(&info.aggregate_type, &info.aggregate_id));
                     tr {
                         td { a href=(base) { (name) } }

@@ -41,7 +41,8 @@ pub(super) fn destinations<'a>(
     let mut counts = BTreeMap::<&str, (usize, usize)>::new();
     for destination in summaries.flat_map(|summary| &summary.stats).flat_map(|stats| &stats.destinations) {
         let (all, paused) = counts.entry(&destination.name).or_default();
-        (*all, *paused) = (*all + 1, *paused + usize::from(destination.paused_for.is_some()));
+        *all += 1;
+        *paused += usize::from(destination.paused_for.is_some());
     }
     let link = |verb: &str, name: &str| {
         format!("{root}{}", Query::default().with("destination", name).on(&format!("actions/{verb}")))
@@ -79,7 +80,8 @@ pub(super) async fn confirm(State(site): State<Arc<Site>>, request: Request) -> 
 }
 
 pub(super) async fn submit(State(site): State<Arc<Site>>, request: Request) -> Response {
-    let (root, actor) = (root_url(request.uri(), request.extensions()), Actor::of(request.extensions()));
+    let root = root_url(request.uri(), request.extensions());
+    let actor = Actor::of(request.extensions());
     let page = match PauseAllRequest::parse(&site.settings, &request) {
         // In its own task, so that closing the tab neither interrupts the change nor loses its log lines.
         Ok(pause) => {
@@ -118,7 +120,8 @@ impl PauseAllRequest {
     }
 
     fn confirmation(&self, site: &Site, root: &str) -> Page {
-        let (change, count) = (self.change(), site.outboxes.members().len());
+        let change = self.change();
+        let count = site.outboxes.members().len();
         let url =
             Query::default().with("destination", &self.destination).on(&format!("actions/{}", change.verb()));
         let command = site.settings.command(&change.command());
@@ -160,7 +163,9 @@ impl PauseAllRequest {
     }
 
     async fn apply_all(self, site: Arc<Site>, root: String, actor: Actor) -> Page {
-        let (change, pause, started_at) = (self.change(), self.clone(), SystemClock.now());
+        let change = self.change();
+        let pause = self.clone();
+        let started_at = SystemClock.now();
         let results = each::run(site.outboxes.members(), move |admin| pause.clone().apply(admin)).await;
         let mut rows = Vec::new();
         for (member, result) in &results {
@@ -170,8 +175,8 @@ impl PauseAllRequest {
                 Ok(None) => (Tone::Neutral, "does not use it".to_owned()),
                 Err(_) => (Tone::Bad, "failed".to_owned()),
             };
-            let (changed, error) =
-                (u64::from(matches!(result, Ok(Some(true)))), result.as_ref().err().map(Error::to_string));
+            let changed = u64::from(matches!(result, Ok(Some(true))));
+            let error = result.as_ref().err().map(Error::to_string);
             if !matches!(result, Ok(None)) {
                 actor.log_result(&site.settings.for_outbox(member.name()), &change, changed, error.as_ref());
                 let outcome = Some(
@@ -179,7 +184,9 @@ impl PauseAllRequest {
                         .clone()
                         .map_or_else(|| Ok(format!("Destination {} {label}", self.destination)), Err),
                 );
-                let (command, user, subject) = (change.command(), actor.user.clone(), "overview".to_owned());
+                let command = change.command();
+                let user = actor.user.clone();
+                let subject = "overview".to_owned();
                 member.changes.add(Progress {
                     command,
                     user,

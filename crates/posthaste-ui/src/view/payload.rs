@@ -37,14 +37,17 @@ pub(crate) fn preview(payload: Option<&[u8]>) -> Markup {
 /// Changes only the whitespace of valid JSON. Parsing and printing it would round numbers and drop duplicate keys.
 fn indent(json: &str) -> String {
     let line_break = |depth: usize| format!("\n{}", "  ".repeat(depth.min(MAX_INDENT)));
-    let (mut output, mut depth, mut in_string) = (String::new(), 0, false);
+    let mut output = String::new();
+    let mut depth = 0;
+    let mut in_string = false;
     let mut characters = json.chars();
     while let Some(character) = characters.next() {
         if !in_string {
             if character.is_ascii_whitespace() {
                 continue;
             }
-            let (after_opening, closing) = (output.ends_with(['{', '[']), matches!(character, '}' | ']'));
+            let after_opening = output.ends_with(['{', '[']);
+            let closing = matches!(character, '}' | ']');
             depth = depth + usize::from(after_opening) - usize::from(closing);
             if after_opening != closing || output.ends_with(',') {
                 output += &line_break(depth);

@@ -23,7 +23,8 @@ impl Reporter {
     }
 
     pub(crate) async fn report(&self, store: &MemoryStore, fill: impl FnOnce(&mut DestinationReport)) {
-        let (mut report, mut destination) = (RelayReport::default(), DestinationReport::default());
+        let mut report = RelayReport::default();
+        let mut destination = DestinationReport::default();
         "default".clone_into(&mut destination.name);
         fill(&mut destination);
         report.destinations.push(destination);
@@ -33,19 +34,22 @@ impl Reporter {
 
 pub(crate) fn outage(reason: &str) -> Outage {
     let mut outage = Outage::default();
-    (outage.reason, outage.duration) = (reason.to_owned(), Duration::from_mins(21));
+    outage.reason = reason.to_owned();
+    outage.duration = Duration::from_mins(21);
     outage
 }
 
 fn target(name: &str) -> TargetReport {
     let mut target = TargetReport::default();
-    (target.name, target.outage) = (name.to_owned(), outage("HTTP 503"));
+    target.name = name.to_owned();
+    target.outage = outage("HTTP 503");
     target
 }
 
 /// The state of the destination and all findings, at 02:00.
 async fn summary(store: &MemoryStore) -> (DeliveryState, Vec<String>) {
-    let (stats, reports) = (store.stats(None).await.unwrap(), store.relay_reports().await.unwrap());
+    let stats = store.stats(None).await.unwrap();
+    let reports = store.relay_reports().await.unwrap();
     let health = Health::new(&stats, reports, UNIX_EPOCH + Duration::from_hours(2));
     (health.destinations[0].state, health.findings().into_iter().map(|finding| finding.summary).collect())
 }
@@ -72,7 +76,8 @@ fn store() -> (MemoryStore, ManualClock) {
 #[tokio::test]
 async fn an_outage_is_one_relays_only_if_another_delivers() {
     let (store, _) = store();
-    let (mut a, b) = (Reporter::new("a"), Reporter::new("b"));
+    let mut a = Reporter::new("a");
+    let b = Reporter::new("b");
     let refused = |report: &mut DestinationReport| report.outage = Some(outage("connection refused"));
     a.report(&store, refused).await;
     b.report(&store, |_| {}).await;
@@ -99,9 +104,11 @@ async fn an_outage_is_one_relays_only_if_another_delivers() {
 async fn targets_are_merged_and_explain_names_them() {
     let (store, _) = store();
     enqueue(&store, [Message::new("e")]);
-    let (operations, id) = (Operations::new(Arc::new(store.clone())), store.messages()[0].info.id);
+    let operations = Operations::new(Arc::new(store.clone()));
+    let id = store.messages()[0].info.id;
     let cause = async || operations.explain(id).await.unwrap().unwrap().findings[0].cause;
-    let (a, b) = (Reporter::new("a"), Reporter::new("b"));
+    let a = Reporter::new("a");
+    let b = Reporter::new("b");
     a.report(&store, |_| {}).await;
     assert_eq!((summary(&store).await, cause().await), ((DeliveryState::Running, vec![]), Cause::Ready));
 
@@ -137,7 +144,8 @@ async fn the_state_is_unknown_without_reports_and_a_banner_shows_failures_as_tex
 
     relay
         .report(&store, |it| {
-            (it.outage, it.targets) = (Some(outage("<b>down")), vec![target("/<i>\u{202e}")]);
+            it.outage = Some(outage("<b>down"));
+            it.targets = vec![target("/<i>\u{202e}")];
         })
         .await;
     sleep(Duration::from_secs(6)).await;
@@ -152,7 +160,8 @@ async fn the_state_is_unknown_without_reports_and_a_banner_shows_failures_as_tex
 #[tokio::test(start_paused = true)]
 async fn charts_show_the_counts_of_relays_that_come_and_go() {
     let (store, clock) = store();
-    let (a, b) = (Reporter::new("a"), Reporter::new("b"));
+    let a = Reporter::new("a");
+    let b = Reporter::new("b");
     let counts = |published, failed, dead| {
         move |it: &mut DestinationReport| (it.published, it.failed, it.dead) = (published, failed, dead)
     };

@@ -98,7 +98,8 @@ async fn unhealthy_outboxes_come_first_with_their_reasons() {
 
 #[tokio::test(start_paused = true)]
 async fn a_repair_affects_one_outbox_and_the_list_shows_it() {
-    let (a, b) = (store_with([failing("refused")]).await, store_with([failing("refused")]).await);
+    let a = store_with([failing("refused")]).await;
+    let b = store_with([failing("refused")]).await;
     let router = serve(&set([outbox("a", &a), outbox("b", &b)]));
     assert_eq!(rows(&get(&router, "/").await), ["a: no relay, dead letters", "b: no relay, dead letters"]);
     let form = "/outboxes/a/actions/discard?state=dead&confirmed=1";
@@ -268,7 +269,8 @@ async fn authentication_read_only_mode_and_the_csrf_check_cover_every_outbox() {
 
 #[tokio::test(start_paused = true)]
 async fn each_outbox_explains_with_its_own_routes() {
-    let (store, message) = (MemoryStore::new(1), Message::new("paid"));
+    let store = MemoryStore::new(1);
+    let message = Message::new("paid");
     let id = message.id();
     enqueue(&store, [message]);
     let mut lease = LeaseRequest::new(RelayId::random(), Duration::from_hours(1));
@@ -283,7 +285,8 @@ async fn each_outbox_explains_with_its_own_routes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_search_finds_outboxes_and_the_messages_of_all() {
-    let (north, south) = (MemoryStore::new(1), MemoryStore::new(1));
+    let north = MemoryStore::new(1);
+    let south = MemoryStore::new(1);
     enqueue(&north, [Message::new("<paid>").aggregate("order", 7)]);
     enqueue(&south, [Message::new("shipped").aggregate("order", 7).idempotency_key("order/8")]);
     let broken = Outbox::new("west", Probe::new(Behavior::Unmigrated, &Arc::default()));
@@ -309,7 +312,8 @@ async fn a_destination_is_paused_and_resumed_in_all_outboxes() {
     let stores = [with_relay(MemoryStore::new(1)).await, with_relay(MemoryStore::new(1)).await];
     let broken = Outbox::new("a", Probe::new(Behavior::Unmigrated, &Arc::default()));
     let outboxes = set([broken, outbox("b", &stores[0]), outbox("c", &stores[1])]);
-    let (router, pause) = (serve(&outboxes), "/actions/pause?destination=default");
+    let router = serve(&outboxes);
+    let pause = "/actions/pause?destination=default";
     let paused = async || stores[0].paused().await.unwrap().len() + stores[1].paused().await.unwrap().len();
     get(&router, "/").await.assert(200, &[&pause[1..]]);
     get(&router, pause).await.assert(200, &["appears later", "posthaste pause default --all-outboxes"]);

@@ -113,7 +113,8 @@ async fn paging_keeps_the_filter_and_shows_each_message_once() {
 #[tokio::test(start_paused = true)]
 async fn the_search_box_tells_ids_and_keys_from_idempotency_keys() {
     let message = Message::new("paid").aggregate("order", 7);
-    let (id, other) = (message.id(), MessageId::generate());
+    let id = message.id();
+    let other = MessageId::generate();
     let router = dashboard(&store_with([message]).await).router().unwrap();
     for (text, location) in [
         (format!("+{id}+"), format!("./messages/{id}")),

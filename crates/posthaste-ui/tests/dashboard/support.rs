@@ -51,7 +51,8 @@ pub(crate) fn resolve(page: &str, link: &str) -> String {
 
 /// Follows every link and redirect, asserts that each works and is below `base`, and returns the URLs.
 pub(crate) async fn crawl(router: &Router, start: &str, base: &str) -> BTreeSet<String> {
-    let (mut visited, mut queue) = (BTreeSet::new(), vec![start.to_owned()]);
+    let mut visited = BTreeSet::new();
+    let mut queue = vec![start.to_owned()];
     while let Some(url) = queue.pop() {
         if !visited.insert(url.clone()) {
             continue;
