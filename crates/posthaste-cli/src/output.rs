@@ -137,7 +137,7 @@ impl Table {
         }
     }
 
-    /// Likewise for the column `destination`, if any row is a copy in a branch.
+    /// Puts the column `destination` before the others, if any row is a copy in a branch.
     pub(crate) fn with_destinations<'a>(self, names: impl Iterator<Item = Option<&'a str>> + Clone) -> Self {
         if names.clone().all(|name| name.is_none()) {
             return self;

@@ -6,8 +6,8 @@ use posthaste::fan_out::is_branch_table;
 
 use crate::pattern::Pattern;
 
-/// A wildcard matches only tables that have [`MIN_SIDE_TABLES`] of these. An outbox of the first schema version that
-/// has lost one of them still qualifies.
+/// The suffixes of an outbox's side tables. A wildcard matches only tables that have at least [`MIN_SIDE_TABLES`] of
+/// them. An outbox of the first schema version still qualifies if it has lost one.
 const SIDE_TABLES: [&str; 5] = ["lane", "relay", "key", "migrations", "destination"];
 const MIN_SIDE_TABLES: usize = 3;
 
@@ -27,7 +27,7 @@ pub struct Match {
 }
 
 impl Catalog {
-    /// Collects schemas, each with `None`, and their tables.
+    /// Builds the catalog from pairs of schema and table. A pair without a table records only the schema.
     pub fn new(default_schema: String, rows: Vec<(String, Option<String>)>) -> Self {
         let mut schemas = BTreeMap::<_, BTreeSet<_>>::new();
         for (schema, table) in rows {
@@ -36,7 +36,8 @@ impl Catalog {
         Self { default_schema, schemas }
     }
 
-    /// The matches by schema and table, and the patterns without any. `side_table` takes a schema, a table and a suffix.
+    /// Returns the matches by schema and table, and the patterns that match nothing. `side_table` returns the name of a
+    /// side table, given the schema, the outbox table and the suffix.
     pub fn matching(
         &self,
         patterns: &[Pattern],

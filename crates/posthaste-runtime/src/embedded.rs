@@ -23,8 +23,8 @@ const COUNT_EVERY: Duration = Duration::from_secs(10);
 
 /// Runs a relay for each of its outboxes, and reports on them. See the [crate's example](crate).
 ///
-/// Several outboxes form a [`RelayGroup`](posthaste::RelayGroup), and their metrics have the label `outbox`. One that is
-/// broken is retried, and does not stop the others.
+/// Several outboxes form a [`RelayGroup`](posthaste::RelayGroup), and their metrics have the label `outbox`. A broken
+/// outbox is retried, and does not stop the others.
 #[derive(Debug)]
 #[must_use = "a runtime does nothing until it is run"]
 #[non_exhaustive]
@@ -52,7 +52,7 @@ struct Outbox {
 }
 
 impl Runtime {
-    /// Starts without outboxes.
+    /// Returns a builder that has no outboxes yet.
     pub fn builder() -> RuntimeBuilder {
         RuntimeBuilder { outboxes: Outboxes(Vec::new()) }
     }
@@ -138,7 +138,7 @@ impl Outbox {
 
 #[async_trait]
 impl Source for Outboxes {
-    /// An index.
+    /// The index of the outbox in the list.
     type Outbox = usize;
     type Failure = Error;
 

@@ -14,13 +14,13 @@ use self::relay::Details;
 
 /// The time without an iteration after which an event loop needs a restart.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(60);
-/// How many outboxes explain why the process is not ready.
+/// The maximum number of outboxes whose faults are listed as reasons why the process is not ready.
 const MAX_QUOTED_OUTBOXES: usize = 5;
 
 /// Publishers with the names of their destinations.
 pub(crate) type Publishers = Vec<(String, Arc<dyn Publisher>)>;
 
-/// Whether the process is configured with one outbox or with a set of them, which its reports then name.
+/// Whether the process is configured with one outbox or with a set of them. With a set, reports name each outbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     One,
@@ -64,7 +64,7 @@ pub(crate) struct Readiness {
     warnings: Option<Vec<String>>,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     details: Option<Details>,
-    /// Those that are not ready come first.
+    /// The readiness of each outbox. The outboxes that are not ready come first.
     #[serde(skip_serializing_if = "Option::is_none")]
     outboxes: Option<Vec<Self>>,
 }
@@ -172,8 +172,8 @@ impl ProcessHealth {
     }
 }
 
-/// The readiness of many outboxes. Some that are broken do not make the process unready, because that would block the rollouts
-/// of all the others.
+/// Combines the readiness of many outboxes. Broken outboxes do not make the process unready while another one is ready,
+/// because that would block a rollout for all of them.
 fn combine(
     mut outboxes: Vec<Readiness>,
     mut reasons: Vec<String>,
@@ -207,7 +207,8 @@ fn common_faults(faults: Vec<(&str, Option<String>)>) -> impl Iterator<Item = St
     failing.into_values().flatten()
 }
 
-/// Describes the destinations that are unavailable for an outbox, and have accepted nothing from any other since.
+/// Describes the destinations that are unavailable for one outbox, and have accepted nothing from any outbox since that
+/// outage began.
 fn common_outages(snapshots: &[Snapshot]) -> impl Iterator<Item = String> {
     let all = || {
         snapshots.iter().flat_map(|snapshot| snapshot.destinations.iter().zip(&snapshot.report.destinations))

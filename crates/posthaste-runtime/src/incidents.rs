@@ -1,4 +1,4 @@
-//! The JSON of outages, shared by `status` and `/readyz`.
+//! The JSON of outages and of unsettled messages, shared by `status` and `/readyz`.
 
 use posthaste::UnsettledMessage;
 use posthaste::ops::Incident;

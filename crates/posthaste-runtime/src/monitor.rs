@@ -20,13 +20,14 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// `count_every` is the minimum interval between two counts of a table. Without it, no metrics are collected.
+    /// Creates a monitor without outboxes. `count_every` is the minimum interval between two counts of a table. Without
+    /// it, no metrics are collected.
     pub fn new(scope: Scope, count_every: Option<Duration>) -> Self {
         let metrics = count_every.map(|interval| Arc::new(Metrics::new(scope, interval)));
         Self { scope, health: Arc::new(ProcessHealth::new(scope)), metrics }
     }
 
-    /// The endpoints. There are none without metrics.
+    /// The router of the three endpoints. It is empty if metrics are disabled.
     pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
         self.metrics
             .clone()
@@ -39,7 +40,7 @@ impl Monitor {
         self.health.is_alive()
     }
 
-    /// Checks these publishers even while no outbox uses them. Those of a running relay are always checked.
+    /// Checks these publishers even while no outbox uses them. The publishers of a running relay are always checked.
     pub fn watch_destinations(&self, shared: Publishers) {
         self.health.watch_destinations(shared);
     }

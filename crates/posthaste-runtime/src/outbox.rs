@@ -23,12 +23,13 @@ const CONCURRENT_OPENINGS: usize = 4;
 const SLOW_OPENING: Duration = Duration::from_millis(250);
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// How often a relay that ends by itself is checked for failing database calls.
+/// How often a relay that runs one round or drains is checked for failing database calls.
 const STORE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) const DOCTOR: &str = "run `posthaste doctor` with the same configuration";
 
-/// The idle polling interval of each of this many outboxes. Together they poll at most 100 times a second.
+/// The idle polling interval of each relay in a process with this many outboxes. Together, the relays poll at most 100
+/// times a second.
 pub fn default_idle_poll(outboxes: usize) -> Duration {
     Duration::from_millis(10 * outboxes.max(50) as u64)
 }
@@ -37,7 +38,7 @@ pub fn default_idle_poll(outboxes: usize) -> Duration {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     Stop(Stop),
-    /// Its table is gone, or belongs to a named outbox now.
+    /// The outbox's table is gone, or now belongs to an outbox that is configured by name.
     Discard,
 }
 
@@ -167,7 +168,7 @@ impl<'a, S: Source> Context<'a, S> {
         }
     }
 
-    /// Runs the relay. It fails only at its start.
+    /// Runs the relay. Returns `Err` only if the relay cannot start; a later failure is part of [`Ended`].
     async fn publish(
         &self,
         name: &str,

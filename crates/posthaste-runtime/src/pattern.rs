@@ -91,7 +91,8 @@ pub fn catalog_filters(patterns: &[Pattern]) -> (String, String) {
     (any(schemas.collect()), any(tables.collect()))
 }
 
-/// Only the leading characters that need no escaping in any dialect are compared.
+/// Converts one part of a pattern to a regular expression. Only the leading characters that need no escaping in any
+/// dialect are compared.
 fn filter(pattern: &str, with_side_tables: bool) -> String {
     let is_plain = |character: &char| character.is_ascii_alphanumeric() || "_-".contains(*character);
     let prefix: String = pattern.chars().take_while(is_plain).take(SHARED_PREFIX_BYTES).collect();

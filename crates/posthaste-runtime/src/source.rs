@@ -12,7 +12,7 @@ use posthaste_connect::redact;
 /// The outboxes of a program.
 #[async_trait]
 pub trait Source: Sync {
-    /// What it takes to open an outbox, besides its name.
+    /// The data that is needed to open an outbox, besides its name.
     type Outbox: Send + Sync;
     type Failure: Failure;
 
@@ -24,7 +24,7 @@ pub trait Source: Sync {
         false
     }
 
-    /// The other outboxes that exist now.
+    /// Finds the outboxes that match a pattern now and are not configured by name.
     async fn search(&self) -> Result<Vec<(String, Self::Outbox)>, Self::Failure> {
         Ok(Vec::new())
     }
@@ -32,7 +32,8 @@ pub trait Source: Sync {
     /// The destinations to which this process publishes an outbox. `None` means that other processes serve them all.
     fn destinations(&self, name: &str, outbox: &Self::Outbox) -> Option<Vec<String>>;
 
-    /// Prepares the relay of one of `outboxes`. A failure is retried, unless this attempt `is_final`.
+    /// Prepares the relay of an outbox. `outboxes` is the number of outboxes in the process. If `is_final` is set, a
+    /// failure is not retried.
     async fn open(
         &self,
         name: &str,
@@ -103,7 +104,7 @@ pub enum Until {
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     pub until: Until,
-    /// Whether an outbox that fails at startup stops all.
+    /// Whether an outbox that fails at startup stops all other outboxes.
     pub fail_fast: bool,
     /// How long the database calls of an outbox may fail before [`Until::Once`] or [`Until::Drained`] ends without it.
     pub patience: Duration,

@@ -12,14 +12,14 @@ pub enum Stop {
     No,
     /// Finish the messages in flight.
     Finish,
-    /// Leave them to the next relay.
+    /// Leave the messages in flight to the next relay.
     Abandon,
 }
 
 /// Stops one relay, and checks the result.
 pub(crate) struct Shutdown {
     pub(crate) handle: RelayHandle,
-    /// The counters at the first request.
+    /// The relay's counters at the first request to stop.
     before: Option<Summary>,
 }
 

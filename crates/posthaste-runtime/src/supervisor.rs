@@ -29,7 +29,8 @@ const MAX_QUOTED_FAILURES: usize = 3;
 #[derive(Debug)]
 pub struct Report<F> {
     pub summary: Summary,
-    /// How long they ran. `None` if the only outbox, or the first search, never got that far.
+    /// How long the relays ran. `None` if the only outbox never started, or if the first search failed and ended the
+    /// run.
     pub elapsed: Option<Duration>,
     /// Why messages remain pending after a round or a drain.
     pub remaining: Vec<String>,
@@ -89,7 +90,7 @@ struct Relays<'a, S: Source> {
 }
 
 struct Current {
-    /// Distinguishes its task from that of a dropped outbox of the same name.
+    /// Distinguishes the outbox's task from the task of a dropped outbox with the same name.
     task: u64,
     is_named: bool,
     orders: watch::Sender<Order>,

@@ -115,7 +115,8 @@ impl Access {
         None
     }
 
-    /// Guards against DNS rebinding, which needs a name and so cannot use an IP address.
+    /// Whether the `Host` of a request is allowed. This guards against DNS rebinding, which needs a host name and so
+    /// cannot use an IP address.
     fn allows_host(&self, authority: &str) -> bool {
         host_name(authority).is_some_and(|name| match name.parse() {
             Ok(address) => is_loopback(address) || !matches!(self.auth, Auth::LoopbackOnly),
@@ -154,14 +155,16 @@ fn is_loopback(address: IpAddr) -> bool {
     address.to_canonical().is_loopback()
 }
 
-/// A local reverse proxy makes remote clients look local, but usually adds a forwarding header.
+/// Whether a request comes directly from this machine. A local reverse proxy makes remote clients look local, but
+/// usually adds a forwarding header.
 fn is_local(request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     peer.is_none_or(|peer| is_loopback(peer.ip()))
         && !["forwarded", "x-forwarded-for"].iter().any(|name| request.headers().contains_key(*name))
 }
 
-/// Compares digests, so that the time taken reveals neither content nor length.
+/// Whether a request has these Basic credentials. Digests are compared, so that the time taken reveals neither the
+/// content nor the length of the password.
 fn has_credentials(request: &Request, username: &str, password: &str) -> bool {
     let expected = Sha256::digest(format!("{username}:{password}"));
     header_text(request, "authorization")
@@ -172,7 +175,8 @@ fn has_credentials(request: &Request, username: &str, password: &str) -> bool {
         .is_some_and(|actual| Sha256::digest(actual)[..].ct_eq(&expected[..]).into())
 }
 
-/// Pages cannot forge either header. Browsers send `Sec-Fetch-Site` only over HTTPS and to loopback addresses.
+/// Whether a request comes from the dashboard's own origin, according to `Sec-Fetch-Site` or else `Origin`. Pages
+/// cannot forge either header. Browsers send `Sec-Fetch-Site` only over HTTPS and to loopback addresses.
 fn is_same_origin(request: &Request, authority: &str) -> bool {
     match header_text(request, "sec-fetch-site") {
         Some(site) => site == "same-origin",

@@ -37,7 +37,7 @@ impl Change {
         }
     }
 
-    /// Returns a summary of the result.
+    /// Applies the change, and returns a summary of the result.
     async fn apply(
         &self,
         cx: &Context,

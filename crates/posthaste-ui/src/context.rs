@@ -1,4 +1,4 @@
-//! The state shared by all requests, and the context of one request.
+//! The settings, the state of an outbox, and the context of one request.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

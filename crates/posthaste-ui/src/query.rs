@@ -16,7 +16,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Drops blank form fields. An empty `exact_error` stays: it selects the messages without an error.
+    /// Parses the query of a URI, and drops blank form fields. An empty `exact_error` stays: it selects the messages
+    /// without an error.
     pub(crate) fn of(uri: &Uri) -> Self {
         let mut pairs: Vec<(String, String)> = axum::extract::Query::try_from_uri(uri).unwrap_or_default().0;
         pairs.retain(|(name, value)| !value.trim().is_empty() || name == "exact_error");
@@ -49,7 +50,8 @@ impl Query {
         if pairs.is_empty() { path.to_owned() } else { format!("{path}?{}", pairs.join("&")) }
     }
 
-    /// Refuses unknown parameters, because ignoring a misspelled one would select more messages than intended.
+    /// Converts the query to a filter. Refuses unknown parameters, because ignoring a misspelled one would select more
+    /// messages than intended.
     pub(crate) fn filter(&self, now: SystemTime) -> Result<Filter, Error> {
         let mut filter = Filter::default();
         for (name, value) in &self.0 {
@@ -71,7 +73,8 @@ impl Query {
     }
 }
 
-/// Accepts every UUID version, unlike `MessageId::from_str`, because SQL producers choose their own ids.
+/// Parses a message id. Accepts every UUID version, unlike `MessageId::from_str`, because SQL producers choose their
+/// own ids.
 pub(crate) fn parse_id(text: &str) -> Result<MessageId, Error> {
     Uuid::parse_str(text.trim())
         .map(MessageId::from_stored)

@@ -6,7 +6,8 @@ use std::time::Duration;
 use posthaste::StoredReport;
 use tokio::time::Instant;
 
-/// A report's time is derived from its age, so readings of one report differ by the duration of a query.
+/// Two readings with equal counts that are closer than this are the same report. A report's time is derived from its
+/// age, so readings of one report differ by the duration of a query.
 const MIN_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Published, failed and dead, per second.
@@ -21,7 +22,8 @@ pub(crate) struct RateMeter {
 struct Reading {
     at: Instant,
     counts: [u64; 3],
-    /// Between this report and the one before. It holds until the next, because samples can be more frequent.
+    /// The rates between the previous report and this one. They apply until the next report, because samples can be
+    /// more frequent than reports.
     rates: Option<Rates>,
 }
 

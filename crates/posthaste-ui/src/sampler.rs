@@ -1,4 +1,4 @@
-//! The one task that polls the database. Live pages read its snapshot, so more viewers cause no more queries.
+//! The task that polls one outbox. Live pages read its snapshot, so more viewers cause no more queries.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

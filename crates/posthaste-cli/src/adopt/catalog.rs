@@ -23,7 +23,8 @@ pub(super) struct Column {
     pub(super) kind: Kind,
     /// Whether it alone is the primary key.
     pub(super) is_key: bool,
-    /// Its type on PostgreSQL. On MySQL, the end of a conversion to its character set and collation, if it has them.
+    /// The SQL fragment that converts a value for this column. On PostgreSQL, it is the column's type. On MySQL, it
+    /// follows `CONVERT(… USING`, and names the character set and collation if the column has them.
     pub(super) cast: String,
     /// The text of its constraints.
     pub(super) rules: String,
@@ -38,7 +39,7 @@ pub(super) struct Column {
 }
 
 pub(super) struct Table {
-    /// What it is, such as `a view`, unless its kind is supported.
+    /// The kind of relation, such as `a view`. `None` if the kind is supported.
     pub(super) unsupported_kind: Option<String>,
     /// Whether a foreign key refers to it.
     pub(super) is_referenced: bool,
@@ -46,7 +47,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// `None` if there is no such table, or MySQL hides it from the user.
+    /// Reads a table's definition from the catalog. `None` if there is no such table, or MySQL hides it from the user.
     pub(super) async fn describe(session: &mut Session, name: &Name) -> Result<Option<Self>, Fault> {
         let dialect = session.dialect;
         let Some(table) = about(session, sql!(dialect, "table"), name).await?.pop() else { return Ok(None) };

@@ -119,7 +119,7 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
-/// Reports an adopted table that has taken its triggers to another name.
+/// Reports an adopted table that was renamed and still has its triggers.
 async fn renamed(session: &mut Session, adoption: &Adoption) -> Result<Option<Finding>, Fault> {
     let source = adoption.source(session);
     if Table::describe(session, &source).await?.is_some_and(|table| !table.is_view()) {
@@ -162,7 +162,8 @@ async fn unrecorded(session: &mut Session, all: &[Adoption]) -> Result<Vec<Findi
     Ok(triggers.into_iter().map(finding).collect())
 }
 
-/// MySQL does not tell a user without privileges whether the registry exists, but receipts do.
+/// Whether a MySQL outbox has any receipt. MySQL hides the registry from a user without privileges on it, but a receipt
+/// shows that a table was adopted.
 async fn has_receipts(session: &mut Session) -> bool {
     let keys = session.own("key").qualified(Dialect::MySql);
     let receipts = format!("SELECT 1 FROM {keys} WHERE idempotency_key LIKE '{RECEIPT}%' LIMIT 1");

@@ -53,7 +53,8 @@ impl Expressions<'_> {
         format!("CASE WHEN {is_sent} THEN 1{} ELSE 0 END", dead.unwrap_or_default())
     }
 
-    /// `None` if the table does not tell.
+    /// The condition that a row was sent. `row` is the prefix of its columns. `None` if the table has no column for
+    /// that.
     pub(super) fn is_sent(&self, row: &str) -> Option<String> {
         let name = |column: &Column| format!("{row}{}", self.dialect.quote(&column.name));
         match (&self.columns.status, &self.columns.sent_at) {
@@ -84,7 +85,7 @@ impl Expressions<'_> {
         (!all.is_empty()).then(|| all.join(", "))
     }
 
-    /// The order in which the rows were written, if the table tells.
+    /// The order in which the rows were written, as an `ORDER BY` list. `None` if no column records that order.
     pub(super) fn order(&self) -> Option<String> {
         let columns = self.columns;
         let key = self.of(&columns.key);
@@ -117,7 +118,8 @@ impl Expressions<'_> {
         }
     }
 
-    /// The row's entry in the table of idempotency keys. A key that is too long for it is hashed, and its row is kept.
+    /// The row's receipt: its entry in the table of idempotency keys. A row key that is too long for a receipt is
+    /// hashed, and that row is not deleted when the receipt expires.
     pub(super) fn receipt(&self, prefix: &str) -> String {
         let column = &self.columns.key;
         let key = self.of(column);
@@ -137,7 +139,8 @@ impl Expressions<'_> {
         format!("({})", self.concat(prefix, &text))
     }
 
-    /// Whether the row's receipt leads back to it. The text of a time depends on the session that wrote it.
+    /// The condition that the row can be found from its receipt. It is false for a key that is a time, because the text
+    /// of a time depends on the session that wrote it.
     pub(super) fn is_found_by_receipt(&self, prefix: &str) -> String {
         let column = &self.columns.key;
         match self.dialect {
@@ -228,8 +231,8 @@ impl Expressions<'_> {
         }
     }
 
-    /// A time without a zone is in the session's. SQLite has no time type: a number is a Julian day, or counts seconds,
-    /// milliseconds, microseconds or nanoseconds since 1970, depending on its size.
+    /// A column as a time. A time without a zone is in the session's time zone. SQLite has no time type: a number is a
+    /// Julian day, or counts seconds, milliseconds, microseconds or nanoseconds since 1970, depending on its size.
     fn time(&self, column: &Column) -> String {
         let value = self.of(column);
         match self.dialect {
@@ -251,7 +254,8 @@ impl Expressions<'_> {
         }
     }
 
-    /// A value in the output of Java's `Properties.store`, or NULL. That escapes `=` and others with a backslash.
+    /// A value in the output of Java's `Properties.store`, or NULL. That method escapes `=` and others with a
+    /// backslash.
     fn property(&self, column: &Column, name: &str) -> String {
         let [mask, newline, carriage_return, backslash] = [1, 10, 13, 92].map(|code| self.character(code));
         let text = format!("replace({}, {carriage_return}, {newline})", self.text(column));

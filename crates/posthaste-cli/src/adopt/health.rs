@@ -11,9 +11,9 @@ use super::visibility::{is_hidden, sees_triggers};
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AdoptionHealth {
     Working,
-    /// The triggers exist, but the user may not see this.
+    /// The triggers exist, but the user lacks the privileges to check the named part, such as `its rows`.
     Unverified(&'static str),
-    /// No trigger has this name, and the user may not see whether one was renamed.
+    /// No trigger has this name, and the user lacks the privileges to see whether the trigger was renamed.
     Unknown(String),
     /// Rows are forwarded, but outlive their receipts.
     Unpruned(String),
@@ -82,7 +82,7 @@ async fn trigger_health(
     };
     let name = adoption.object(suffix);
     if !sees_triggers(session, &table).await? {
-        // This is the usual suffix with gh-ost.
+        // `_gho` is the usual suffix of the triggers that gh-ost copies.
         let exists = is_hidden(session, &table.schema, &name).await
             || is_hidden(session, &table.schema, &format!("{name}_gho")).await;
         return Ok(if exists {
@@ -112,7 +112,7 @@ async fn trigger_health(
         _ if found.is_empty() => failed(format!("the trigger {name} has other code, so {effect}")),
         (_, []) => failed(format!("the trigger {name} is disabled, so {effect}")),
         (Role::Forward | Role::Mark, [_, second, ..]) => {
-            // To a second trigger that marks rows, each one looks as if it was inserted as sent.
+            // To a second trigger that marks rows, each row looks as if it was inserted as sent.
             let marks = all.iter().filter(|it| it.role(session, adoption) == Some(Role::Mark));
             let effect = if marks.count() > 1 {
                 "rows are marked as sent without being published; insert those rows again after the repair"
@@ -140,7 +140,7 @@ pub(super) async fn has_routine(session: &mut Session, adoption: &Adoption) -> R
     if session.dialect == Dialect::Sqlite {
         return Ok(!Trigger::on(session, &name).await?.is_empty());
     }
-    // For a row that was sent, it returns at once.
+    // The call changes nothing: the state 1 means that the row was sent, so the routine returns at once.
     let call = format!("SELECT {{enqueue}}(1{})", ", NULL".repeat(12));
     match session.query(&fill(&call, &adoption.names(session)).concat()).await {
         Err(fault) if ["42883", "1305"].contains(&fault.code.as_str()) => Ok(false),

@@ -18,7 +18,7 @@ pub(super) enum Relation {
     Unrecorded,
 }
 
-/// `all` are the recorded adoptions.
+/// Finds the adoption of a table, if it has one. `all` are the recorded adoptions.
 pub(super) async fn identify(
     session: &mut Session,
     table: &Name,

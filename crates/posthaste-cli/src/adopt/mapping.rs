@@ -147,7 +147,7 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// The columns that mark a row as sent. The first tells whether it was.
+    /// The columns that mark a row as sent. The first of them decides whether a row counts as sent.
     pub(super) fn marked(&self) -> impl Iterator<Item = &Column> {
         self.status.iter().map(|status| &status.column).chain(&self.sent_at)
     }
@@ -167,7 +167,7 @@ impl Mapping {
 
     pub(super) fn resolve(&self, table: &Table, dialect: Dialect) -> Result<Columns, Failure> {
         let mut used = Vec::new();
-        // The defaults are those of Debezium, of go-outbox and of no layout.
+        // `defaults` holds the column's name in Debezium's layout, in go-outbox's layout, and without a layout.
         let mut find = |option: &str, given: Option<&str>, defaults: [&str; 3]| {
             let name = given.unwrap_or(defaults[self.layout.map_or(2, |layout| layout as usize)]);
             if name.is_empty() {
@@ -244,7 +244,8 @@ impl Mapping {
         Ok(columns)
     }
 
-    /// Debezium's column is also the default if it is named as headers, which its properties are not.
+    /// The name of the column with the trace context. It defaults to [`TRACE_CONTEXT`] in Debezium's layout, and also
+    /// if the options name that column as headers, because it holds Java properties and not headers.
     fn trace_context<'a>(&'a self, table: &'a Table) -> Option<&'a str> {
         let default = table.column(TRACE_CONTEXT).filter(|column| {
             let headers =
@@ -291,7 +292,8 @@ fn cannot_hold(column: &Column, value: &str) -> Failure {
     Failure::bad_input(format!("the column {:?} cannot hold the status {value:?}", column.name))
 }
 
-/// A status that the column refuses would fail every INSERT.
+/// Converts a status to an SQL literal. Refuses a status that the column cannot hold, because it would fail every
+/// INSERT.
 pub(super) fn status_literal(column: &Column, value: &str, dialect: Dialect) -> Result<String, Failure> {
     let refused = || cannot_hold(column, value);
     let is_list = ["ANY (", "enum(", " in ("].iter().any(|list| column.rules.contains(list));

@@ -1,6 +1,7 @@
 //! Finds the rows of an adopted table that never reached the outbox.
 //!
-//! Such a row has no mark, or no receipt. But so has a row that the adoption skipped, and one that outlived its receipt.
+//! Such a row has no mark, or no receipt. The same is true of a row that the adoption skipped, and of a row that
+//! outlived its receipt.
 
 use super::dialect::{Dialect, Values, fill};
 use super::expressions::Expressions;
@@ -13,7 +14,7 @@ const RECENT_ROWS: u32 = 100_000;
 
 pub(super) struct Missed {
     pub(super) count: u64,
-    /// The condition that selects them from the backlog. `None` if they look like the skipped rows.
+    /// The condition that selects the missed rows from the backlog. `None` if they look like the skipped rows.
     pub(super) condition: Option<String>,
 }
 
@@ -45,7 +46,7 @@ impl<'a> Rows<'a> {
         Ok(self)
     }
 
-    /// `None` if the table does not tell.
+    /// Counts the missed rows. `None` if they cannot be distinguished from other rows.
     pub(super) async fn missed(&self, session: &mut Session) -> Result<Option<Missed>, Fault> {
         let adoption = self.adoption;
         let is_serial = self.row.columns.key.is_serial;
@@ -81,8 +82,9 @@ impl<'a> Rows<'a> {
         fill(&sql, &self.values).concat()
     }
 
-    /// Receipts expire in order, so a row that follows one with a receipt must have one too. Concurrent producers disturb
-    /// that order slightly, so the receipts that expire next do not count.
+    /// The condition that selects the rows that should still have a receipt. Receipts expire in order, so a row that
+    /// follows one with a receipt must have one too. Concurrent producers disturb that order slightly, so the receipts
+    /// that expire next do not count.
     async fn after_a_receipt(&self, session: &mut Session) -> Result<String, Fault> {
         let margin = if self.row.dialect == Dialect::Sqlite {
             ""

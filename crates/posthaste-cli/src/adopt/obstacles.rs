@@ -7,7 +7,7 @@ use super::registry::Adoption;
 use super::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
-/// Each obstacle is a description, such as `the trigger "audit"`.
+/// The obstacles of one table. Each obstacle is a description, such as `the trigger "audit"`.
 #[derive(Debug, Default)]
 pub(super) struct Obstacles {
     /// Whether row-level security hides rows from this user, and so from the triggers.
@@ -37,7 +37,8 @@ impl Obstacles {
     ) -> Result<Self, Fault> {
         let dialect = session.dialect;
         let marked = columns.marked().collect::<Vec<_>>();
-        // A rule about the marked columns alone must allow for sent rows.
+        // A CHECK constraint is an obstacle only if it relates a marked column to another column. A constraint on the
+        // marked columns alone must already allow sent rows.
         let ties_mark = |check: &str| {
             let mut mentioned = table.columns.iter().filter(|column| mentions(check, &column.name));
             marked.iter().any(|column| mentions(check, &column.name))
@@ -97,7 +98,7 @@ impl Obstacles {
         self.refuses_mark.as_ref().or(self.skips_mark.as_ref())
     }
 
-    /// Records their effects, which the rows show for longer than the rules exist.
+    /// Records the effects of the obstacles in the adoption, because the affected rows remain after a rule is dropped.
     pub(super) fn record(&self, adoption: &mut Adoption, table: &Table) {
         adoption.may_stay_unmarked |= self.against_mark().is_some();
         // The triggers of 0.1.2 delete only marked rows.
@@ -117,7 +118,8 @@ impl Obstacles {
         ))
     }
 
-    /// An SQLite trigger cannot ignore an error, so a refused DELETE stops the retention of all keys.
+    /// Warns if old rows may not be deleted, and fails if an SQLite trigger always refuses the DELETE. An SQLite
+    /// trigger cannot ignore an error, so a refused DELETE stops the retention of all keys.
     pub(super) fn check_delete(&self, source: &Name) -> Result<Option<String>, Failure> {
         let Some((obstacle, is_certain)) = &self.refuses_delete else {
             return Ok(self.check_publication(source).map(|(problem, fix)| format!("{problem}; {fix}")));
@@ -131,7 +133,8 @@ impl Obstacles {
         Ok(Some(format!("{problem}; pass --keep-rows if it refuses that for sent rows")))
     }
 
-    /// Returns a warning if the trigger can ignore a refused mark, which only PostgreSQL's can.
+    /// Checks for a rule that can refuse the mark. Returns a warning on PostgreSQL, where the trigger can ignore the
+    /// refusal, and fails on the other databases.
     pub(super) fn check_mark(&self, dialect: Dialect) -> Result<Option<String>, Failure> {
         let Some(obstacle) = &self.refuses_mark else { return Ok(None) };
         let problem = format!("{obstacle} may refuse to let a row be marked as sent");

@@ -31,12 +31,14 @@ pub(crate) enum Backlog {
 }
 
 pub(crate) struct Plan {
-    /// The adopted table and the outbox, for display.
+    /// The adopted table, for display.
     pub(crate) from: String,
+    /// The outbox, for display.
     pub(crate) into: String,
     pub(crate) backlog: Backlog,
-    /// The number of unsent rows, and how many of them are dead letters.
+    /// The number of unsent rows.
     pub(crate) unsent: u64,
+    /// How many of the unsent rows are dead letters.
     pub(crate) dead: u64,
     /// Whether the same triggers are already installed, and work.
     pub(crate) is_installed: bool,
@@ -165,7 +167,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Decides what must change, given the state of the earlier adoption. Returns the result of [`follow`](Self::follow).
+    /// Decides what must change, given the state of the earlier adoption. Returns whether only the rows that the
+    /// earlier adoption missed are imported.
     async fn compare(
         &mut self,
         session: &mut Session,
@@ -238,7 +241,8 @@ impl Plan {
         match (missed.condition, choice) {
             (_, Some(Backlog::Skip)) => {
                 self.warnings.push(format!("{problem}, and --no-backlog leaves them unpublished"));
-                // It differs from the earlier record, so the adoption is repeated and counts them.
+                // This value differs from the earlier record, so the adoption is repeated and counts the skipped rows
+                // again.
                 let rows = missed.count + earlier.skipped.map_or(0, |it| it.rows);
                 self.adoption.skipped = Some(Skipped { rows, last_id: None });
             }
@@ -323,7 +327,8 @@ impl Plan {
         Ok(())
     }
 
-    /// `is_undecided` if neither the user nor the table tells what was sent.
+    /// Refuses or warns about a backlog that cannot be handled safely. `is_undecided` means that neither the options
+    /// nor the table show which rows were sent.
     fn check_backlog(
         &mut self,
         expressions: &Expressions<'_>,
@@ -425,7 +430,8 @@ impl Plan {
         [self.import_path(), mark].concat()
     }
 
-    /// Lets the functions of a PostgreSQL table find in the import what they find in the trigger.
+    /// Sets the `search_path` of the import, so that the functions of a PostgreSQL table resolve names as they do in
+    /// the trigger.
     fn import_path(&self) -> Vec<String> {
         self.fill(
             "SELECT set_config('search_path', concat_ws(', ', {import_path}, nullif(current_setting('search_path'), '')), true)",

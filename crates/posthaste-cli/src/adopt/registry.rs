@@ -9,9 +9,9 @@ use crate::failure::Failure;
 
 /// The suffix of the registry's name.
 pub(super) const REGISTRY: &str = "adopted";
-/// The start of every receipt.
+/// The prefix of every receipt. A receipt is an idempotency key that records that a row was forwarded.
 pub(super) const RECEIPT: &str = "posthaste:adopted:";
-/// The version of the triggers. Those of 0.1.2 have 0.
+/// The version of the triggers. Triggers that Posthaste 0.1.2 installed have version 0.
 pub(super) const VERSION: u32 = 1;
 
 /// The unsent rows that an adoption left in the table.
@@ -48,11 +48,13 @@ pub(super) struct Adoption {
     /// A hash of the triggers' SQL, or 0 until they are installed.
     pub(super) fingerprint: u32,
     pub(super) version: u32,
-    /// The column that tells sent rows, and its values in them. It has none if it is a time.
+    /// The column that shows whether a row was sent.
     pub(super) sent_column: String,
+    /// The values of that column in sent rows. Empty if the column is a time.
     pub(super) sent_values: Vec<String>,
-    /// Whether the table has ever had a rule that can keep a row from being marked, or from being deleted.
+    /// Whether the table has ever had a rule that can keep a row from being marked.
     pub(super) may_stay_unmarked: bool,
+    /// Whether the table has ever had a rule that can keep a row from being deleted.
     pub(super) may_stay_undeleted: bool,
     /// `None` if the backlog was imported, or was not counted.
     pub(super) skipped: Option<Skipped>,
@@ -87,13 +89,13 @@ impl Adoption {
         }
     }
 
-    /// Follows its table to a new name.
+    /// Records that the adopted table has a new name.
     pub(super) fn rename(&mut self, session: &Session, source: &Name) {
         let previous = std::mem::replace(&mut self.table, source.table.clone());
         self.original_table.get_or_insert(previous);
         recorded_schema(session, source).clone_into(&mut self.schema);
 
-        // Only SQLite has kept deleting the rows whose receipts expired meanwhile.
+        // Since the table was renamed, only SQLite's trigger has continued to delete the rows of expired receipts.
         self.may_stay_undeleted |= session.dialect != Dialect::Sqlite;
     }
 
@@ -145,7 +147,7 @@ impl Adoption {
         format!("{RECEIPT}{}:", self.token)
     }
 
-    /// The statement that records it.
+    /// The statement that saves the adoption in the registry.
     pub(super) fn save(&self, session: &Session) -> String {
         let dialect = session.dialect;
         let registry = session.own(REGISTRY).qualified(dialect);

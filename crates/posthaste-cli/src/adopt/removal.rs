@@ -42,7 +42,7 @@ impl Removal {
         self.triggers.iter().filter(|(role, _)| *role != Role::Prune).map(|(_, trigger)| trigger)
     }
 
-    /// The tables with triggers for new rows, except for this one.
+    /// The tables with triggers for new rows, other than `table`.
     pub(super) fn other_tables(&self, table: &Name) -> BTreeSet<&Name> {
         self.forwarding().map(|it| &it.table).filter(|other| !is_same(self.dialect, other, table)).collect()
     }
@@ -66,13 +66,14 @@ impl Removal {
         self.drop_all(found.map(|(_, trigger)| trigger), sql!(self.dialect, "drop_prune"))
     }
 
-    /// Drops the triggers of one table, and keeps what the others need.
+    /// Drops the triggers of one table, and keeps the objects that other tables need.
     pub(super) fn drop_from(&self, table: &Name) -> Vec<String> {
         let found = self.forwarding().filter(|it| is_same(self.dialect, &it.table, table));
         found.map(|trigger| self.drop_trigger(trigger)).collect()
     }
 
-    /// The template frees the original names, also in another database in which a printed script runs.
+    /// Drops the triggers that were found, and then runs `template`. The template drops the original names, which a
+    /// printed script needs if it runs in another database.
     fn drop_all<'a>(&self, found: impl Iterator<Item = &'a Trigger>, template: &str) -> Vec<String> {
         let drop_one = |trigger: &Trigger| match self.dialect {
             Dialect::Postgres => {
@@ -98,7 +99,7 @@ impl Removal {
         format!("{} WRITE", self.relative(&table.schema, &table.table))
     }
 
-    /// Omits the outbox's database, so that a printed script can run in a copy of it.
+    /// Quotes and qualifies a name. Omits the outbox's database, so that a printed script can run in a copy of it.
     fn relative(&self, schema: &str, name: &str) -> String {
         let schema = if schema == self.home { "" } else { schema };
         Name { schema: schema.to_owned(), table: name.to_owned() }.qualified(self.dialect)

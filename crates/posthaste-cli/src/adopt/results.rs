@@ -1,4 +1,4 @@
-//! Checks that the triggers of an adoption do the right thing, and that no row went past them.
+//! Checks that the triggers of an adoption suit their table, and that no row bypassed them.
 
 use posthaste::Finding;
 
@@ -25,7 +25,8 @@ pub(super) struct Results {
 }
 
 impl Results {
-    /// Adds findings as it goes, so that they remain if the user may not read the rows.
+    /// Checks the table's rules, types and rows. Each finding is added at once, so that it remains if the user may not
+    /// read the rows.
     pub(super) async fn check(
         &mut self,
         session: &mut Session,

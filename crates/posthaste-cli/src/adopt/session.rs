@@ -29,7 +29,7 @@ pub(super) type Row = Vec<String>;
 
 /// A failed statement.
 pub(super) struct Fault {
-    /// PostgreSQL's SQLSTATE, or the error number.
+    /// PostgreSQL's SQLSTATE, MySQL's error number, or the name of SQLite's error code.
     pub(super) code: String,
     failure: Box<Failure>,
 }
@@ -40,7 +40,7 @@ enum Link {
     Sqlite(Connection, SqliteTable),
 }
 
-/// A connection to the database of an outbox, which need not exist.
+/// A connection to the database of an outbox. The outbox need not exist.
 pub(crate) struct Session {
     link: Link,
     pub(super) dialect: Dialect,
@@ -140,7 +140,7 @@ impl Session {
         self.path.iter().map(in_schema).collect()
     }
 
-    /// Runs statements, on a server in one round trip.
+    /// Runs statements. On PostgreSQL and MySQL, they take one round trip.
     pub(super) async fn execute(&mut self, statements: &[String]) -> Result<(), Fault> {
         let sql = statements.join(";\n");
         match &mut self.link {
@@ -263,7 +263,7 @@ impl From<Fault> for Failure {
     }
 }
 
-/// Drops the error's source, since the server's text can quote a row.
+/// Converts an error to a fault. Drops the error's source, since the server's text can quote a row.
 fn fault(code: Option<String>, error: &posthaste::Error) -> Fault {
     Fault { code: code.unwrap_or_default(), failure: Box::new(Failure::failed(error.to_string())) }
 }

@@ -14,7 +14,8 @@ const MYSQL_SPATIAL: &str = "geometry point linestring polygon multipoint multil
 
 const STORE_CONTENT: &str = "store the content in a text or bytea column; in Hibernate, remove @Lob";
 
-/// Every type of PostgreSQL and SQLite has a text form, which the trigger forwards.
+/// Refuses a column whose type cannot be forwarded. Every type of PostgreSQL and SQLite has a text form, which the
+/// trigger forwards.
 pub(super) fn check_type(column: &Column, dialect: Dialect) -> Result<(), Failure> {
     let name = &column.name;
     let quoted = dialect.quote(name);

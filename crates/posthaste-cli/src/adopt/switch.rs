@@ -34,7 +34,7 @@ pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) 
     let result = catch_up(session, plan, wait, &mut progress).await;
     progress.finish();
     let imported = result?;
-    // Once the trigger exists, no row is added to them, so producers need not wait for the count.
+    // Once the trigger exists, no further row is skipped, so the count needs no lock that would block producers.
     if let Some(count) = &plan.count_skipped {
         let found = session.query(count).await?.concat();
         let mut adoption = plan.adoption.clone();

@@ -30,9 +30,9 @@ pub(super) struct Trigger {
     pub(super) owner: String,
     pub(super) code: String,
     pub(super) table: Name,
-    /// Only PostgreSQL has one.
+    /// The trigger's function. Only PostgreSQL has trigger functions.
     pub(super) function: Name,
-    /// Whether a partition has it from its parent.
+    /// Whether a partition inherits the trigger from its parent table.
     pub(super) is_inherited: bool,
 }
 
@@ -95,7 +95,8 @@ impl Trigger {
         (is_in_scope && name == adoption.name).then_some(role)
     }
 
-    /// The name of the adoption for which it handles new rows, and how. That can be an adoption of another outbox.
+    /// The name of the adoption for which the trigger handles new rows, and the trigger's role. The adoption can belong
+    /// to another outbox.
     pub(super) fn adoption(&self) -> Option<(&str, Role)> {
         let names = self.code.match_indices(PREFIX).filter_map(|(start, _)| {
             let (name, rest) = self.code[start..].split_at_checked(PREFIX.len() + DIGITS)?;

@@ -23,7 +23,7 @@ pub(crate) struct Undo {
 }
 
 impl Undo {
-    /// Also works if the table or the record of the adoption is gone. Changes nothing.
+    /// Plans the removal, even if the table or the record of the adoption is gone. Changes nothing.
     pub(crate) async fn new(session: &mut Session, from: &str) -> Result<Self, Failure> {
         let dialect = session.dialect;
         let all = Adoption::all(session).await?;

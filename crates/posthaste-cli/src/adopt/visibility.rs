@@ -1,4 +1,4 @@
-//! Whether the user can see the triggers of a table. MySQL omits the others from its catalog without an error.
+//! Whether the user can see the triggers of a table. Without the privilege, MySQL silently omits them from its catalog.
 
 use posthaste::Glob;
 

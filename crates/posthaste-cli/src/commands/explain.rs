@@ -244,7 +244,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Ends the output, with a line in place of an empty text.
+    /// Flushes the output. If the text output is empty, prints the line `nothing` first.
     fn finish(mut self, nothing: Option<&str>) -> io::Result<()> {
         if let Some(text) = nothing.filter(|_| !self.json && !self.has_printed) {
             self.title(None, text)?;

@@ -115,7 +115,7 @@ impl PauseCommand<'_> {
         if self.paused { "pause" } else { "resume" }
     }
 
-    /// Fails if no outbox has the destination.
+    /// Applies the command to every outbox. Fails if no outbox has the destination.
     async fn apply_all(&self, outboxes: &Outboxes, config: &Configuration) -> Result<Batch<Effect>, Failure> {
         let work = async |outbox: &Outbox| self.apply(&*outbox.target.open().await?.admin).await;
         let effects = batch::run(outboxes, config, Missing::Report, work).await?;
@@ -163,7 +163,9 @@ impl PauseCommand<'_> {
         Ok(Effect::Set { changed, backoff_ended })
     }
 
-    /// Routes may keep an outbox from a destination. One that has none at all would publish as soon as a relay starts.
+    /// Handles an outbox that does not have the destination. It is skipped, because its routes may not use the
+    /// destination. A pause fails if the outbox has no destinations at all, because it would publish as soon as a relay
+    /// starts.
     fn unknown(&self, failure: Failure, known: &[DestinationInfo]) -> Result<Effect, Failure> {
         let rule =
             "a destination is registered when its first relay starts; a relay without routes uses `default`";

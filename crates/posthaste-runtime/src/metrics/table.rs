@@ -1,5 +1,5 @@
-//! Cached table statistics. Counting rows loads the database, so counts are capped, run one at a time, and start at
-//! most once per interval however often metrics are scraped. A scrape returns the latest result.
+//! Cached table statistics. Counting rows loads the database, so counts are capped, run one at a time per table, and
+//! start at most once per interval however often metrics are scraped. A scrape returns the latest result.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::scrape::Combine::{Max, Min, Sum};
 use super::scrape::Samples;
 
-/// Twice the cap is enough for exact counts while no state exceeds it.
+/// The limits of a count. Reading twice as many rows as the cap gives exact counts while no state exceeds the cap.
 const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 20_000 };
 /// How long a scrape waits for the first statistics.
 const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -46,7 +46,7 @@ struct Visit {
 #[derive(Default)]
 pub(super) struct CheckState {
     pub(super) summary: Option<Arc<Summary>>,
-    /// The time from which the interval to the next check counts. `None` if one is due.
+    /// The time from which the interval to the next check counts. `None` if a check is due.
     pub(super) since: Option<Instant>,
     pub(super) is_running: bool,
     pub(super) is_slow: bool,
@@ -130,7 +130,7 @@ impl Member {
         Ok(visit)
     }
 
-    /// Ends an expired visit, or returns when it expires.
+    /// Ends the visit if it has expired. Otherwise returns the time at which it expires.
     fn expire_visit(&self) -> Option<Instant> {
         let mut visit = lock(&self.visit);
         visit.take_if(|visit| visit.expires <= Instant::now());

@@ -57,7 +57,8 @@ impl Summary {
         Self { at: SystemClock.now(), stats: None, lag: Lag::default(), problems: vec![(problem, detail)] }
     }
 
-    /// Empty if healthy, and greater if more urgent. A problem outweighs all less urgent ones together.
+    /// A sort key that is empty for a healthy outbox, and greater for a more urgent one. A problem outweighs all less
+    /// urgent ones together.
     pub(crate) fn urgency(&self) -> Vec<Reverse<Problem>> {
         self.problems.iter().map(|(problem, _)| Reverse(*problem)).collect()
     }

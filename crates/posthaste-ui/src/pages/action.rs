@@ -18,7 +18,8 @@ use crate::view::layout::{Page, respond};
 use crate::view::{Tone, card, command, empty, messages, notice};
 
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The database may be the reason why a dry run timed out.
+/// The time limit of the search for a missing index. It is short, because a slow database may be the reason why the dry
+/// run timed out.
 const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for its change before it shows the progress instead.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
@@ -223,7 +224,7 @@ async fn repair(cx: &Context, action: Action) -> Result<Change, Error> {
     if repair.filter.is_empty() {
         return Err(invalid_input("select messages by id, state or another filter"));
     }
-    // This limits a request that comes from no confirmation page.
+    // A request that does not come from a confirmation page has no dry run, so only this number limits it.
     repair.total_limit = cx.query.parse("confirmed")?;
     Ok(Change::Repair(Box::new(repair)))
 }

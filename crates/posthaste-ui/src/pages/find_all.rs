@@ -17,8 +17,9 @@ use crate::query::{Query, parse_id};
 use crate::view::layout::Page;
 use crate::view::{Tone, card, empty, format, messages, notice};
 
-/// How many messages of each outbox are shown, and how many in all.
+/// How many messages of each outbox are shown.
 const MAX_PER_OUTBOX: usize = 20;
+/// How many messages are shown in total.
 const MAX_SHOWN: usize = 200;
 
 /// The matches in one outbox, the newest first.

@@ -143,17 +143,19 @@ impl PauseAllRequest {
         Page::new("", format!("{}?", self.title()), body)
     }
 
-    /// Returns whether the state changed, or `None` if the outbox does not use the destination.
+    /// Applies the change to one outbox. Returns whether the state changed, or `None` if the outbox does not use the
+    /// destination.
     async fn apply(self, admin: Arc<dyn Admin>) -> Result<Option<bool>, Error> {
         match admin.set_paused(&self.destination, self.paused).await {
             Ok(changed) => {
                 if !self.paused {
-                    // The change does not depend on it.
+                    // The destination is resumed even if this call fails.
                     _ = admin.end_backoff().await;
                 }
                 Ok(Some(changed))
             }
-            // An outbox that no relay has served yet would publish as soon as one starts.
+            // The outbox does not know the destination. A pause fails if no relay has served the outbox yet, because it
+            // would publish as soon as a relay starts.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 let is_unserved = self.paused && admin.stats(Some(1)).await?.destinations.is_empty();
                 if is_unserved { Err(error) } else { Ok(None) }

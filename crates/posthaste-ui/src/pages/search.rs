@@ -44,8 +44,9 @@ async fn results(cx: &Context) -> Result<Page, Error> {
     Ok(Page { toolbar, body, ..Page::default() })
 }
 
-/// An idempotency key can look like an id or a key, so those are chosen only if they may exist. If the lookup fails,
-/// the target of the redirect reports the error.
+/// Redirects the text of the search box to a message, a timeline, or a search by idempotency key. An idempotency key
+/// can look like an id or a key, so a message or timeline is chosen only if it may exist. If the lookup fails, the
+/// target of the redirect reports the error.
 pub(super) async fn find(cx: Context) -> Redirect {
     let text = cx.query.get("q").unwrap_or_default().trim();
     let mut search = Search::new(Filter::default());

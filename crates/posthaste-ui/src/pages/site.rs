@@ -15,7 +15,7 @@ pub(super) struct Site {
     pub(super) checker: Arc<Checker>,
 }
 
-/// `text` is that of the search box.
+/// The frame of a page that covers all outboxes. `text` fills the search box.
 pub(super) fn frame<'a>(settings: &'a Settings, root: &'a str, text: Option<&str>) -> Frame<'a> {
     let home = format!("{root}outboxes");
     let search = html! {

@@ -43,7 +43,7 @@ pub(crate) async fn page(
     Page { section, title: title.to_owned(), body, ..results }
 }
 
-/// An input cannot hold line breaks, so refining an error group searches for its first line.
+/// The value of a form field. An input cannot hold line breaks, so refining an error group searches for its first line.
 fn value<'a>(cx: &'a Context, name: &str) -> Option<&'a str> {
     let group = cx.query.get("exact_error").filter(|_| name == "error");
     group.and_then(|error| error.lines().next()).or(cx.query.get(name))

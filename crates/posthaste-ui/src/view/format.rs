@@ -17,7 +17,7 @@ pub(crate) fn counted(value: u64, noun: &str) -> String {
     format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
 }
 
-/// A number with about three significant digits: `2.5`, `340`, `12k`.
+/// A short form of a number, with at most three significant digits: `2.5`, `340`, `12k`.
 pub(crate) fn compact(value: f64) -> String {
     match value {
         1e6.. => compact(value / 1e6) + "M",

@@ -27,7 +27,8 @@ pub(crate) struct Page {
     pub(crate) toolbar: Markup,
     pub(crate) body: Markup,
     pub(crate) status: StatusCode,
-    /// Whether the browser reloads the content periodically. A live page must not query the database.
+    /// Whether the browser reloads the content periodically. A live page must show shared results, so that more viewers
+    /// cause no more queries.
     pub(crate) live: bool,
 }
 

@@ -34,7 +34,8 @@ pub(crate) fn preview(payload: Option<&[u8]>) -> Markup {
     }
 }
 
-/// Changes only the whitespace of valid JSON. Parsing and printing it would round numbers and drop duplicate keys.
+/// Indents valid JSON by changing only its whitespace. Parsing and printing it would round numbers and drop duplicate
+/// keys.
 fn indent(json: &str) -> String {
     let line_break = |depth: usize| format!("\n{}", "  ".repeat(depth.min(MAX_INDENT)));
     let mut output = String::new();

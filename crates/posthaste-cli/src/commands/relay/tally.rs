@@ -7,7 +7,7 @@ use posthaste_runtime::internal::printable;
 
 use crate::output::messages;
 
-/// Further event types count only towards the total.
+/// The number of event types that are counted separately. Further event types count only towards the total.
 const MAX_COUNTED: usize = 10_000;
 const MAX_LISTED: usize = 20;
 

@@ -18,7 +18,7 @@ use crate::commands::message::{InfoJson, key_text, remark, state_style};
 use crate::failure::Failure;
 use crate::output::{Output, PayloadFields, Style, Table, timestamp};
 
-/// It bounds the payloads in memory.
+/// The capacity of the queue of lines, which limits the number of payloads in memory.
 const QUEUED_LINES: usize = 16;
 
 /// A message to print.
