@@ -3,13 +3,14 @@
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use crate::failure::Failure;
+use crate::output::printable_lines;
 
 const MAX_ANSWER_BYTES: u64 = 1024;
 
 /// Asks on stderr. Any answer but `y` or `yes` declines.
 pub(crate) fn ask(question: &str) -> bool {
     let mut answer = String::new();
-    let asked = write!(io::stderr(), "{} [y/N] ", posthaste_runtime::internal::printable_lines(question))
+    let asked = write!(io::stderr(), "{} [y/N] ", printable_lines(question))
         .and_then(|()| io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer));
     asked.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }

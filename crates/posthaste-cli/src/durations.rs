@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::MAX_DELAY;
-pub(crate) use posthaste_runtime::internal::human;
+pub(crate) use posthaste::internal::text::human;
 
 /// Parses a positive duration. The error is a message for the user.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {

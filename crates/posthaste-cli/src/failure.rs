@@ -5,9 +5,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use posthaste::ErrorKind;
+use posthaste::internal::escape::printable;
 use posthaste_connect::redact;
-use posthaste_runtime::internal::{printable, printable_lines};
 
+use crate::output::printable_lines;
 use crate::scope;
 
 /// The error of a command.

@@ -4,8 +4,8 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
+use posthaste::internal::escape::{printable, printable_json};
 use posthaste_connect::redact;
-use posthaste_runtime::internal::{printable, printable_json};
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;

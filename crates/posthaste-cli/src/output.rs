@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-pub(crate) use posthaste_runtime::internal::{counted, messages, timestamp};
-use posthaste_runtime::internal::{printable, printable_json, printable_lines};
+use posthaste::internal::escape::{printable, printable_json};
+pub(crate) use posthaste::internal::text::{counted, timestamp};
 use serde::Serialize;
 
 /// Buffered stdout. A write error ends the command, silently if the reader has closed the pipe.
@@ -206,6 +206,16 @@ pub(crate) fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }
 
+/// Escapes invisible characters as [`printable`] does, but keeps line feeds.
+pub(crate) fn printable_lines(text: &str) -> String {
+    text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
+}
+
+/// A count of messages.
+pub(crate) fn messages(count: u64) -> String {
+    counted(count, "message")
+}
+
 /// A count of outboxes.
 pub(crate) fn outbox_count(count: usize) -> String {
     if count == 1 { "1 outbox".to_owned() } else { format!("{count} outboxes") }
@@ -233,6 +243,11 @@ mod tests {
             table.render(true),
             "\x1b[1mid\x1b[0m      \x1b[1mstate\x1b[0m\nlong-é  \x1b[31mdead\x1b[0m\nx\n"
         );
+    }
+
+    #[test]
+    fn line_feeds_are_kept_and_other_control_characters_are_escaped() {
+        assert_eq!(printable_lines("a\r\nb\n"), "a\\r\nb\n");
     }
 
     #[test]

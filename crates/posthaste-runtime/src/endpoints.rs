@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use posthaste::internal::escape::printable_json;
 
-use crate::escape::printable_json;
 use crate::health::ProcessHealth;
 use crate::metrics::{self, Metrics};
 

@@ -1,11 +1,10 @@
 //! The JSON of outages and of unsettled messages, shared by `status` and `/readyz`.
 
 use posthaste::UnsettledMessage;
+use posthaste::internal::text::timestamp;
 use posthaste::ops::Incident;
 use posthaste_connect::redact;
 use serde::Serialize;
-
-use crate::format::timestamp;
 
 #[derive(Debug, Serialize)]
 pub struct IncidentJson {

@@ -26,8 +26,6 @@ mod catalog;
 #[warn(missing_docs)]
 mod embedded;
 mod endpoints;
-mod escape;
-mod format;
 mod health;
 mod incidents;
 mod metrics;
@@ -44,8 +42,6 @@ pub use self::embedded::{Runtime, RuntimeBuilder};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::catalog::{Catalog, Match};
-    pub use crate::escape::{printable, printable_json, printable_lines};
-    pub use crate::format::{counted, human, messages, timestamp};
     pub use crate::health::Scope;
     pub use crate::incidents::{IncidentJson, UnsettledJson};
     pub use crate::monitor::Monitor;

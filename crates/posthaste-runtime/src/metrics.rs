@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use posthaste::internal::escape::printable;
 use posthaste::{Admin, Event, Observer, Relay};
 use prometheus_client::encoding::prometheus_text;
 use tokio::sync::Semaphore;
@@ -19,7 +20,6 @@ use self::events::EventMetrics;
 use self::scrape::{Combine, Scrape};
 use self::state::{Running, State};
 use self::table::TableStats;
-use crate::escape::printable;
 use crate::health::{Readiness, Scope};
 
 /// The content type of `/metrics`.

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use posthaste::internal::backoff::exponential;
+use posthaste::internal::text::human;
 use posthaste::{Relay, RelayGroup, RelayHandle, Summary};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::format::human;
 use crate::health::Scope;
 use crate::monitor::Monitor;
 use crate::source::{Failure, Opened, Options, Source, Until};

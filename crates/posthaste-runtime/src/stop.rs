@@ -1,9 +1,9 @@
 //! Stops a relay, and checks what it has left undone.
 
+use posthaste::internal::escape::printable;
+use posthaste::internal::text::counted;
 use posthaste::{DestinationReport, RelayHandle, Summary};
 
-use crate::escape::printable;
-use crate::format::messages;
 use crate::source::Failure;
 
 /// A request to stop, in ascending order of urgency.
@@ -45,11 +45,11 @@ impl Shutdown {
         let cause = self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
         let mut problems = Vec::new();
         if abandoned > 0 {
-            problems.push(format!("abandoned {} while being published", messages(abandoned)));
+            problems.push(format!("abandoned {} while being published", counted(abandoned, "message")));
         }
         if summary.unsettled > 0 {
-            problems
-                .push(format!("the outcome of {} could not be recorded{cause}", messages(summary.unsettled)));
+            let messages = counted(summary.unsettled, "message");
+            problems.push(format!("the outcome of {messages} could not be recorded{cause}"));
         }
         if problems.is_empty() {
             return Ok(());

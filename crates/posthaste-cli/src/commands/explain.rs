@@ -5,10 +5,10 @@ use std::io;
 use std::num::NonZeroUsize;
 
 use posthaste::Key;
+use posthaste::internal::escape::printable;
 use posthaste::ops::{
     BlockingKey, Cause, Entry, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
 };
-use posthaste_runtime::internal::printable;
 use serde_json::{Value, json};
 
 use super::CommandFuture;

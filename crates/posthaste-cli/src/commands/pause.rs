@@ -1,7 +1,7 @@
 //! `posthaste pause` and `resume`: stop and restart publishing to a destination.
 
+use posthaste::internal::escape::printable;
 use posthaste::{Admin, DestinationInfo, ErrorKind};
-use posthaste_runtime::internal::printable;
 use serde_json::{Value, json};
 
 use super::CommandFuture;

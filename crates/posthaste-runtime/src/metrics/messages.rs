@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use posthaste::internal::escape::printable;
 use prometheus_client::metrics::histogram::Histogram;
 
 use super::scrape::Samples;
-use crate::escape::printable;
 
 /// In seconds, from a fast local broker to one that is close to timing out.
 pub(super) const DURATION_BUCKETS: [f64; 15] =

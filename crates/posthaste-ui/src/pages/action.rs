@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use posthaste::Error;
+use posthaste::internal::text::clamp_time;
 use posthaste::ops::{Action, Repair};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -13,7 +14,7 @@ use uuid::Uuid;
 use crate::changes::Change;
 use crate::context::Context;
 use crate::query::{Query, invalid_input};
-use crate::view::format::{clamped, counted};
+use crate::view::format::counted;
 use crate::view::layout::{Page, respond};
 use crate::view::{Tone, card, command, empty, messages, notice};
 
@@ -180,7 +181,7 @@ impl Proposal {
         let mut query = cx.query.with("preview", Uuid::new_v4()).with("confirmed", plan.total());
         for (name, time) in [("since", repair.filter.since), ("until", repair.filter.until)] {
             if let Some(time) = time {
-                query = query.with(name, humantime::format_rfc3339(clamped(time)));
+                query = query.with(name, humantime::format_rfc3339(clamp_time(time)));
             }
         }
         let page = self.confirmation(cx, &total, &query, &plan.warnings(), &sample);

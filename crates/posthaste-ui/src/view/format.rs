@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use posthaste::Count;
-use posthaste::internal::text::is_invisible;
+pub(crate) use posthaste::internal::text::timestamp;
+use posthaste::internal::text::{is_invisible, plural};
 
 pub(crate) fn number(value: u64) -> String {
     if value < 1_000 { value.to_string() } else { format!("{},{:03}", number(value / 1_000), value % 1_000) }
@@ -13,8 +14,9 @@ pub(crate) fn count(count: Count) -> String {
     number(count.count) + if count.capped { "+" } else { "" }
 }
 
+/// A count with thousands separators, and its noun: `1,200 messages`.
 pub(crate) fn counted(value: u64, noun: &str) -> String {
-    format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
+    format!("{} {}", number(value), plural(value, noun))
 }
 
 /// A short form of a number, with at most three significant digits: `2.5`, `340`, `12k`.
@@ -54,16 +56,6 @@ pub(crate) fn relative(at: SystemTime, now: SystemTime) -> String {
         Ok(age) => format!("{} ago", duration(age)),
         Err(wait) => format!("in {}", duration(wait)),
     }
-}
-
-/// Limits a time to the years 1970 to 9999 that humantime can format. Rows inserted by SQL can hold any time.
-pub(crate) fn clamped(at: SystemTime) -> SystemTime {
-    let max = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
-    at.clamp(SystemTime::UNIX_EPOCH, max)
-}
-
-pub(crate) fn timestamp(at: SystemTime) -> String {
-    humantime::format_rfc3339_millis(clamped(at)).to_string()
 }
 
 /// Spells out invisible characters, which could hide or reorder the text around them.

@@ -2,6 +2,7 @@
 
 pub mod backoff;
 pub mod branch;
+pub mod escape;
 pub mod grants;
 pub mod lease_watch;
 pub mod maintenance;

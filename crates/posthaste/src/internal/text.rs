@@ -1,7 +1,7 @@
 //! Text that operators read and write, shared by Posthaste's own crates. Not part of the public API.
 
 use std::sync::OnceLock;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Whether a character can hide, reorder or break the text around it: a control or format character (Unicode categories
 /// Cc and Cf), a line or paragraph separator, or another default-ignorable code point. The variation selectors U+FE00 to
@@ -41,6 +41,26 @@ static WARN: OnceLock<fn(String)> = OnceLock::new();
 /// Sends the warnings of [`warn_about_months`] to a function instead of the log. Only the first call has an effect.
 pub fn redirect_warnings(warn: fn(String)) {
     WARN.get_or_init(|| warn);
+}
+
+/// A count with its noun: `1 run`, `2 runs`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {}", plural(count, noun))
+}
+
+/// A noun with a regular plural, in the form that follows `count`: `run` or `runs`.
+pub fn plural(count: u64, noun: &str) -> String {
+    if count == 1 { noun.to_owned() } else { format!("{noun}s") }
+}
+
+/// Limits a time to the years 1970 to 9999, which every store and RFC 3339 can represent.
+pub fn clamp_time(time: SystemTime) -> SystemTime {
+    time.clamp(UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(253_402_300_799))
+}
+
+/// Formats a time as `2026-01-31T12:00:00.000Z`. The time is clamped, because a row inserted by SQL can hold any time.
+pub fn timestamp(time: SystemTime) -> String {
+    humantime::format_rfc3339_millis(clamp_time(time)).to_string()
 }
 
 /// Formats a duration with at most its two largest units.

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use posthaste_runtime::internal::printable;
+use posthaste::internal::escape::printable;
 
 use crate::output::messages;
 

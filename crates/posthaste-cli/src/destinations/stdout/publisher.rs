@@ -236,7 +236,7 @@ fn render(record: &Record, outbox: Option<&str>) -> serde_json::Result<Vec<u8>> 
     };
     let mut text = Vec::with_capacity(512 + record.payload.as_ref().map_or(0, |payload| payload.len() * 2));
     serde_json::to_writer(&mut text, &line)?;
-    if let std::borrow::Cow::Owned(escaped) = posthaste_runtime::internal::printable_json(&text) {
+    if let std::borrow::Cow::Owned(escaped) = posthaste::internal::escape::printable_json(&text) {
         text = escaped;
     }
     text.push(b'\n');

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use posthaste::internal::text::is_invisible;
+use super::text::is_invisible;
 
 /// Escapes every invisible character, as in `\n` and `\u{202e}`.
 pub fn printable(text: &str) -> String {
@@ -15,11 +15,6 @@ pub fn printable(text: &str) -> String {
         }
         safe
     })
-}
-
-/// As [`printable`], but keeps line feeds.
-pub fn printable_lines(text: &str) -> String {
-    text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
 }
 
 /// Escapes the invisible characters that a JSON serializer leaves in strings. The result parses to the same value.
@@ -51,7 +46,6 @@ mod tests {
     #[test]
     fn control_characters_do_not_reach_the_terminal() {
         assert_eq!(printable("a\x1b[31mb\nc\u{9b}é\u{202e}"), "a\\u{1b}[31mb\\nc\\u{9b}é\\u{202e}");
-        assert_eq!(printable_lines("a\r\nb\n"), "a\\r\nb\n");
         let ordinary = "grüße שלום 日本語 e\u{301} ❤\u{fe0f}";
         assert_eq!(printable(ordinary), ordinary);
     }
