@@ -6,9 +6,9 @@ use super::command::format_aggregate;
 use super::filter::Filter;
 use super::finding::{Cause, Finding};
 use super::health::{Health, resume, unsettled};
-use super::time::clamp_time;
 use crate::admin::{Action, Entry};
 use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
+use crate::internal::text::clamp_time;
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
 
 /// The suggested command names a destination, because a relay without one would consume the backlog by printing it.

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use uuid::Uuid;
 
 use super::command::{format_aggregate, shell_quote};
-use super::time::clamp_time;
 use crate::admin::Entry;
+use crate::internal::text::clamp_time;
 use crate::{Error, Glob, Key, MessageId, State};
 
 /// Selects the messages that meet all conditions. The default selects every message.

@@ -8,8 +8,8 @@ use super::finding::{Cause, Finding};
 use super::lag::{Lag, lag};
 use super::merge;
 use super::reading::Reading;
-use super::time::clamp_time;
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
+use crate::internal::text::{clamp_time, counted};
 use crate::{
     Admin, Clock, DEFAULT_DESTINATION, DestinationInfo, DestinationReport, Error, Outage, RelayInfo,
     RelayReport, Stats, StoredReport, SystemClock, UnsettledMessage,
@@ -340,7 +340,7 @@ impl DestinationHealth {
             finding(Cause::FailingTarget, format!("{name} target {target} {incident}"), incident)
         });
         let more = self.failing_targets - self.targets.len();
-        let summary = format!("{name} has {more} more failing target{}", if more == 1 { "" } else { "s" });
+        let summary = format!("{name} has {}", counted(more as u64, "more failing target"));
         let more =
             (more > 0).then_some(Finding { cause: Cause::FailingTarget, summary, commands: Vec::new() });
         outage.chain(relays).chain(targets).chain(more).collect()

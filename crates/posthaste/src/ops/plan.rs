@@ -10,6 +10,7 @@ use super::scanner::{Limits, Reader};
 use super::shares::shares;
 use crate::admin::{Action, Entry, Target};
 use crate::fan_out::Table;
+use crate::internal::text::counted;
 use crate::{Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;
@@ -232,7 +233,7 @@ impl Plan {
 
     /// Warnings to show the operator before confirming.
     pub fn warnings(&self) -> Vec<String> {
-        let messages = |count: u64| format!("{count} message{}", if count == 1 { "" } else { "s" });
+        let messages = |count| counted(count, "message");
         let mut warnings = Vec::new();
         if self.in_flight > 0 {
             let count = messages(self.in_flight);

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 use super::filter::{Filter, StateFilter};
 use super::index::Index;
 use super::repair::Repair;
-use super::time::clamp_time;
 use crate::admin::{Entry, ScanPage, ScanRequest, Source};
 use crate::fan_out::{FanOutSupport, Table};
+use crate::internal::text::clamp_time;
 use crate::record::Key;
 use crate::{Addition, Admin, Error, MessageId, Position};
 

@@ -72,8 +72,3 @@ fn offset(text: &str) -> Option<Duration> {
     let minutes = if rest.is_empty() { 0 } else { number(rest.strip_prefix(':').unwrap_or(rest), 59)? };
     Some(Duration::from_mins(number(hours, 23)? * 60 + minutes))
 }
-
-/// Limits a time to the years 1970 to 9999, which every store and RFC 3339 can represent.
-pub(super) fn clamp_time(time: SystemTime) -> SystemTime {
-    time.clamp(UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(253_402_300_799))
-}
