@@ -45,9 +45,10 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Prints each cause and the commands that resolve it. With --aggregate alone it explains the key, and \
-without a filter it lists pauses, outages, missing routes, and the keys in which a delay, a retry or a dead letter blocks the most messages. If there are several destinations, \
-pass the relay's --config: the database does not store routes.
+The command prints each cause and the commands that resolve it. With only --aggregate, it explains that key. \
+Without a filter, it lists pauses, outages and missing routes, and the keys with the most blocked messages.
+
+If there are several destinations, pass the relay's --config, because the database does not store routes.
 
 With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
 key has: aggregate, blocked, cause, findings[], blocker. A pause, outage or missing route follows the keys, \

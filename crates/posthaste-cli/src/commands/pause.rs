@@ -27,7 +27,8 @@ pub(crate) struct Args {
     #[arg(long, short)]
     yes: bool,
 
-    /// Print one JSON object: destination, paused, changed, `backoff_ended`. With many outboxes, outboxes[] has each one
+    /// Print one JSON object: destination, paused, changed, `backoff_ended`. With many outboxes, outboxes[] has the
+    /// result for each outbox
     #[arg(long)]
     json: bool,
 
@@ -49,8 +50,8 @@ Examples:
 
 pub(crate) const RESUME_HELP: &str = "\
 Relays continue within a second, in order per key. They also try failing destinations and targets \
-again at once, even after a Retry-After, and whether or not the destination was paused. A retry time that is stored with a \
-message stays; `posthaste retry` ends it.
+again at once, even after a Retry-After, and whether or not the destination was paused. A message that waits for its own \
+retry keeps waiting. Use `posthaste retry` to make it due.
 
 Examples:
   posthaste resume rabbit";
