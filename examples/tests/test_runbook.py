@@ -398,3 +398,15 @@ def test_all_tables_recover_from_a_failover(deployment):
     assert "0 errors" in deployment.run_alert("PosthasteDatabaseFailures")
     places = product(deployment.tables, deployment.destinations)
     assert deployment.drain() == {place: ["order.shipped"] for place in places}
+
+
+@pytest.mark.parametrize("db", ["sqlite"], indirect=True)
+def test_doctor_suggests_a_relay_that_follows_the_routes(db, tmp_path):
+    config = tmp_path / "routes.toml"
+    config.write_text("destinations = { shop.to = 'null', audit.to = 'null' }\n[[routes]]\nto = ['shop', 'audit']\n")
+    db.migrate("--config", config)
+
+    assert "`posthaste relay`" in db.cli("doctor", POSTHASTE_CONFIG=str(config)).stdout
+    assert f"`posthaste relay --config {config}`" in db.cli("doctor", "--config", config).stdout
+    # Without the file, a relay without --to would print the messages instead of delivering them.
+    assert "`posthaste relay --to DESTINATION`" in db.cli("doctor", "--to", "null").stdout

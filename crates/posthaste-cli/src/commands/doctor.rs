@@ -135,11 +135,14 @@ fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result
     for Finding { check, fix, .. } in &mut findings {
         let Some(fix) = fix else { continue };
         // These fixes delete messages or build an index, so they must not run on the default outbox by accident.
-        if ["retention", "search_indexes"].contains(check) {
+        let changes_outbox = ["retention", "search_indexes"].contains(check);
+        // A relay with `--to` would ignore the routes in the file.
+        let needs_routes = *check == "relays" && config.has_file && !config.routing.is_empty();
+        if changes_outbox || needs_routes {
             *fix = scope::add_flags(fix, &single_outbox_flags(config));
         }
         *fix = scope::text(fix);
-        if fix.contains(" --config ") {
+        if needs_routes || fix.contains(" --config ") {
             *fix = batch::with_configured_destination(fix, config);
         }
     }

@@ -31,6 +31,8 @@ pub(crate) struct Configuration {
     pub(crate) outbox: Option<String>,
     /// The command-line flags that locate the outboxes, with passwords redacted.
     location_flags: Vec<(&'static str, String)>,
+    /// Whether `--config` or its variable names a file.
+    pub(crate) has_file: bool,
 }
 
 impl Configuration {
@@ -44,7 +46,8 @@ impl Configuration {
         let location_flags = options.into_iter().filter_map(flag).collect();
         let sources = Sources::new(matches, in_file);
         let outbox = sources.get("outbox").map(|value| value.text.clone());
-        Self { sources, routing, outbox_names: Vec::new(), outbox, location_flags }
+        let has_file = SourcedValue::find(matches, "config", false).is_some_and(|path| !path.text.is_empty());
+        Self { sources, routing, outbox_names: Vec::new(), outbox, location_flags, has_file }
     }
 
     /// The flags that make a suggested command work on an outbox, each after a space.
