@@ -410,3 +410,7 @@ def test_doctor_suggests_a_relay_that_follows_the_routes(db, tmp_path):
     assert f"`posthaste relay --config {config}`" in db.cli("doctor", "--config", config).stdout
     # Without the file, a relay without --to would print the messages instead of delivering them.
     assert "`posthaste relay --to DESTINATION`" in db.cli("doctor", "--to", "null").stdout
+
+    config.write_text("relay.to = 'null'")
+    assert f"`posthaste relay --config {config}`" in db.cli("doctor", "--config", config).stdout
+    assert "`posthaste relay --to DESTINATION`" in db.cli("doctor", "--config", config, "--to", "stdout").stdout

@@ -35,7 +35,7 @@ const EVERYDAY_OPTIONS: &[(&[&str], &[&str])] = &[
             "verbose",
         ],
     ),
-    (&["doctor"], &["json", "max-transaction-age", "to", "set", "retain"]),
+    (&["doctor"], &["json", "max-transaction-age", "to", "set"]),
     (&["config check"], &["to", "set", "route"]),
     (
         &["config route"],

@@ -131,18 +131,21 @@ async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> V
 
 /// Prints the findings of a single outbox.
 fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result<()> {
+    let has_to_option = ["to", "to_file"].iter().any(|option| config.sources.is_on_command_line(option));
+    let file_has_destination = config.has_file && config.has_destination() && !has_to_option;
+
     let mut findings: Vec<_> = report.findings().cloned().collect();
     for Finding { check, fix, .. } in &mut findings {
         let Some(fix) = fix else { continue };
         // These fixes delete messages or build an index, so they must not run on the default outbox by accident.
         let changes_outbox = ["retention", "search_indexes"].contains(check);
-        // A relay with `--to` would ignore the routes in the file.
-        let needs_routes = *check == "relays" && config.has_file && !config.routing.is_empty();
-        if changes_outbox || needs_routes {
+        // A relay with `--to` would ignore the destinations in the file.
+        let needs_file = *check == "relays" && file_has_destination;
+        if changes_outbox || needs_file {
             *fix = scope::add_flags(fix, &single_outbox_flags(config));
         }
         *fix = scope::text(fix);
-        if needs_routes || fix.contains(" --config ") {
+        if needs_file || fix.contains(" --config ") {
             *fix = batch::with_configured_destination(fix, config);
         }
     }

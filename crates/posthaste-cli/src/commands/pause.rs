@@ -15,7 +15,7 @@ use crate::output::{Output, outbox_count};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The destination's name. A relay without routes uses `default`
+    /// The destination's name. A relay with --to uses `default`
     #[arg(value_name = "DESTINATION")]
     destination: String,
 
@@ -169,7 +169,7 @@ impl PauseCommand<'_> {
     /// starts.
     fn unknown(&self, failure: Failure, known: &[DestinationInfo]) -> Result<Effect, Failure> {
         let rule =
-            "a destination is registered when its first relay starts; a relay without routes uses `default`";
+            "a destination is registered when its first relay starts; a relay with --to uses `default`";
         let hint = match nearest(self.destination, known.iter().map(|destination| destination.name.as_str()))
         {
             Some(name) => format!("the closest name is `{name}`; {rule}"),
