@@ -86,6 +86,8 @@ def shell(administrator, receiver, tmp_path):
     variables = {
         "PATH": os.pathsep.join([*(str(Path(program).parent) for program in programs), os.environ["PATH"]]),
         "HOME": str(tmp_path),
+        # The quickstart leaves this variable set.
+        "POSTHASTE_DATABASE_URL": "postgres://dba@{PGHOST}:{PGPORT}/shop".format(**administrator),
         "CHECKOUT": str(ROOT),
         "WEBHOOK_URL": f"http://127.0.0.1:{receiver.server_port}/events",
     }
@@ -140,6 +142,7 @@ def test_the_walkthrough(shell, receiver, reserve_port, tmp_path):
     assert sql("SELECT has_table_privilege('outbox_operator', 'events.outbox', 'INSERT')") == ["f"]
 
     run_through("posthaste doctor")
+    assert sql("SELECT count(*) >= 2 FROM pg_stat_activity WHERE usename = 'outbox_relay'") == ["t"]
     findings = json.loads(shell("posthaste doctor --json"))["findings"]
     assert {finding["check"]: finding["severity"] for finding in findings}["privileges"] == "ok"
 
