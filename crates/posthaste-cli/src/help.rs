@@ -128,7 +128,7 @@ fn description(program: &Command, name: &str) -> String {
         return "Print this text, or the full help of a command".to_owned();
     }
     let about = program.find_subcommand(name).and_then(Command::get_about);
-    about.map(ToString::to_string).unwrap_or_default()
+    about.map(|text| text.ansi().to_string()).unwrap_or_default()
 }
 
 /// Limits the `-h` of a command and of its subcommands to the everyday options and the first examples.
@@ -142,7 +142,8 @@ fn shorten(mut command: Command, parent: Option<&str>) -> Command {
         command = command.mut_args(|option| hide_unless_listed(option, everyday));
     }
 
-    let details = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    // This runs at every start. Without `ansi`, the conversion would scan each text for styles to remove.
+    let details = command.get_after_help().map(|text| text.ansi().to_string()).unwrap_or_default();
     let examples = first_examples(&details);
     let summary = format!("{examples}Run `posthaste {path} --help` for all options and details.");
 
