@@ -102,9 +102,9 @@ pub(crate) struct Global {
     #[arg(help_heading = "Global options", allow_hyphen_values = true, hide_short_help = true)]
     max_connections: Option<usize>,
 
-    /// Configuration file.
+    /// TOML configuration file.
     ///
-    /// It is a TOML file. `posthaste config check` validates it.
+    /// `posthaste config check` validates it.
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_CONFIG")]
     #[arg(help_heading = "Global options")]
     config: Option<PathBuf>,

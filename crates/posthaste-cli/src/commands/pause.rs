@@ -157,7 +157,7 @@ impl PauseCommand<'_> {
             if admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
                 diagnostic(
                     "note",
-                    "some messages wait for a delay or retry time of their own; see `posthaste retry`",
+                    "some messages wait for a delay or retry time of their own; see `posthaste list --state waiting`",
                 );
             }
         }
