@@ -131,6 +131,13 @@ def test_the_walkthrough(shell, receiver, reserve_port, tmp_path):
             body, headers = receiver.requests.get(timeout=TIMEOUT_SECONDS)
         assert Webhook(secret).verify(body, headers) == {"id": 7}
 
+    # The quickstart leaves an outbox in the default schema.
+    shell("posthaste migrate")
+    assert sql("SELECT count(*) FROM public.outbox") == ["0"]
+    [uninstall] = re.findall(r"`(psql [^`]*uninstall[^`]*)`", page)
+    shell(uninstall)
+    assert sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == []
+
     checked = run_through("config check")
     secret = (tmp_path / "secrets/webhook").read_text().strip()
     assert secret not in checked
