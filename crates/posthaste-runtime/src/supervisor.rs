@@ -206,6 +206,9 @@ impl<'a, S: Source> Relays<'a, S> {
         total.stale += summary.stale;
         total.abandoned += summary.abandoned;
         total.unsettled += summary.unsettled;
+        total.deleted_messages += summary.deleted_messages;
+        total.deleted_idempotency_keys += summary.deleted_idempotency_keys;
+        total.deleted_inbox_entries += summary.deleted_inbox_entries;
         if self.context.is_single() {
             self.report.remaining = remaining;
             self.report.failure = failure;

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use posthaste::Summary;
+use posthaste::internal::text::counted;
 use posthaste_runtime::internal::{Monitor, Options, Report, Scope, Stop, supervise};
 use tokio::sync::watch;
 
@@ -150,7 +151,30 @@ fn summary_line(summary: &Summary, elapsed: Duration) -> String {
 
     let mut parts = vec![format!("published {}", messages(summary.published))];
     parts.extend(counts);
-    format!("{} in {}", parts.join(", "), human(elapsed))
+    let line = format!("{} in {}", parts.join(", "), human(elapsed));
+
+    match deletions(summary) {
+        deleted if deleted.is_empty() => line,
+        deleted => format!("{line}; deleted {}", deleted.join(", ")),
+    }
+}
+
+/// Describes each kind of row that the relay has deleted.
+fn deletions(summary: &Summary) -> Vec<String> {
+    let mut deleted = Vec::new();
+    if summary.deleted_messages > 0 {
+        deleted.push(counted(summary.deleted_messages, "published message"));
+    }
+    if summary.deleted_idempotency_keys > 0 {
+        let keys = counted(summary.deleted_idempotency_keys, "idempotency key");
+        deleted.push(format!("{keys} (with the forwarded rows of any adopted table)"));
+    }
+    match summary.deleted_inbox_entries {
+        0 => {}
+        1 => deleted.push("1 inbox entry".to_owned()),
+        count => deleted.push(format!("{count} inbox entries")),
+    }
+    deleted
 }
 
 /// Confirms the default destination, stdout, so that no outbox is consumed by accident. Without `may_ask`, only warns.

@@ -55,6 +55,13 @@ impl Blueprint {
         self.destinations.iter().filter(|destination| destination.publisher.is_some())
     }
 
+    /// Whether the destination is defined here, but other relays publish to it.
+    pub(super) fn is_served_elsewhere(&self, name: &str) -> bool {
+        self.destinations
+            .iter()
+            .any(|destination| destination.name == name && destination.publisher.is_none())
+    }
+
     /// The destinations that the settings give a branch.
     pub(super) fn required_branches(&self) -> BTreeSet<String> {
         let listed = self.routes.iter().filter(|route| route.to.len() > 1).flat_map(|route| &route.to);

@@ -355,6 +355,7 @@ impl RelayBuilder {
     /// Retention policy for processed records. Default: seven days.
     ///
     /// If it is set, a relay that ends by itself, as with [`drain`](crate::Relay::drain), first runs a bounded cleanup.
+    /// With [`Retain::Forever`], such a relay deletes nothing, not even expired idempotency keys.
     pub fn retain(mut self, retain: Retain) -> Self {
         self.settings.retain = retain;
         self.settings.is_retain_explicit = true;

@@ -1,43 +1,44 @@
-//! The retention cleanups that no running part does: those of unserved branches, and the last one of a short run.
+//! The retention cleanups that no running part does: those of retired branches, and the last one of a short run.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::blueprint::Blueprint;
 use super::driver::{Shared, Stop, clean, store_call};
-use super::settings::Retain;
+use crate::branching::Branch;
 use crate::error::Error;
 use crate::fan_out::{Table, Tables, has_relay};
-use crate::store::{RelayId, Store};
+use crate::store::RelayId;
 
 /// The last cleanup may delete this many rows of each table, and twice as many as the run has published.
 const MIN_FINAL_ROWS: usize = 100_000;
 
-/// Cleans every table once, after the parts have reached their goal. A stop request ends it.
+/// Cleans the relay's tables once, after the parts have reached their goal. A stop request ends it.
 pub(super) async fn clean_before_exit(
-    outbox: &dyn Store,
+    blueprint: &Blueprint,
     parts: &[Arc<Shared>],
     relay: RelayId,
     published: u64,
 ) {
-    let settings = &parts[0].config.settings;
-    if !settings.is_retain_explicit {
+    if !blueprint.settings.cleans_in_short_runs() {
         return;
     }
+
     let published = usize::try_from(published).unwrap_or(usize::MAX);
     let max_rows = published.saturating_mul(2).saturating_add(MIN_FINAL_ROWS);
     let cleaning = async {
         for part in parts {
             clean(part, &part.store, relay, Duration::ZERO, max_rows).await;
         }
-        if let (Some(support), Retain::For(_)) = (outbox.fan_out(), settings.retain) {
-            let tables = Arc::new(Tables::new(support.store()));
-            if let Err(error) = clean_unserved(tables, parts, max_rows, &mut BTreeSet::new()).await {
-                parts[0].store_failed("upkeep", &error);
-            }
+        if let Some(mut retired) = RetiredBranches::new(blueprint, parts)
+            && let Err(error) = retired.clean(max_rows).await
+        {
+            parts[0].store_failed("upkeep", &error);
         }
     };
+
     let mut stop = parts[0].stop_requests();
     tokio::select! {
         biased;
@@ -46,16 +47,12 @@ pub(super) async fn clean_before_exit(
     }
 }
 
-/// Cleans the branches that no relay serves, as after a destination has left the routes. It repeats that at the relay's
-/// interval until it is dropped.
-pub(super) async fn expire_copies(outbox: &dyn Store, parts: &[Arc<Shared>]) -> Infallible {
-    let settings = &parts[0].config.settings;
-    if let (Some(support), Retain::For(_)) = (outbox.fan_out(), settings.retain) {
-        let tables = Arc::new(Tables::new(support.store()));
-        let mut logged = BTreeSet::new();
+/// Cleans the retired branches at the relay's interval, until it is dropped.
+pub(super) async fn expire_copies(blueprint: &Blueprint, parts: &[Arc<Shared>]) -> Infallible {
+    if let Some(mut retired) = RetiredBranches::new(blueprint, parts) {
         loop {
-            tokio::time::sleep(settings.upkeep_every).await;
-            match clean_unserved(tables.clone(), parts, usize::MAX, &mut logged).await {
+            tokio::time::sleep(blueprint.settings.upkeep_every).await;
+            match retired.clean(usize::MAX).await {
                 // The parts are built again before another branch is filled.
                 Ok(0) => break,
                 Ok(_) => {}
@@ -66,32 +63,57 @@ pub(super) async fn expire_copies(outbox: &dyn Store, parts: &[Arc<Shared>]) -> 
     std::future::pending().await
 }
 
-/// Cleans the branches that no relay serves, and returns the number that this relay does not serve. The errors in
-/// `logged` are not logged again.
-async fn clean_unserved(
+/// The branches that no part of this relay reads, and that its configuration does not leave to another relay. Their
+/// destination has left the configuration, or is served here without a branch.
+struct RetiredBranches<'a> {
+    blueprint: &'a Blueprint,
+    parts: &'a [Arc<Shared>],
     tables: Arc<Tables>,
-    parts: &[Arc<Shared>],
-    max_rows: usize,
-    logged: &mut BTreeSet<String>,
-) -> Result<usize, Error> {
-    let tables = store_call(async move { tables.all().await }).await?;
-    let is_served = |name: &str| parts.iter().any(|part| part.branch_name() == Some(name));
-    let others: Vec<_> =
-        tables.iter().filter_map(Table::branch).filter(|it| !is_served(&it.destination)).collect();
-    for branch in &others {
-        let admin = branch.admin.clone();
-        match store_call(async move { admin.stats(Some(0)).await }).await {
-            // The relay that serves the branch applies its own retention.
-            Ok(stats) if has_relay(&stats) => {}
-            // The lease expires at once, so that it never delays a relay that starts to serve the branch.
-            Ok(_) => clean(&parts[0], &branch.store, RelayId::random(), Duration::ZERO, max_rows).await,
-            Err(error) => {
-                let text = branch.explain(&error).to_string();
-                if logged.insert(text.clone()) {
-                    tracing::warn!("cannot delete expired messages from {text}");
+    /// The errors that have been logged.
+    logged: BTreeSet<String>,
+}
+
+impl<'a> RetiredBranches<'a> {
+    /// Returns `None` if the relay cleans no such branch.
+    fn new(blueprint: &'a Blueprint, parts: &'a [Arc<Shared>]) -> Option<Self> {
+        // A relay without routes does not know which destinations exist.
+        if blueprint.is_single() || blueprint.settings.retain.cleanup_period().is_none() {
+            return None;
+        }
+        let tables = Arc::new(Tables::new(blueprint.store.fan_out()?.store()));
+        Some(Self { blueprint, parts, tables, logged: BTreeSet::new() })
+    }
+
+    fn contains(&self, branch: &Branch) -> bool {
+        let name = branch.destination.as_str();
+        let has_part = self.parts.iter().any(|part| part.branch_name() == Some(name));
+        !has_part && !self.blueprint.is_served_elsewhere(name)
+    }
+
+    /// Cleans the branches, and returns their number.
+    async fn clean(&mut self, max_rows: usize) -> Result<usize, Error> {
+        let tables = self.tables.clone();
+        let tables = store_call(async move { tables.all().await }).await?;
+        let branches: Vec<_> =
+            tables.iter().filter_map(Table::branch).filter(|branch| self.contains(branch)).collect();
+
+        for branch in &branches {
+            let admin = branch.admin.clone();
+            match store_call(async move { admin.stats(Some(0)).await }).await {
+                // A relay with another configuration serves the branch, and applies its own retention.
+                Ok(stats) if has_relay(&stats) => {}
+                // The lease expires at once, so that it never delays a relay that starts to serve the branch.
+                Ok(_) => {
+                    clean(&self.parts[0], &branch.store, RelayId::random(), Duration::ZERO, max_rows).await;
+                }
+                Err(error) => {
+                    let text = branch.explain(&error).to_string();
+                    if self.logged.insert(text.clone()) {
+                        tracing::warn!("cannot delete expired messages from {text}");
+                    }
                 }
             }
         }
+        Ok(branches.len())
     }
-    Ok(others.len())
 }

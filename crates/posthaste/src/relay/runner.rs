@@ -50,7 +50,7 @@ pub(super) fn run(
                 biased;
                 result = run_parts(&parts, relay, goal) => result?,
                 never = watch.run().instrument(span.clone()) => match never {},
-                never = expire_copies(&*blueprint.store, &parts).instrument(span.clone()) => match never {},
+                never = expire_copies(&blueprint, &parts).instrument(span.clone()) => match never {},
             }
             if handle.is_stopping() {
                 return Ok(handle.summary());
@@ -58,7 +58,7 @@ pub(super) fn run(
             if !parts[0].role.premise.is_outdated() {
                 // A short run can end before the first check does.
                 watch.check().instrument(span.clone()).await;
-                clean_before_exit(&*blueprint.store, &parts, relay, handle.summary().published)
+                clean_before_exit(&blueprint, &parts, relay, handle.summary().published)
                     .instrument(span)
                     .await;
                 return Ok(handle.summary());

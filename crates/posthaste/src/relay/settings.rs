@@ -148,6 +148,12 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Whether the user has asked for messages to be deleted. Only then does a run clean up that is shorter than the
+    /// interval between cleanups.
+    pub(super) fn cleans_in_short_runs(&self) -> bool {
+        self.is_retain_explicit && self.retain != Retain::Forever
+    }
+
     pub(super) fn check(&self) -> Result<(), Error> {
         let counts = [
             ("max_in_flight", self.max_in_flight),

@@ -129,6 +129,13 @@ pub struct Summary {
     pub abandoned: u64,
     /// Outcomes that were not persisted when the relay stopped. Their records may be published again.
     pub unsettled: u64,
+    /// Processed records that the relay deleted under its [retention policy](super::Retain).
+    pub deleted_messages: u64,
+    /// Expired idempotency keys that the relay deleted. They include the receipts of an adopted table, each of which takes
+    /// its row in that table with it.
+    pub deleted_idempotency_keys: u64,
+    /// Expired inbox entries that the relay deleted.
+    pub deleted_inbox_entries: u64,
 }
 
 impl Summary {
@@ -140,6 +147,9 @@ impl Summary {
             stale: self.stale + other.stale,
             abandoned: self.abandoned + other.abandoned,
             unsettled: self.unsettled + other.unsettled,
+            deleted_messages: self.deleted_messages + other.deleted_messages,
+            deleted_idempotency_keys: self.deleted_idempotency_keys + other.deleted_idempotency_keys,
+            deleted_inbox_entries: self.deleted_inbox_entries + other.deleted_inbox_entries,
         }
     }
 }

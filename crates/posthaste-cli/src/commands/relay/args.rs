@@ -283,7 +283,8 @@ struct RetryArgs {
 
     /// How long to keep published messages. Setting this, even to its default, makes --drain delete expired ones.
     ///
-    /// Give a duration, `forever`, or `delete` to delete each message as soon as it is published.
+    /// Give a duration, `forever`, or `delete` to delete each message as soon as it is published. With `forever`, --drain and
+    /// --once delete nothing, not even expired idempotency keys.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETAIN")]
     #[arg(default_value = "7d", value_parser = retain, allow_hyphen_values = true)]
     retain: Retain,

@@ -9,6 +9,7 @@ use crate::failpoint;
 use crate::internal::maintenance::{BATCH_DELAY, BATCH_ROWS};
 use crate::relay::engine::protocol::Goal;
 use crate::relay::events::Event;
+use crate::relay::settings::Retain;
 use crate::store::{RelayId, Store, UpkeepReport, UpkeepRequest};
 
 /// With an explicit retention, the first cleanup begins within this time, because the relay may soon be stopped.
@@ -16,8 +17,15 @@ const MAX_FIRST_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs the cleanup periodically until it is aborted.
 pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, goal: Goal) {
-    let interval = shared.config.settings.upkeep_every;
-    let begins_early = shared.config.settings.is_retain_explicit && goal == Goal::UntilStopped;
+    let settings = &shared.config.settings;
+    let ends_by_itself = goal != Goal::UntilStopped;
+    if ends_by_itself && settings.retain == Retain::Forever {
+        // Such a run deletes nothing, however long it takes.
+        return std::future::pending().await;
+    }
+
+    let interval = settings.upkeep_every;
+    let begins_early = settings.cleans_in_short_runs() && !ends_by_itself;
     let mut max_wait = if begins_early { interval.min(MAX_FIRST_WAIT) } else { interval };
     let mut random = shared.random();
     loop {
@@ -76,6 +84,9 @@ async fn step(shared: &Shared, store: Arc<dyn Store>, relay: RelayId, lease: Dur
 
     match done {
         Ok(report) => {
+            shared.counters.deleted_messages.add(report.purged);
+            shared.counters.deleted_keys.add(report.keys_purged);
+            shared.counters.deleted_inbox_entries.add(report.inbox_purged);
             shared.hooks.emit(&Event::Upkeep { report: &report });
             report
         }

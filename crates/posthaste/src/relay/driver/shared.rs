@@ -20,7 +20,7 @@ use crate::relay::config::Config;
 use crate::relay::engine::protocol::Status;
 use crate::relay::events::{Event, Hooks};
 use crate::relay::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};
-use crate::store::{SettleReport, SettleRequest, Store};
+use crate::store::{Outcome, SettleReport, SettleRequest, Settlement, Store};
 
 /// A relay whose loop has not run for this long is not ready.
 const MAX_STALL: Duration = Duration::from_secs(5);
@@ -54,6 +54,9 @@ pub(super) struct Counters {
     pub(super) unsettled: Counter,
     pub(super) leases_expired: Counter,
     pub(super) lanes_lost: Counter,
+    pub(super) deleted_messages: Counter,
+    pub(super) deleted_keys: Counter,
+    pub(super) deleted_inbox_entries: Counter,
     pub(super) by_dest: Vec<DestinationCounters>,
 }
 
@@ -166,6 +169,9 @@ impl Shared {
         let moved = self.role.take_moved(&mut request.settlements);
         let is_done = moved > 0 && request.settlements.is_empty();
         let report = if is_done { SettleReport::default() } else { self.store.settle(&request).await? };
+        if request.delete_processed {
+            self.counters.deleted_messages.add(deleted_by(&request, &report));
+        }
         Ok(SettleReport { applied: report.applied + moved, ..report })
     }
 
@@ -239,6 +245,9 @@ impl Shared {
             stale: delivering().map(|(_, dest)| dest.stale.get()).sum(),
             abandoned: delivering().map(|(_, dest)| dest.abandoned.get()).sum(),
             unsettled: counters.unsettled.get(),
+            deleted_messages: counters.deleted_messages.get(),
+            deleted_idempotency_keys: counters.deleted_keys.get(),
+            deleted_inbox_entries: counters.deleted_inbox_entries.get(),
         }
     }
 
@@ -326,4 +335,12 @@ impl Shared {
             wait: None,
         }
     }
+}
+
+/// The rows that a settle has deleted. A row that was already gone counts too, as after a lost response.
+fn deleted_by(request: &SettleRequest, report: &SettleReport) -> usize {
+    let is_deleted = |Settlement { record, outcome }: &&Settlement| {
+        *outcome == Outcome::Processed && !report.stale_tokens.contains(&(record.lane, record.token))
+    };
+    request.settlements.iter().filter(is_deleted).count()
 }
