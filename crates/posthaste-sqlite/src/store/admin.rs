@@ -70,7 +70,7 @@ impl Admin for SqliteStore {
 
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
-        let purge_dead = |limit| self.jobs.dead_rows.purge(request.older_than, limit);
+        let purge_dead = |limit| self.jobs.dead_rows.purge_exhaustively(request.older_than, limit);
         let purge = self.jobs.maintenance.purge(request, purge_dead);
         let report = self.connections().checkpointed(purge).await?;
         Ok(report.purged)

@@ -98,6 +98,8 @@ pub trait Admin: Send + Sync + 'static {
     /// Deletes one batch of old processed messages, and optionally dead ones. It never deletes pending messages. It
     /// skips locked rows, so it can run concurrently with a relay's cleanup and other purges.
     ///
+    /// It may read every processed message. For a periodic job on a large table, a [`Cleaner`](crate::Cleaner) is cheaper.
+    ///
     /// # Errors
     /// The errors of [`Purge::check`], or a database error.
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error>;

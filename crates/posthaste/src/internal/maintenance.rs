@@ -119,7 +119,8 @@ impl<R: Retention> Maintenance<R> {
         Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged, more })
     }
 
-    /// Runs an operator's purge. `purge_dead` deletes up to the given number of expired dead letters.
+    /// Runs an operator's purge, which must find every message that its dry run counts. `purge_dead` deletes up to the
+    /// given number of expired dead letters.
     ///
     /// # Errors
     /// The first error of a statement.
@@ -131,7 +132,7 @@ impl<R: Retention> Maintenance<R> {
     where
         F: Future<Output = Result<Deleted, Error>>,
     {
-        let processed = self.processed.purge(purge.older_than, purge.limit).await?;
+        let processed = self.processed.purge_exhaustively(purge.older_than, purge.limit).await?;
         let dead = purge_dead(if purge.include_dead { purge.limit - processed.rows } else { 0 }).await?;
         let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
         Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))

@@ -82,9 +82,19 @@ pub trait SettledRows: Send + Sync {
     async fn delete(&self, rows: &[Position], retention: Duration) -> Result<Deleted, Error>;
 }
 
+/// Which rows a pass examines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Coverage {
+    /// It skips recent ids after sampling them, and so can miss a few rows that were imported with new ids.
+    #[default]
+    Sampled,
+    Complete,
+}
+
 /// The progress of one pass over a table.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Pass {
+    coverage: Coverage,
     after: Position,
     /// Every row up to this position must be examined.
     no_skip_before: Position,
@@ -100,7 +110,7 @@ pub(super) struct Pass {
 /// Deletes the expired rows of one kind.
 pub struct Sweeper {
     rows: Box<dyn SettledRows>,
-    /// The pass that the last [`purge`](Self::purge) left at its limit, with its retention.
+    /// The pass that the last purge left at its limit, with its retention.
     unfinished: Mutex<Option<(Duration, Pass)>>,
 }
 
@@ -120,10 +130,30 @@ impl Sweeper {
     /// # Errors
     /// The first error of a statement.
     pub async fn purge(&self, retention: Duration, limit: usize) -> Result<Deleted, Error> {
-        let resumed = self.unfinished().take().filter(|(earlier, _)| *earlier == retention);
+        self.purge_with(Coverage::Sampled, retention, limit).await
+    }
+
+    /// Like [`purge`](Self::purge), but skips no recent ids. It finds every expired row, and may read the whole table.
+    ///
+    /// # Errors
+    /// The first error of a statement.
+    pub async fn purge_exhaustively(&self, retention: Duration, limit: usize) -> Result<Deleted, Error> {
+        self.purge_with(Coverage::Complete, retention, limit).await
+    }
+
+    async fn purge_with(
+        &self,
+        coverage: Coverage,
+        retention: Duration,
+        limit: usize,
+    ) -> Result<Deleted, Error> {
+        let unfinished = self.unfinished().take();
+        let resumed = unfinished.filter(|(earlier, pass)| *earlier == retention && pass.coverage == coverage);
         let mut deleted = Deleted::default();
         // A new pass follows a resumed one, because rows before its position may have expired meanwhile.
-        for mut pass in resumed.map(|(_, pass)| pass).into_iter().chain([Pass::default()]) {
+        for mut pass in
+            resumed.map(|(_, pass)| pass).into_iter().chain([Pass { coverage, ..Pass::default() }])
+        {
             while !pass.is_complete && deleted.rows < limit {
                 deleted.rows += self.step(&mut pass, retention, limit - deleted.rows).await?;
             }
@@ -193,7 +223,8 @@ impl Sweeper {
                 break;
             }
             pass.after = page.last;
-            if page.expired.is_empty() && !page.has_old_rows && pass.after > pass.no_skip_before {
+            let may_skip = pass.coverage == Coverage::Sampled && pass.after > pass.no_skip_before;
+            if may_skip && page.expired.is_empty() && !page.has_old_rows {
                 self.skip_recent(pass, retention).await?;
             }
         }

@@ -1,10 +1,14 @@
 //! Retention on a table with history, and what `doctor` says about such a table.
 
+use std::time::UNIX_EPOCH;
+
+use posthaste::{Clock, SystemClock};
+
 use super::doctor::doctor;
 use super::{enqueue, ok, run, words};
 use crate::database_faults::{Db, on_every_database, suggested_fix};
 use crate::sql::sql_at;
-use crate::support::{RunResult, until};
+use crate::support::{RunResult, json_lines, until};
 
 on_every_database!(
     a_short_run_cleans_up_only_with_an_explicit_retention,
@@ -12,7 +16,10 @@ on_every_database!(
     a_limit_warns_only_if_it_leaves_expired_messages,
     doctor_compares_the_oldest_message_with_the_retention_of_the_relays,
     doctor_names_the_search_indexes_of_a_large_table,
-    branches_are_measured_and_cleaned
+    branches_are_measured_and_cleaned,
+    a_relay_leaves_the_branches_of_other_relays_alone,
+    a_short_run_reports_what_it_deletes_and_forever_deletes_nothing,
+    a_purge_finds_imported_history_amid_recent_messages
 );
 
 const PUBLISHED: i8 = 1;
@@ -126,6 +133,85 @@ fn branches_are_measured_and_cleaned(db: &Db) {
 
     ok(db, &format!("relay --drain --config {config}"));
     assert_eq!(branches.map(|table| count(db, table)), [0, 0]);
+}
+
+fn a_relay_leaves_the_branches_of_other_relays_alone(db: &Db) {
+    db.file(
+        "relay.toml",
+        "destinations.a.to = 'null'\ndestinations.audit.to = 'null'\nroutes = [{ to = ['a', 'audit'] }]",
+    );
+    ok(db, "migrate --config relay.toml --add-branch departed");
+    ok(db, "relay --drain --config relay.toml");
+    let branches = ["outbox_to_a__branch", "outbox_to_audit__branch", "outbox_to_departed__branch"];
+    let counts = || branches.map(|table| count(db, table));
+
+    insert(db, branches[1], 1, PUBLISHED, 30);
+    insert(db, branches[2], 1, PUBLISHED, 30);
+    for (relay, departed) in [("--to null --to-name a", 100), ("--config relay.toml --serve a", 0)] {
+        insert(db, branches[0], 1, PUBLISHED, 30);
+        ok(db, &format!("relay --drain --retain 7d {relay}"));
+        assert_eq!(counts(), [0, 100, departed], "{relay}");
+    }
+
+    // The cleanup visits the branches in the order of their names.
+    insert(db, branches[2], 1, PUBLISHED, 30);
+    let _relay = db.start(&words("relay --quiet --config relay.toml --serve a --upkeep-every 50ms"));
+    until("the branch of the departed destination is cleaned", || count(db, branches[2]) == 0);
+    assert_eq!(counts(), [0, 100, 0]);
+}
+
+fn a_short_run_reports_what_it_deletes_and_forever_deletes_nothing(db: &Db) {
+    insert(db, "outbox", 1, PUBLISHED, 30);
+    db.sql("INSERT INTO outbox_inbox (consumer, message_id) VALUES ('billing', 'seen')");
+    for key in ["a", "b", "c"] {
+        db.enqueue_one(&["--event-type", "e", "--idempotency-key", key]);
+    }
+    let relay = |options: &str| {
+        let result =
+            run(db, &format!("relay --to null --keep-idempotency-keys 1ms --keep-inbox 1ms {options}"));
+        assert_eq!(result.code, 0, "{result:?}");
+        result.stderr
+    };
+
+    for mode in ["--drain --upkeep-every 1ms", "--once --upkeep-every 1ms", "--for 1200ms"] {
+        let log = relay(&format!("{mode} --retain forever"));
+        assert!(!log.contains("; deleted"), "{mode}: {log}");
+        assert_eq!(
+            ["outbox", "outbox_key", "outbox_inbox"].map(|table| count(db, table)),
+            [103, 3, 1],
+            "{mode}"
+        );
+    }
+
+    let log = relay("--drain --retain 7d");
+    let expected = "; deleted 100 published messages, 3 idempotency keys (with the forwarded rows of any adopted \
+                    table), 1 inbox entry";
+    assert!(log.contains(expected), "{log}");
+    enqueue(db, "new");
+    let log = relay("--drain --retain delete");
+    assert!(log.contains("; deleted 1 published message\n"), "{log}");
+}
+
+fn a_purge_finds_imported_history_amid_recent_messages(db: &Db) {
+    // The old rows lie between the positions that a periodic cleanup samples.
+    let is_imported = "n BETWEEN 7000 AND 7019";
+    let seconds = SystemClock.now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let time = db.time(&format!("{seconds} - CASE WHEN {is_imported} THEN 30 * 86400 ELSE 0 END"));
+    let millis = format!("{} + n", (seconds - 3_600) * 1_000);
+    let (id, settled_at) = match db.url().split(':').next().unwrap() {
+        "sqlite" => ("printf('00000000-0000-7000-8000-%012x', n)".to_owned(), "status_at"),
+        "mysql" => {
+            (format!("UNHEX(CONCAT(LPAD(HEX({millis}), 12, '0'), RPAD('70008', 20, '0')))"), "processed_at")
+        }
+        _ => (format!("(lpad(to_hex({millis}), 12, '0') || rpad('70008', 20, '0'))::uuid"), "processed_at"),
+    };
+    db.generate(20_000, &[("id", &id), ("status", "1"), ("created_at", &time), (settled_at, &time)]);
+
+    for mode in ["--dry-run", "--yes"] {
+        let result = &json_lines(&ok(db, &format!("purge --older-than 7d --json {mode}")))[0];
+        assert_eq!(result["matched"], 20, "{mode}: {result}");
+    }
+    assert_eq!(count(db, "outbox"), 19_980);
 }
 
 #[test]

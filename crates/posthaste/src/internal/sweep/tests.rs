@@ -130,3 +130,17 @@ async fn looking_for_expired_rows_deletes_none() {
     assert_eq!(sweeper.purge(WEEK, 1).await.unwrap().rows, 1);
     assert!(!sweeper.has_expired(WEEK).await.unwrap());
 }
+
+#[tokio::test]
+async fn an_exhaustive_purge_finds_the_rows_between_the_samples() {
+    let table = Table::with(&[
+        (1, 10, Row::Expired),
+        (PERIOD.start, 200_000, Row::Recent),
+        (PERIOD.start + 20_000, 300, Row::Expired),
+    ]);
+    let sweeper = Sweeper::new(table);
+    assert_eq!(sweeper.purge(WEEK, 1_000).await.unwrap().rows, 10);
+    for expected in [200, 100, 0] {
+        assert_eq!(sweeper.purge_exhaustively(WEEK, 200).await.unwrap().rows, expected);
+    }
+}
