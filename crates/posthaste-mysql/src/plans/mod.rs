@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::options::MySqlOptions;
 use crate::schema::layout;
-use crate::table::value::{Literal, after_id, created_ts, int, list, position, primary_keys, time, uuid};
+use crate::table::value::{Literal, after_id, created_ts, int, list, position, primary_keys, uuid};
 use crate::table::{Order, Statement};
 
 const URLS: [(&str, &str); 2] = [
@@ -110,8 +110,8 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
     ];
     all.extend(LOCKING.map(|path| one(path, 0, &["PRIMARY"])));
     if order == Order::Sequence {
-        let reused = load("read/sequence_reused").bind(&[("seq", int(100)), ("since", time(1))]);
-        all.push(("sequence_reused", reused.rsplit(';').next().unwrap().to_owned(), &["posthaste_seq"]));
+        let probe = load("read/last_row_up_to").bind(&[("seq", int(100))]);
+        all.push(("last_row_up_to", probe.rsplit(';').next().unwrap().to_owned(), &["posthaste_seq"]));
     }
     all
 }

@@ -29,13 +29,14 @@
 //! 3. The *watermark* of each lane (`watermark.rs`): no new row can appear at or before it, so later passes start
 //!    there.
 //!
-//! All three assume that no position is taken twice. If the sequence or the clock goes back, or the server changes, the
-//! reader changes every lane's revision, and the relay reads the lanes from the start.
+//! All three assume that no position is taken twice. If the sequence or the clock goes back (`rewind.rs`), or the server
+//! changes, the reader changes every lane's revision, and the relay reads the lanes from the start.
 //!
 //! `reader.rs` runs these steps in order, and `rows/` loads and decodes rows for both paths.
 
 mod pending;
 mod reader;
+mod rewind;
 mod rows;
 mod snapshot;
 mod watermark;

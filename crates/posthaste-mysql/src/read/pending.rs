@@ -71,6 +71,8 @@ pub(crate) struct PendingPage {
     pub(crate) deferred: Vec<MessageId>,
     /// Whether any scan starts after an unscheduled row. Otherwise each has seen its lane from the start.
     pub(crate) skips_rows: bool,
+    /// The lowest position of an unscheduled row in any lane, whether scanned or not.
+    pub(crate) first_ready: Option<i64>,
 }
 
 impl PendingScanner {
@@ -149,7 +151,9 @@ impl PendingScanner {
             fill(&mut page, &ranges, rows);
             let (fetched, deferred) = search.finish(page);
             let skips_rows = ranges.iter().any(|range| range.skips_rows);
-            return Ok(Some(PendingPage { fetched, deferred, skips_rows }));
+            let ready = entries.iter().filter(|entry| entry.state == State::Ready);
+            let first_ready = ready.map(|entry| entry.id.position.major).min();
+            return Ok(Some(PendingPage { fetched, deferred, skips_rows, first_ready }));
         }
 
         *self.cooldown_until() = Some(Instant::now() + COOLDOWN);

@@ -95,12 +95,11 @@ impl Reader {
         // A reused sequence number stays detectable, so it is checked only when a cursor hides a row. A clock that went
         // back catches up again, so it is checked whenever a scan resumes.
         let needs_check = if order == Order::Sequence { page.skips_rows } else { resumes(selection) };
-        if needs_check && let Some(check) = self.watermarks.rewind_check(order) {
-            let result = session.query(&check.sql).await?.pop().ok_or_else(missing_result)?;
-            if check.is_rewound(&result.rows)? {
-                self.watermarks.rewind();
-            }
+        if needs_check && let Some(check) = self.watermarks.rewind_check() {
+            let result = session.query(&check).await?.pop().ok_or_else(missing_result)?;
+            self.watermarks.validate(session, &result).await?;
         }
+        self.watermarks.note_first_ready(page.first_ready);
         Ok(Some((page.fetched, page.deferred)))
     }
 
@@ -129,26 +128,22 @@ impl Reader {
             UncommittedCheck::new(&self.uncommitted, order, request, &fetched.page.reached, &listed)
         });
         let needs_rewind_check = horizon.is_some() || resumes(selection);
-        let rewind = if needs_rewind_check { self.watermarks.rewind_check(order) } else { None };
+        let rewind = if needs_rewind_check { self.watermarks.rewind_check() } else { None };
         let mut statements = vec!["COMMIT".to_owned()];
         statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statements));
-        statements.extend(rewind.iter().map(|check| check.sql.clone()));
+        statements.extend(rewind.clone());
         let mut results = session.query(&statements.join(";")).await?;
 
-        let is_rewound = match rewind {
-            Some(check) => {
-                let last_result = results.pop().ok_or_else(missing_result)?;
-                check.is_rewound(&last_result.rows)?
-            }
-            None => false,
-        };
+        let mut is_valid = true;
+        if rewind.is_some() {
+            let last_result = results.pop().ok_or_else(missing_result)?;
+            is_valid = self.watermarks.validate(session, &last_result).await?;
+        }
         if let Some(check) = uncommitted {
             fetched.uncommitted = check.finish(session, results).await?;
         }
 
-        if is_rewound {
-            self.watermarks.rewind();
-        } else if let Some(horizon) = horizon {
+        if is_valid && let Some(horizon) = horizon {
             self.watermarks.report(horizon, request, &mut fetched);
         }
         Ok((fetched, deferred))

@@ -8,14 +8,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
 use posthaste::{Fetched, Lane, Position, ReadRequest};
 use tokio::time::Instant;
 
-use crate::connection::{Session, first, get, missing_result};
+use crate::connection::{ResultSet, Session, get};
 use crate::error::Failure;
-use crate::table::value::{Literal, int, time};
+use crate::read::rewind::{Horizon, RewindDetector, Verdict};
+use crate::table::value::Literal;
 use crate::table::{Order, Table, statements};
 
 /// `SHOW OPEN TABLES` briefly locks the server's table cache, so it is not run at every fetch.
@@ -25,33 +25,7 @@ const SEAL_RETRY_DELAY: Duration = Duration::from_millis(2);
 /// `created_at` is fixed before a statement opens its tables, unlike `seq`. This is the time allowed in between.
 const OPEN_MARGIN_MICROS: i64 = 2_000_000;
 
-statements! { struct Sql { last_sequence, sequence_reused, open_tables } }
-
-/// The highest position that had been taken at some time.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Horizon {
-    major: i64,
-    /// The server's time afterwards, in microseconds.
-    read_at: i64,
-}
-
-/// Checks whether positions up to an earlier horizon are being taken again, as after `TRUNCATE` or a failover. It must
-/// run after the read that it validates.
-pub(crate) struct RewindCheck {
-    pub(crate) sql: String,
-    order: Order,
-    known: Horizon,
-}
-
-impl RewindCheck {
-    /// Decodes the rows of the last statement.
-    pub(crate) fn is_rewound(&self, rows: &[Row]) -> Result<bool, Failure> {
-        match self.order {
-            Order::Time => Ok(first::<i64>(rows, "now")? < self.known.read_at),
-            Order::Sequence => rows.first().map_or(Ok(false), |row| get(row, "reused")),
-        }
-    }
-}
+statements! { struct Sql { open_tables } }
 
 #[derive(Default)]
 struct State {
@@ -98,12 +72,18 @@ impl State {
 pub(crate) struct Watermarks {
     table: Arc<Table>,
     sql: Sql,
+    rewinds: RewindDetector,
     state: Mutex<State>,
 }
 
 impl Watermarks {
     pub(crate) fn new(table: &Arc<Table>) -> Self {
-        Self { table: table.clone(), sql: Sql::new(&table.name), state: Mutex::default() }
+        Self {
+            table: table.clone(),
+            sql: Sql::new(&table.name),
+            rewinds: RewindDetector::new(table),
+            state: Mutex::default(),
+        }
     }
 
     /// Forgets all positions after a switchover, on another server, or after the table's conversion to a sequence.
@@ -119,18 +99,22 @@ impl Watermarks {
         }
     }
 
-    /// Forgets all positions, and resets the lanes.
-    pub(crate) fn rewind(&self) {
-        tracing::warn!("the outbox's sequence or the server's clock has gone back; reading all lanes again");
-        self.lock().clear(true);
-    }
-
     /// Adds the horizon and the watermarks to a result.
     pub(crate) fn report(&self, horizon: Horizon, request: &ReadRequest, fetched: &mut Fetched) {
-        fetched.horizon = Some(last_at(horizon.major));
+        fetched.horizon = Some(last_at(horizon.major()));
         let mut state = self.lock();
-        state.horizon = Some(horizon);
+        // The check of an unchanged horizon has newer evidence.
+        if state.horizon.is_none_or(|known| known.major() < horizon.major()) {
+            state.horizon = Some(horizon);
+        }
         state.advance(request, fetched);
+    }
+
+    /// Notes the lowest position of an unscheduled pending row in the whole table.
+    pub(crate) fn note_first_ready(&self, major: Option<i64>) {
+        if let Some(horizon) = &mut self.lock().horizon {
+            horizon.note_first_ready(major);
+        }
     }
 
     /// How many times positions have become invalid within an epoch. It is part of every lane's revision.
@@ -140,25 +124,16 @@ impl Watermarks {
 
     /// Reads the horizon, and seals it if possible. This must precede the snapshot.
     pub(crate) async fn read_horizon(&self, session: &mut Session, order: Order) -> Result<Horizon, Failure> {
-        let (horizon, sealable) = if order == Order::Sequence {
-            let sql = format!("{};{}", self.sql.last_sequence.text(), self.table.sql.clock.text());
-            let results = session.query(&sql).await?;
-            let [_, last, clock] = &results[..] else { return Err(missing_result()) };
-            let last = |column| last.rows.first().map_or(Ok(0), |row| get::<i64>(row, column));
-            let major = last("seq")?;
-            // A producer may have set `created_at` from a clock that is ahead, which must not look like a rewind.
-            let read_at = last("created")?.max(first(&clock.rows, "now")?);
-            let horizon = Horizon { major, read_at };
-
-            // Deleting the newest rows does not free their numbers.
-            let horizon = self.lock().horizon.filter(|known| known.major >= major).unwrap_or(horizon);
-            (horizon, horizon.major)
-        } else {
-            let clock = session.rows(&self.table.sql.clock.text()).await?;
-            let now: i64 = first(&clock, "now")?;
-            (Horizon { major: now - 1, read_at: now }, now - OPEN_MARGIN_MICROS)
+        let known = self.lock().horizon;
+        let horizon = match order {
+            Order::Sequence => self.rewinds.read_sequence(session, known).await?,
+            Order::Time => self.rewinds.read_time(session).await?,
         };
 
+        let sealable = match horizon {
+            Horizon::Sequence(_) => horizon.major(),
+            Horizon::Time { now } => now - OPEN_MARGIN_MICROS,
+        };
         self.seal(session, last_at(sealable)).await?;
         Ok(horizon)
     }
@@ -208,16 +183,28 @@ impl Watermarks {
         Ok(users == Some(0))
     }
 
-    /// The check for a rewind, if a horizon has been reported.
-    pub(crate) fn rewind_check(&self, order: Order) -> Option<RewindCheck> {
-        let known = self.lock().horizon?;
-        let sql = match order {
-            Order::Time => self.table.sql.clock.text(),
-            Order::Sequence => {
-                self.sql.sequence_reused.bind(&[("seq", int(known.major)), ("since", time(known.read_at))])
+    /// The statements that check for a rewind, if a horizon has been reported.
+    pub(crate) fn rewind_check(&self) -> Option<String> {
+        Some(self.rewinds.statements(self.lock().horizon?))
+    }
+
+    /// Completes that check, given its last result. Returns `false` if it had to forget all positions and reset the lanes.
+    pub(crate) async fn validate(&self, session: &mut Session, result: &ResultSet) -> Result<bool, Failure> {
+        let Some(known) = self.lock().horizon else { return Ok(true) };
+        match self.rewinds.judge(session, known, result).await? {
+            Verdict::Valid(horizon) => {
+                self.lock().horizon = Some(horizon);
+                return Ok(true);
             }
-        };
-        Some(RewindCheck { sql, order, known })
+            Verdict::Unknown => {}
+            Verdict::Rewound => {
+                tracing::warn!(
+                    "the outbox's sequence or the server's clock has gone back; reading all lanes again"
+                );
+            }
+        }
+        self.lock().clear(true);
+        Ok(false)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -174,6 +174,34 @@ async fn a_sequence_that_restarts_resets_the_lanes_and_deletions_do_not() {
 }
 
 #[tokio::test]
+async fn a_reused_number_is_recognized_whatever_time_its_row_has() {
+    let row = |seq: &str| {
+        format!(
+            "{COLUMNS}, seq, created_at) VALUES ({ID}, 'order', 'buckeroo', 'new', '1', {seq}, '2020-01-01')"
+        )
+    };
+    for server in SERVERS {
+        for (case, rewind) in [
+            ("short of the horizon", format!("TRUNCATE outbox; {}", row("NULL"))),
+            ("past a gap at the horizon", format!("TRUNCATE outbox; {}; {}", row("NULL"), row("90000"))),
+            (
+                "only the newest rows",
+                format!(
+                    "DELETE FROM outbox WHERE seq > 1000; ALTER TABLE outbox AUTO_INCREMENT = 1; {}",
+                    row("NULL")
+                ),
+            ),
+        ] {
+            let fixture = Fixture::migrated(server, |options| options).await;
+            let lane = block(&fixture).await;
+            let watermark = await_watermark(&fixture.store, lane).await;
+            fixture.database.execute(&rewind).await;
+            assert_ne!(scan(&fixture.store, lane, Some(watermark)).await.revision, 0, "{server:?}: {case}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn relay_grants_suffice_for_a_watermark_with_any_table_name() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;

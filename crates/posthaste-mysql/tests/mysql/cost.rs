@@ -134,7 +134,8 @@ async fn a_poll_notices_a_reused_number_before_its_cursor() {
         observed.insert(1).await;
         let page = observed.fetch(cursor, false).await;
         assert!(page.reached.iter().all(|reached| reached.revision != 0), "{server:?}");
-        assert_eq!(observed.cost(), (2, 5), "{server:?}");
+        // The last round trip reads the table's counter, because the row at the horizon is gone.
+        assert_eq!(observed.cost(), (3, 6), "{server:?}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mysql_async::prelude::Queryable;
 use posthaste::{FetchRequest, Fetched, Store};
 use posthaste_mysql::{MySqlStore, Partition, Payload};
+use posthaste_testkit::helpers::until;
 
 use crate::support::{Fixture, Published, Recording, SERVERS, everything, numbers};
 
@@ -110,6 +111,51 @@ async fn a_commit_behind_a_drained_backlog_keeps_its_order() {
                 labels.entry(key.to_owned()).or_default().push_str(label);
             }
             assert!(labels.values().all(|labels| labels == "abc"), "{server:?}: {labels:?}");
+        };
+        Recording::new(Arc::new(fixture.store.clone())).run(test).await;
+    }
+}
+
+/// What follows a `TRUNCATE`. Some leave the first numbers unused.
+const REFILLS: [&str; 3] = [
+    "",
+    "ALTER TABLE outbox AUTO_INCREMENT = 5",
+    "BEGIN; INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('k', 'x', 'x', '1'); ROLLBACK",
+];
+
+#[tokio::test]
+async fn order_survives_truncate_whatever_time_the_producer_sets() {
+    for (server, hours) in SERVERS.into_iter().zip([-2, 2]) {
+        let fixture = Fixture::migrated(server, |options| options).await;
+        let insert = |count: usize| {
+            format!(
+                "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, created_at) \
+                 SELECT 'k', n MOD 100, CONCAT(n MOD 100, ' ', n), '1', NOW(6) + INTERVAL {hours} HOUR FROM {} ORDER BY n",
+                numbers(count)
+            )
+        };
+        fixture.database.execute(&insert(3_000)).await;
+
+        let test = async |published: Published| {
+            published.take(3_000).await;
+            for (refill, count) in REFILLS.into_iter().zip([4_000, 2_500, 3_000]) {
+                let pending = "SELECT COUNT(*) FROM outbox WHERE status = 0";
+                until("all are settled", async || fixture.database.value::<i64>(pending).await == 0).await;
+                let insert = insert(count);
+                let statements = ["TRUNCATE outbox", refill, &insert].into_iter().filter(|it| !it.is_empty());
+                fixture.database.execute(&statements.collect::<Vec<_>>().join("; ")).await;
+
+                let mut last = HashMap::new();
+                for event_type in published.take(count).await {
+                    let (key, number) = event_type.split_once(' ').unwrap();
+                    let number: usize = number.parse().unwrap();
+                    let previous = last.insert(key.to_owned(), number);
+                    assert!(
+                        previous < Some(number),
+                        "{server:?} {hours} {refill}: {number} after {previous:?}"
+                    );
+                }
+            }
         };
         Recording::new(Arc::new(fixture.store.clone())).run(test).await;
     }
