@@ -7,12 +7,12 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use posthaste::Error;
 use posthaste::internal::text::clamp_time;
-use posthaste::ops::{Action, Repair};
+use posthaste::ops::{Action, Plan, Repair};
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use crate::changes::Change;
 use crate::context::Context;
+use crate::previews::{Claim, Token};
 use crate::query::{Query, invalid_input};
 use crate::view::format::counted;
 use crate::view::layout::{Page, respond};
@@ -68,7 +68,7 @@ pub(super) async fn confirm(cx: Context) -> Response {
         Ok(proposal) if cx.query.get("preview").is_some() => {
             Redirect::to(&proposal.review_url(&cx)).into_response()
         }
-        Ok(proposal) => respond(&cx, proposal.page(&cx).await),
+        Ok(proposal) => proposal.page(&cx).await.respond(&cx),
         Err(refusal) => refusal.respond(&cx),
     }
 }
@@ -81,15 +81,11 @@ pub(super) async fn submit(cx: Context) -> Response {
     if matches!(&proposal.change, Change::Repair(repair) if repair.total_limit.is_none()) {
         return respond(&cx, Err(invalid_input("confirmed: expected the number of messages to change")));
     }
-    let preview = cx.app.previews.take(&proposal.path(&cx.query));
-    if preview.is_none() && cx.query.get("preview").is_some() {
-        let detail = html! {
-            "This confirmation has expired or was already submitted, so this request changed nothing. See the "
-            a href=(cx.url("activity")) { "recent changes" } ", or "
-            a href=(proposal.review_url(&cx)) { "review the messages again" } "."
-        };
-        return Page::problem(StatusCode::CONFLICT, "Confirmation no longer valid", detail).respond(&cx);
-    }
+    let preview = match proposal.confirmed_plan(&cx).await {
+        Ok(preview) => preview,
+        Err(page) => return page.respond(&cx),
+    };
+
     let subject = proposal.subject(&cx);
     // The activity page reports the outcome, whether or not the change has ended.
     let _ = timeout(RESULT_WAIT, proposal.change.start(cx.clone(), subject, preview)).await;
@@ -120,6 +116,51 @@ impl Proposal {
         Ok(Self { label, effect, change: change.map_err(|error| Page::error(&error))? })
     }
 
+    /// The dry run that a submitted form confirms, if it names one. Otherwise, the error is the page to show instead.
+    async fn confirmed_plan(&self, cx: &Context) -> Result<Option<Plan>, Page> {
+        let (Change::Repair(repair), Some(token)) = (&self.change, cx.query.get("preview")) else {
+            return Ok(None);
+        };
+        let Some(token) = Token::parse(token) else { return Err(renewed_preview(cx).await) };
+
+        let mut plan = match cx.app.previews.claim(&token, &self.path(&cx.query), cx.now) {
+            Claim::Kept(plan) => *plan,
+            Claim::Refused => return Err(self.no_longer_valid(cx)),
+            Claim::Unknown => match self.dry_run(cx, repair).await? {
+                plan if token.covers(&plan) => plan,
+                _ => return Err(renewed_preview(cx).await),
+            },
+        };
+        // Another process may have applied the same form.
+        plan.skip_changed();
+        Ok(Some(plan))
+    }
+
+    fn no_longer_valid(&self, cx: &Context) -> Page {
+        let detail = html! {
+            "This confirmation has expired or was already submitted, so this request changed nothing. See the "
+            a href=(cx.url("activity")) { "recent changes" } ", or "
+            a href=(self.review_url(cx)) { "review the messages again" } "."
+        };
+        Page::problem(StatusCode::CONFLICT, "Confirmation no longer valid", detail)
+    }
+
+    /// Selects the messages of a repair. The error is the page that explains a failure.
+    async fn dry_run(&self, cx: &Context, repair: &Repair) -> Result<Plan, Page> {
+        if let Ok(result) = timeout(DRY_RUN_TIMEOUT, cx.app.operations.plan(repair, |_| {})).await {
+            return result.map_err(|error| Page::error(&error));
+        }
+
+        let index = timeout(ADVICE_TIMEOUT, cx.app.operations.missing_index(&repair.filter)).await;
+        let advice = html! {
+            "Narrow the filter, or run " code { (cx.command(&self.change.command())) }
+            @if let Ok(Some(index)) = index {
+                ". An optional index speeds it up: " code { (cx.command(&format!("posthaste migrate --add {index}"))) }
+            }
+        };
+        Err(Page::problem(StatusCode::SERVICE_UNAVAILABLE, "The dry run timed out", advice))
+    }
+
     fn path(&self, query: &Query) -> String {
         query.on(&format!("actions/{}", self.change.verb()))
     }
@@ -139,24 +180,18 @@ impl Proposal {
         }
     }
 
-    async fn page(&self, cx: &Context) -> Result<Page, Error> {
+    async fn page(&self, cx: &Context) -> Page {
         let repair = match &self.change {
             Change::Repair(repair) => repair,
             Change::SetPaused { destination, .. } => {
-                return Ok(self.confirmation(cx, destination, &cx.query, &[], &Markup::default()));
+                return self.confirmation(cx, destination, &cx.query, &[], &Markup::default());
             }
         };
-        let Ok(plan) = timeout(DRY_RUN_TIMEOUT, cx.app.operations.plan(repair, |_| {})).await else {
-            let index = timeout(ADVICE_TIMEOUT, cx.app.operations.missing_index(&repair.filter)).await;
-            let advice = html! {
-                "Narrow the filter, or run " code { (cx.command(&self.change.command())) }
-                @if let Ok(Some(index)) = index {
-                    ". An optional index speeds it up: " code { (cx.command(&format!("posthaste migrate --add {index}"))) }
-                }
-            };
-            return Ok(Page::problem(StatusCode::SERVICE_UNAVAILABLE, "The dry run timed out", advice));
+        let plan = match self.dry_run(cx, repair).await {
+            Ok(plan) => plan,
+            Err(page) => return page,
         };
-        let plan = plan?;
+
         let notices = html! {
             (messages::index_advice(&cx.app.settings, plan.suggested_index()))
             @for skipped in plan.skipped() { (notice(Tone::Warn, format!("Message {} {}.", skipped.id, skipped.reason))) }
@@ -172,21 +207,25 @@ impl Proposal {
                     }
                 }
             };
-            return Ok(Page::new("", format!("Nothing to {}", self.change.verb()), body));
+            return Page::new("", format!("Nothing to {}", self.change.verb()), body);
         }
+
         let total = counted(plan.total(), "message");
         let heading = format!("Showing {} of {total}", plan.sample().len());
         let sample = html! { (notices) (card(&heading, messages::table(cx, plan.sample()))) };
-        // Relative times are fixed now, so that the logged command names the period that was selected.
-        let mut query = cx.query.with("preview", Uuid::new_v4()).with("confirmed", plan.total());
+
+        let token = Token::new(&plan, cx.now);
+        // Relative times are fixed now, so that a repeated dry run and the logged command have the period that was selected.
+        let mut query = cx.query.with("preview", &token).with("confirmed", plan.total());
         for (name, time) in [("since", repair.filter.since), ("until", repair.filter.until)] {
             if let Some(time) = time {
                 query = query.with(name, humantime::format_rfc3339(clamp_time(time)));
             }
         }
+
         let page = self.confirmation(cx, &total, &query, &plan.warnings(), &sample);
-        cx.app.previews.keep(self.path(&query), plan);
-        Ok(page)
+        cx.app.previews.keep(&token, self.path(&query), plan);
+        page
     }
 
     fn confirmation(
@@ -212,6 +251,19 @@ impl Proposal {
         };
         Page::new("", format!("{} {object}?", self.label), body)
     }
+}
+
+/// A new confirmation page, for a form whose selection could not be reproduced.
+async fn renewed_preview(cx: &Context) -> Page {
+    let cx = Context { query: selection(cx), ..cx.clone() };
+    let page = match Proposal::parse(&cx).await {
+        Ok(proposal) => proposal.page(&cx).await,
+        Err(refusal) => return refusal,
+    };
+
+    let text = "This request changed nothing, because the messages are no longer those of the dry run that you \
+                confirmed. This is a new dry run.";
+    Page { body: html! { (notice(Tone::Warn, text)) (page.body) }, ..page }
 }
 
 /// The query without the parameters that a confirmation adds.

@@ -9,5 +9,6 @@ mod outboxes;
 mod pages;
 mod probe;
 mod proxy;
+mod replicas;
 mod sampling;
 mod support;

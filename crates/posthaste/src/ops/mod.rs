@@ -44,6 +44,7 @@ mod reading;
 mod repair;
 mod scanner;
 mod search;
+mod selected;
 mod shares;
 pub mod store;
 mod time;

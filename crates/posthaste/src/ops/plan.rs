@@ -7,6 +7,7 @@ use std::ops::Range;
 use super::filter::Filter;
 use super::repair::Repair;
 use super::scanner::{Limits, Reader};
+use super::selected::Selected;
 use super::shares::shares;
 use crate::admin::{Action, Entry, Target};
 use crate::fan_out::Table;
@@ -39,7 +40,7 @@ pub struct Plan {
     segments: Vec<(usize, Range<usize>)>,
     action: Action,
     /// In the order of application. The dead messages come last.
-    targets: Vec<Target>,
+    targets: Vec<Selected>,
     dead: usize,
     sample: Vec<Entry>,
     skipped: Vec<Skipped>,
@@ -48,6 +49,7 @@ pub struct Plan {
     /// The tables that the repair leaves out although they have matching messages.
     omitted: Vec<Table>,
     suggested_index: Option<&'static str>,
+    skips_changed: bool,
     done: usize,
     changed: u64,
 }
@@ -110,6 +112,7 @@ impl Plan {
             still_blocked: 0,
             omitted: Vec::new(),
             suggested_index: None,
+            skips_changed: false,
             done: 0,
             changed: 0,
         };
@@ -153,7 +156,7 @@ impl Plan {
             let text = format!("more than {max} messages match; narrow the filter, for example by time");
             return Err(Error::invalid_input(text));
         }
-        self.targets.push(target(&entry));
+        self.targets.push(Selected::new(self.action, &entry));
         self.dead += usize::from(entry.info.state == State::Dead);
         self.in_flight += u64::from(entry.info.state == State::Ready);
         if let Some(blocker) = entry.blocked_by.filter(|_| self.action == Action::Retry || !entry.is_delayed)
@@ -171,10 +174,12 @@ impl Plan {
         let ids: Vec<_> = blocked.keys().copied().collect();
         for entry in reader.lookup(&ids, None).await? {
             let count = blocked.get(&entry.info.id).copied().unwrap_or_default();
+            let is_selected =
+                || self.targets[first..].binary_search_by_key(&target(&entry), Selected::target).is_ok();
             match (self.action, entry.info.state == State::Ready) {
                 // Relays read a due message together with its successors.
                 (Action::Cancel, true) => self.in_flight += count,
-                (Action::Retry, false) if self.targets[first..].binary_search(&target(&entry)).is_err() => {
+                (Action::Retry, false) if !is_selected() => {
                     self.still_blocked += count;
                 }
                 _ => {}
@@ -267,6 +272,28 @@ impl Plan {
         warnings
     }
 
+    /// Writes what the plan would change, and the state in which it found each message. Processes that select the same
+    /// messages in the same state write the same bytes.
+    #[doc(hidden)]
+    pub fn describe_selection(&self, mut write: impl FnMut(&[u8])) {
+        write(self.action.as_str().as_bytes());
+        for (index, range) in self.segments.iter().filter(|(_, range)| !range.is_empty()) {
+            let destination = self.tables[*index].destination().unwrap_or_default();
+            write(format!("\n{destination} {}\n", range.len()).as_bytes());
+            for selected in &self.targets[range.clone()] {
+                write(selected.id.as_uuid().as_bytes());
+                write(&selected.stamp.to_be_bytes());
+            }
+        }
+    }
+
+    /// Leaves out the messages that another process has repaired since they were selected, even if the action applies to
+    /// them again. Each batch then reads its messages first.
+    #[doc(hidden)]
+    pub fn skip_changed(&mut self) {
+        self.skips_changed = true;
+    }
+
     /// The number of messages that the batches so far have covered.
     pub fn done(&self) -> u64 {
         self.done as u64
@@ -298,14 +325,34 @@ impl Plan {
         let action = if self.action == Action::Purge && is_dead { Action::Discard } else { self.action };
         let end = segment.end.min(self.done + max_rows.clamp(1, MAX_BATCH));
         let table = &self.tables[*index];
-        let targets = &self.targets[self.done..end];
-        let mut changed = table.named(table.admin.repair_messages(action, targets).await)?;
-        if action == Action::Cancel && table.destination().is_none() && changed < targets.len() as u64 {
-            changed += self.cancel_moved(targets).await?;
+        let targets = self.targets_in(table, self.done..end).await?;
+
+        let mut changed = 0;
+        if !targets.is_empty() {
+            changed = table.named(table.admin.repair_messages(action, &targets).await)?;
         }
+        if action == Action::Cancel && table.destination().is_none() && changed < targets.len() as u64 {
+            changed += self.cancel_moved(&targets).await?;
+        }
+
         self.done = end;
         self.changed += changed;
         Ok(changed)
+    }
+
+    /// The messages of a batch that are still to be changed.
+    async fn targets_in(&self, table: &Table, batch: Range<usize>) -> Result<Vec<Target>, Error> {
+        let selected = &self.targets[batch];
+        let mut current = HashMap::new();
+        if self.skips_changed {
+            let entries = table.entries(selected.iter().map(|message| message.id).collect()).await?;
+            current.extend(entries.into_iter().map(|entry| (entry.info.id, entry)));
+        }
+
+        let has_changed = |message: &Selected| {
+            current.get(&message.id).is_some_and(|entry| message.has_changed(self.action, entry))
+        };
+        Ok(selected.iter().filter(|message| !has_changed(message)).map(Selected::target).collect())
     }
 
     /// Cancels the copies of messages that have moved into branches since they were selected.

@@ -1,0 +1,103 @@
+//! One process shows a confirmation page, and another receives its form.
+
+use std::time::Duration;
+
+use axum::Router;
+use posthaste::ops::{Action, Filter, Operations, Repair};
+use posthaste::{MemoryStore, Message, State};
+use tokio::time::sleep;
+
+use crate::support::{count, dashboard, enqueue, failing, get, post, publish, store_with};
+
+fn replica(store: &MemoryStore) -> Router {
+    dashboard(store).router().unwrap()
+}
+
+async fn repair_all(store: &MemoryStore, action: Action) {
+    let operations = Operations::new(std::sync::Arc::new(store.clone()));
+    let mut plan = operations.plan(&Repair::new(action, Filter::default()), |_| {}).await.unwrap();
+    plan.apply_all().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_replica_changes_the_previewed_messages_and_no_newer_one() {
+    let store = store_with([failing("old"), failing("old")]).await;
+    let form = get(&replica(&store), "/actions/discard?state=dead&since=1h").await.link("actions/");
+    publish(&store, [failing("new")]).await;
+
+    post(&replica(&store), &form).await.assert(303, &[]);
+    let errors: Vec<_> =
+        store.messages().into_iter().map(|message| message.info.last_error.unwrap()).collect();
+    assert!(errors.len() == 1 && errors[0].contains("new"), "{errors:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_selects_other_messages_shows_a_new_preview() {
+    let store = store_with([failing("old")]).await;
+    let form = get(&replica(&store), "/actions/discard?state=dead").await.link("actions/");
+    repair_all(&store, Action::Discard).await;
+    publish(&store, [failing("new"), failing("new")]).await;
+
+    let other = replica(&store);
+    let renewed = post(&other, &form).await;
+    renewed.assert(200, &["changed nothing", "Discard 2 messages?"]);
+    assert_eq!(count(&store, State::Dead), 2);
+    post(&other, &renewed.link("actions/")).await.assert(303, &[]);
+    assert_eq!(count(&store, State::Dead), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_confirmation_changes_nothing_on_any_replica() {
+    for (path, message, state) in [
+        ("/actions/redrive?state=dead", failing("refused"), State::Dead),
+        ("/actions/replay?state=processed", Message::new("fine"), State::Processed),
+    ] {
+        let store = store_with([message]).await;
+        let [first, second, third] = [(); 3].map(|()| replica(&store));
+        let form = get(&first, path).await.link("actions/");
+        post(&second, &form).await.assert(303, &[]);
+        assert_eq!(count(&store, State::Ready), 1);
+
+        // The same message matches the filter again.
+        sleep(Duration::from_secs(1)).await;
+        publish(&store, []).await;
+        for (router, status) in [(&first, 303), (&second, 409), (&third, 200)] {
+            post(router, &form).await.assert(status, &[]);
+            assert_eq!(count(&store, state), 1, "{path}: {status}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_cancellation_does_not_undo_a_redrive() {
+    let store = MemoryStore::new(1);
+    enqueue(&store, [Message::new("later").delay(Duration::from_hours(1))]);
+    let [first, second, third] = [(); 3].map(|()| replica(&store));
+    let form = get(&first, "/actions/cancel?state=pending").await.link("actions/");
+    post(&second, &form).await.assert(303, &[]);
+    assert_eq!(count(&store, State::Dead), 1);
+
+    repair_all(&store, Action::Redrive).await;
+    for router in [&first, &second, &third] {
+        post(router, &form).await;
+        assert_eq!(count(&store, State::Ready), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_form_that_proves_nothing_changes_nothing() {
+    let store = store_with([failing("refused")]).await;
+    let form = get(&replica(&store), "/actions/redrive?state=dead").await.link("actions/");
+    let issued_at = form.split('.').nth(1).unwrap();
+    let of_an_earlier_version =
+        "/actions/redrive?state=dead&confirmed=1&preview=67e55044-10b1-426f-9247-bb680e5fe0c8";
+
+    for (form, status, text) in [
+        (form.replace("redrive", "discard"), 200, "Discard 1 message?"),
+        (form.replace(issued_at, "1700000000"), 409, "expired"),
+        (of_an_earlier_version.to_owned(), 200, "Redrive 1 message?"),
+    ] {
+        post(&replica(&store), &form).await.assert(status, &[text]);
+        assert_eq!(count(&store, State::Dead), 1);
+    }
+}
