@@ -11,15 +11,17 @@ use posthaste_connect::cloud::{is_word, spare_attributes};
 use posthaste_connect::{Template, metadata};
 use sha2::{Digest, Sha256};
 
+use crate::attribute_headers::AttributeHeaders;
+
 pub(crate) const DATA_TYPE: &str = "String";
 /// How the body is encoded, unless it is the payload itself.
 const ENCODING: &str = "x-outbox-encoding";
 /// A JSON object of the headers that are not attributes.
-const OVERFLOW: &str = "x-outbox-headers";
+pub(crate) const OVERFLOW: &str = "x-outbox-headers";
 /// The body of a tombstone or an empty payload, since a body cannot be empty.
 const PLACEHOLDER: &str = "null";
 /// SNS accepts more, but then silently drops the message for SQS subscriptions with raw delivery.
-const MAX_ATTRIBUTES: usize = 10;
+pub(crate) const MAX_ATTRIBUTES: usize = 10;
 const MAX_ID_BYTES: usize = 128;
 const HASH_PREFIX: &str = "sha256:";
 
@@ -33,7 +35,12 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(crate) fn new(index: usize, record: &Record, is_fifo: bool) -> Result<Self, PublishError> {
+    pub(crate) fn new(
+        index: usize,
+        record: &Record,
+        is_fifo: bool,
+        listed: &AttributeHeaders,
+    ) -> Result<Self, PublishError> {
         metadata::check_reserved(record, |name| {
             [ENCODING, OVERFLOW].iter().any(|reserved| reserved.eq_ignore_ascii_case(name))
         })?;
@@ -52,7 +59,7 @@ impl Entry {
         Ok(Self {
             id: index.to_string(),
             body,
-            attributes: attributes(record, encoding),
+            attributes: attributes(record, encoding, listed),
             group_id: is_fifo.then(|| fifo_id(group())),
             deduplication_id: is_fifo.then(|| fifo_id(metadata::deduplication_id(record))),
         })
@@ -72,7 +79,11 @@ impl Entry {
     }
 }
 
-fn attributes(record: &Record, encoding: Option<&'static str>) -> Vec<(String, String)> {
+fn attributes(
+    record: &Record,
+    encoding: Option<&'static str>,
+    listed: &AttributeHeaders,
+) -> Vec<(String, String)> {
     let own = record.headers.iter().map(|(name, value)| (name.as_str(), Cow::from(value.as_str())));
     let added = metadata::content_type(record)
         .into_iter()
@@ -88,9 +99,10 @@ fn attributes(record: &Record, encoding: Option<&'static str>) -> Vec<(String, S
         // The sort is stable, so the record's own headers, which filter policies use, precede the relay's headers of
         // the same rank.
         plain.sort_by_key(|(name, _)| match name.as_str() {
-            metadata::MESSAGE_ID | metadata::EVENT_TYPE | metadata::TOMBSTONE | ENCODING | "traceparent" => 0,
-            metadata::ATTEMPT => 2,
-            name => spare.iter().position(|candidate| *candidate == name).map_or(1, |rank| 3 + rank),
+            name if listed.contains(name) => 0,
+            metadata::MESSAGE_ID | metadata::EVENT_TYPE | metadata::TOMBSTONE | ENCODING | "traceparent" => 1,
+            metadata::ATTEMPT => 3,
+            name => spare.iter().position(|candidate| *candidate == name).map_or(2, |rank| 4 + rank),
         });
 
         let kept = plain.len().min(MAX_ATTRIBUTES - 1);
@@ -103,14 +115,14 @@ fn attributes(record: &Record, encoding: Option<&'static str>) -> Vec<(String, S
 }
 
 fn is_attribute(name: &str, value: &str) -> bool {
+    is_attribute_name(name) && !value.trim().is_empty() && is_xml_text(value)
+}
+
+pub(crate) fn is_attribute_name(name: &str) -> bool {
     let is_reserved = name
         .split_once('.')
         .is_some_and(|(first, _)| first.eq_ignore_ascii_case("aws") || first.eq_ignore_ascii_case("amazon"));
-    is_word(name, 256, "_-.")
-        && !is_reserved
-        && !name.split('.').any(str::is_empty)
-        && !value.trim().is_empty()
-        && is_xml_text(value)
+    is_word(name, 256, "_-.") && !is_reserved && !name.split('.').any(str::is_empty)
 }
 
 fn is_xml_text(text: &str) -> bool {
@@ -156,7 +168,7 @@ mod tests {
     #[test]
     fn only_fifo_entries_have_ids_and_a_record_without_a_key_has_its_own_group() {
         let ids = |record: &Record, is_fifo| {
-            let entry = Entry::new(0, record, is_fifo).unwrap();
+            let entry = Entry::new(0, record, is_fifo, &AttributeHeaders::default()).unwrap();
             (entry.group_id, entry.deduplication_id)
         };
         let keyed = record("7");
@@ -175,7 +187,7 @@ mod tests {
             ["a b", "é", "AWS.trace", "amazon.x", ".a", "a.", "a..b", "", &long].map(|name| (name, "v"));
         let values = ["", " ", "\u{1}", "\u{fffe}\u{ffff}"].map(|value| ("name", value));
         for (name, value) in names.into_iter().chain(values) {
-            let attributes = attributes(&with_header(name, value), None);
+            let attributes = attributes(&with_header(name, value), None, &AttributeHeaders::default());
             assert!(
                 attributes.iter().all(|(it, value)| it != name && is_attribute(it, value)),
                 "{attributes:?}"
@@ -190,10 +202,27 @@ mod tests {
     fn ten_attributes_are_never_exceeded_and_only_more_overflow() {
         for own in 0..20 {
             let headers = (0..own).map(|n| (format!("h{n}"), "v".to_owned())).collect();
-            let attributes = attributes(&Record { headers, ..record("r") }, None);
+            let attributes =
+                attributes(&Record { headers, ..record("r") }, None, &AttributeHeaders::default());
             assert_eq!(attributes.len(), (6 + own).min(10));
             assert_eq!(attributes.iter().any(|(name, _)| name == OVERFLOW), own > 4);
             assert_eq!(attributes.iter().filter(|(name, _)| name.starts_with('h')).count(), own.min(7));
+        }
+    }
+
+    #[test]
+    fn listed_headers_are_attributes_and_no_header_is_lost() {
+        let record =
+            Record { headers: (10..30).map(|n| (format!("h{n}"), "v".to_owned())).collect(), ..record("r") };
+        for count in 1..=8 {
+            let mut names: Vec<_> = (30 - count..30).map(|n| format!("h{n}")).collect();
+            names.push(metadata::ATTEMPT.to_owned());
+            let listed = AttributeHeaders::new(names.iter().map(|name| name.to_uppercase())).unwrap();
+
+            let attributes = BTreeMap::from_iter(attributes(&record, None, &listed));
+            assert!(names.iter().all(|name| attributes.contains_key(name)), "{attributes:?}");
+            let packed: BTreeMap<String, String> = serde_json::from_str(&attributes[OVERFLOW]).unwrap();
+            assert_eq!((attributes.len(), packed.len()), (10, 20 + 6 - 9));
         }
     }
 }

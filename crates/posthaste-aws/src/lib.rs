@@ -17,6 +17,7 @@
 //! ```
 #![cfg(any(feature = "sns", feature = "sqs"))]
 
+mod attribute_headers;
 mod entry;
 mod failure;
 mod http;

@@ -8,6 +8,7 @@ use posthaste_connect::cloud::{check_limit, parse_endpoint, parse_region, parse_
 use posthaste_connect::watch_variable_or_home;
 use posthaste_connect::{Overrides, Parameters, Proxy, Secret, SetSome, Template, invalid};
 
+use crate::attribute_headers::AttributeHeaders;
 use crate::resource::{Resource, region_in};
 use crate::service::{MAX_BYTES, Service};
 
@@ -32,6 +33,7 @@ pub struct AwsOptions {
     pub(crate) profile_files: EnvConfigFiles,
     pub(crate) proxy: Option<Proxy>,
     pub(crate) message_group: Option<Template>,
+    pub(crate) attribute_headers: AttributeHeaders,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
     pub(crate) overrides: Overrides,
@@ -81,6 +83,7 @@ impl AwsOptions {
             profile_files,
             proxy: Proxy::take_from(&mut parameters)?,
             message_group: None,
+            attribute_headers: AttributeHeaders::default(),
             batching: BATCH_LIMITS,
             max_message_bytes: service.default_max_bytes,
             overrides: Overrides::take_from(&mut parameters)?,
@@ -90,6 +93,7 @@ impl AwsOptions {
             .try_set_some(parameters.take("endpoint").as_deref(), Self::endpoint)?
             .try_set_some(parameters.take("region").as_deref(), Self::region)?
             .try_set_some(parameters.take("message_group").as_deref(), Self::message_group)?
+            .attribute_headers(parameters.take("attribute_headers").unwrap_or_default().split(','))?
             .try_set_some(parameters.take_integer("max_message_bytes")?, Self::max_message_bytes)?
             .try_set_some(parameters.take_integer("batch_size")?, Self::batch_size)?
             .set_some(parameters.take_delay("batch_linger")?, Self::batch_linger);
@@ -143,6 +147,15 @@ impl AwsOptions {
             return Err(invalid("message_group takes a template, such as {header.tenant} or {outbox}"));
         }
         Ok(Self { message_group: Some(Template::parse("message_group", template.trim())?), ..self })
+    }
+
+    /// Names the headers that are always attributes, such as `x-outbox-name`. A subscription filter cannot see the headers
+    /// that do not fit into the ten attributes. Case is ignored. Default: none.
+    ///
+    /// # Errors
+    /// There are more than nine names, or AWS does not accept one of them for an attribute.
+    pub fn attribute_headers(self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
+        Ok(Self { attribute_headers: AttributeHeaders::new(names)?, ..self })
     }
 
     /// Limits the size of a message or a batch. Default: 1 MiB on SQS, and 256 KiB on SNS.

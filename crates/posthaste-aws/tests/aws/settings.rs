@@ -40,6 +40,10 @@ fn errors_name_the_cause_and_no_secret() {
         ("sqs://q.fifo?message_group={outbox}", "message_group is for a standard queue"),
         ("sqs://q?message_group=true", "takes a template"),
         ("sqs://q?message_group={tenant}", "unknown field"),
+        ("sqs://q?attribute_headers=a,b,c,d,e,f,g,h,i,j", "at most 9 names"),
+        ("sqs://q?attribute_headers=token:s3cret", "names that AWS accepts"),
+        ("sqs://q?attribute_headers=AWS.trace", "names that AWS accepts"),
+        ("sqs://q?attribute_headers=X-Outbox-Headers", "holds the other headers"),
         ("sqs://q?regoin=x", "unknown parameter \"regoin\"; see docs/sqs.md"),
         ("https://host/1/q", "begins with sqs:// or sns://"),
     ] {
@@ -69,11 +73,12 @@ fn typed_setters_give_the_options_of_the_url() {
             .access_key("a", "s");
         options
             .message_group("{outbox}")?
+            .attribute_headers(["x-outbox-name", "tenant"])?
             .max_message_bytes(9)?
             .batch_linger(Duration::from_secs(1))
             .batch_size(3)
     };
     let url = "sqs://q?region=eu-west-1&endpoint=localhost:1&access_key_id=a&secret_access_key=s&message_group={outbox}\
-               &max_message_bytes=9&batch_linger=1s&batch_size=3";
+               &attribute_headers=x-outbox-name,%20tenant,Tenant,&max_message_bytes=9&batch_linger=1s&batch_size=3";
     assert_eq!(format!("{:?}", typed().unwrap()), format!("{:?}", AwsOptions::from_url(url).unwrap()));
 }

@@ -120,3 +120,23 @@ async fn the_name_and_the_position_displace_no_attribute_of_sqs() {
 async fn the_name_and_the_position_displace_no_attribute_of_pubsub() {
     check_no_displacement("pubsub", 100, &crowded_rows(92..=97)).await;
 }
+
+#[tokio::test]
+async fn listed_headers_are_always_attributes_of_sqs_and_sns() {
+    let rows = crowded_rows(3..=8);
+    for service in ["sqs", "sns"] {
+        let fixture = Fixture::bare();
+        let (emulated, url) = create(service, "").await;
+        fill(&fixture, "a_outbox", &rows);
+        drain(&fixture, POSITIONS, &url, "attribute_headers = ['x-outbox-name', 'Z2']");
+
+        let messages = emulated.received().await;
+        assert_eq!(messages.len(), rows.len());
+        for Received { raw, decoded } in messages {
+            for name in ["x-outbox-name", "z2", "x-outbox-message-id", "x-outbox-event-type"] {
+                assert!(raw.contains_key(name), "{service}: no {name} in {raw:?}");
+            }
+            assert!(decoded.headers.contains_key("x-outbox-position"), "{service}: {raw:?}");
+        }
+    }
+}
