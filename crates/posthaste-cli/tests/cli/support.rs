@@ -236,14 +236,19 @@ pub(crate) fn until_matches<T: Debug>(
     mut poll: impl FnMut() -> T,
     mut accept: impl FnMut(&T) -> bool,
 ) -> T {
-    let deadline = Instant::now() + Duration::from_mins(2);
+    let wait_started = Instant::now();
     loop {
+        let poll_started = Instant::now();
         let value = poll();
         if accept(&value) {
             return value;
         }
-        assert!(Instant::now() < deadline, "timed out waiting for {what:?}; last value: {value:?}");
-        thread::park_timeout(Duration::from_millis(10));
+        let waited = wait_started.elapsed();
+        assert!(waited < Duration::from_mins(2), "timed out waiting for {what:?}; last value: {value:?}");
+
+        // A poll that starts the binary is expensive, so it backs off as the wait grows. A cheap poll stays frequent.
+        let pause = (waited / 3).min(poll_started.elapsed() * 6);
+        thread::park_timeout(pause.clamp(Duration::from_millis(10), Duration::from_millis(400)));
     }
 }
 
