@@ -51,6 +51,7 @@ on_every_database! {
     admin::discard_deletes_dead_messages_only,
     enqueue::every_message_field_round_trips,
     ui::the_dashboard_shows_messages_and_logs_a_change,
+    ui::replicas_of_the_dashboard_apply_a_cancellation_once,
     enqueue::absent_fields_are_null_and_a_tombstone_has_no_payload,
     enqueue::an_empty_payload_is_not_a_tombstone,
     enqueue::payloads_are_read_from_files_and_stdin_byte_for_byte,

@@ -67,6 +67,23 @@ pub(crate) fn the_dashboard_shows_messages_and_logs_a_change(fixture: &Fixture) 
     assert_eq!(fixture.status()["ready"], 1);
 }
 
+pub(crate) fn replicas_of_the_dashboard_apply_a_cancellation_once(fixture: &Fixture) {
+    fixture.enqueue_one(&["--event-type", "order.paid", "--aggregate", "order/7"]);
+    let [first, second, third] = [(); 3].map(|()| Ui::start(fixture, &[]));
+    let page = first.send("GET /actions/cancel?state=pending", "");
+    let form = page.split('"').find(|text| text.contains("preview=")).unwrap().replace("&amp;", "&");
+    let confirm = format!("POST /{}", &form[form.find("actions/").unwrap()..]);
+
+    assert_eq!(second.status(&confirm, ""), "303");
+    fixture.wait_for_status("cancelled", |status| status["dead"] == 1);
+
+    fixture.ok(&["redrive", "--all"]);
+    for replica in [first, third] {
+        assert!(replica.send(&confirm, "").contains("This request changed nothing"));
+    }
+    assert_eq!(fixture.status()["ready"], 1);
+}
+
 #[test]
 fn an_exposed_dashboard_requires_a_password() {
     // There is no database, so nothing would listen even without the check.

@@ -130,6 +130,10 @@ impl Admin for MySqlStore {
         stats::count_enqueued(&self.0.table, mark).await
     }
 
+    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
+        self.0.repairer.revisions().await
+    }
+
     async fn end_backoff(&self) -> Result<(), Error> {
         self.0.repairer.end_backoff(&self.0.leaser).await
     }

@@ -133,6 +133,10 @@ impl Admin for PostgresStore {
         stats::count_enqueued(&jobs.table, &jobs.sequence, mark).await
     }
 
+    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
+        repair::revisions(self.table().await?).await
+    }
+
     async fn end_backoff(&self) -> Result<(), Error> {
         repair::end_backoff(self.table().await?, self.waker()).await
     }

@@ -114,6 +114,10 @@ impl Admin for SqliteStore {
         self.run(move |jobs, session| jobs.statistics.count_enqueued(session, mark)).await
     }
 
+    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
+        self.run(|jobs, session| repair::revisions(&jobs.table, session)).await
+    }
+
     async fn end_backoff(&self) -> Result<(), Error> {
         self.run_checkpointed(|jobs, session| repair::end_backoff(&jobs.table, session)).await?;
         self.waker.wake();

@@ -132,8 +132,11 @@ impl Proposal {
             },
         };
         // Another process may have applied the same form.
-        plan.skip_changed();
-        Ok(Some(plan))
+        match plan.confirm().await {
+            Ok(true) => Ok(Some(plan)),
+            Ok(false) => Err(renewed_preview(cx).await),
+            Err(error) => Err(Page::error(&error)),
+        }
     }
 
     fn no_longer_valid(&self, cx: &Context) -> Page {
@@ -147,7 +150,12 @@ impl Proposal {
 
     /// Selects the messages of a repair. The error is the page that explains a failure.
     async fn dry_run(&self, cx: &Context, repair: &Repair) -> Result<Plan, Page> {
-        if let Ok(result) = timeout(DRY_RUN_TIMEOUT, cx.app.operations.plan(repair, |_| {})).await {
+        let select = async {
+            let mut plan = cx.app.operations.plan(repair, |_| {}).await?;
+            plan.await_confirmation().await?;
+            Ok(plan)
+        };
+        if let Ok(result) = timeout(DRY_RUN_TIMEOUT, select).await {
             return result.map_err(|error| Page::error(&error));
         }
 
@@ -261,8 +269,8 @@ async fn renewed_preview(cx: &Context) -> Page {
         Err(refusal) => return refusal,
     };
 
-    let text = "This request changed nothing, because the messages are no longer those of the dry run that you \
-                confirmed. This is a new dry run.";
+    let text = "This request changed nothing, because the messages may have changed since the dry run that \
+                you confirmed. This is a new dry run.";
     Page { body: html! { (notice(Tone::Warn, text)) (page.body) }, ..page }
 }
 

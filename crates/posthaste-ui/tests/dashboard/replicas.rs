@@ -70,17 +70,19 @@ async fn a_repeated_confirmation_changes_nothing_on_any_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn a_repeated_cancellation_does_not_undo_a_redrive() {
-    let store = MemoryStore::new(1);
-    enqueue(&store, [Message::new("later").delay(Duration::from_hours(1))]);
-    let [first, second, third] = [(); 3].map(|()| replica(&store));
-    let form = get(&first, "/actions/cancel?state=pending").await.link("actions/");
-    post(&second, &form).await.assert(303, &[]);
-    assert_eq!(count(&store, State::Dead), 1);
+    for message in [Message::new("now"), Message::new("later").delay(Duration::from_hours(1))] {
+        let store = MemoryStore::new(1);
+        enqueue(&store, [message]);
+        let [first, second, third] = [(); 3].map(|()| replica(&store));
+        let form = get(&first, "/actions/cancel?state=pending").await.link("actions/");
+        post(&second, &form).await.assert(303, &[]);
+        assert_eq!(count(&store, State::Dead), 1);
 
-    repair_all(&store, Action::Redrive).await;
-    for router in [&first, &second, &third] {
-        post(router, &form).await;
-        assert_eq!(count(&store, State::Ready), 1);
+        repair_all(&store, Action::Redrive).await;
+        for (router, status) in [(&first, 200), (&second, 409), (&third, 200)] {
+            post(router, &form).await.assert(status, &["changed nothing"]);
+            assert_eq!(count(&store, State::Ready), 1);
+        }
     }
 }
 

@@ -151,6 +151,12 @@ pub trait Admin: Send + Sync + 'static {
         Ok(Overdue { age: self.oldest_overdue_age(rows).await?, examined: 0, is_partial: true })
     }
 
+    /// The revision of each lane of this table, in the order of the lanes. Each repair of a lane increases it. Default: none.
+    #[doc(hidden)]
+    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Starts to follow the rows that commit in this table, for `posthaste tail`.
     #[doc(hidden)]
     async fn posthaste_follow(&self, _existing: Existing) -> Result<Started, Error> {

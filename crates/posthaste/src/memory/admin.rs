@@ -115,6 +115,10 @@ impl Admin for MemoryStore {
         self.table().leases.set_paused(destination, paused, self.clock.now())
     }
 
+    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
+        Ok(self.table().revisions.clone())
+    }
+
     async fn end_backoff(&self) -> Result<(), Error> {
         self.table().revisions.iter_mut().for_each(|revision| *revision += 1);
         Ok(())

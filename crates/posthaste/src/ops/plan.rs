@@ -1,5 +1,7 @@
 //! A repair's fixed list of messages, applied in batches.
 
+mod confirmation;
+
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::ops::Range;
@@ -49,6 +51,8 @@ pub struct Plan {
     /// The tables that the repair leaves out although they have matching messages.
     omitted: Vec<Table>,
     suggested_index: Option<&'static str>,
+    /// For a cancellation that awaits confirmation, the revision of each lane of each table.
+    revisions: Vec<i64>,
     skips_changed: bool,
     done: usize,
     changed: u64,
@@ -112,6 +116,7 @@ impl Plan {
             still_blocked: 0,
             omitted: Vec::new(),
             suggested_index: None,
+            revisions: Vec::new(),
             skips_changed: false,
             done: 0,
             changed: 0,
@@ -270,28 +275,6 @@ impl Plan {
             ].map(str::to_owned));
         }
         warnings
-    }
-
-    /// Writes what the plan would change, and the state in which it found each message. Processes that select the same
-    /// messages in the same state write the same bytes.
-    #[doc(hidden)]
-    pub fn describe_selection(&self, mut write: impl FnMut(&[u8])) {
-        write(self.action.as_str().as_bytes());
-        for (index, range) in self.segments.iter().filter(|(_, range)| !range.is_empty()) {
-            let destination = self.tables[*index].destination().unwrap_or_default();
-            write(format!("\n{destination} {}\n", range.len()).as_bytes());
-            for selected in &self.targets[range.clone()] {
-                write(selected.id.as_uuid().as_bytes());
-                write(&selected.stamp.to_be_bytes());
-            }
-        }
-    }
-
-    /// Leaves out the messages that another process has repaired since they were selected, even if the action applies to
-    /// them again. Each batch then reads its messages first.
-    #[doc(hidden)]
-    pub fn skip_changed(&mut self) {
-        self.skips_changed = true;
     }
 
     /// The number of messages that the batches so far have covered.

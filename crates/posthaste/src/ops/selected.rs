@@ -5,10 +5,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::admin::{Action, Entry, Target};
 use crate::{Lane, MessageId};
 
-/// The stamp of a pending message that has no delay and no failed attempt.
-const UNSCHEDULED: u32 = 0;
-const SCHEDULED: u32 = 1;
-
 /// It is ordered as its [`Target`], and is no larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Selected {
@@ -30,20 +26,15 @@ impl Selected {
 
     /// Whether the message, which now has this entry, has left the state in which it was selected.
     pub(super) fn has_changed(&self, action: Action, entry: &Entry) -> bool {
-        let current = stamp(action, entry);
-        match action {
-            // A message that has failed again must still be cancelled. Only a redrive clears its schedule.
-            Action::Cancel => self.stamp == SCHEDULED && current == UNSCHEDULED,
-            _ => self.stamp != current,
-        }
+        self.stamp != stamp(action, entry)
     }
 }
 
 fn stamp(action: Action, entry: &Entry) -> u32 {
     let info = &entry.info;
     match action {
-        Action::Cancel if info.next_attempt_at.is_some() || info.attempts > 0 => SCHEDULED,
-        Action::Cancel => UNSCHEDULED,
+        // A redrive leaves no trace of a cancellation in the message, so the plan compares the lanes' revisions instead.
+        Action::Cancel => 0,
         Action::Retry => low_bits(info.next_attempt_at),
         Action::Replay | Action::Purge | Action::Redrive | Action::Discard => low_bits(info.settled_at),
     }

@@ -18,7 +18,9 @@ use crate::table::{Table, statements};
 const LANES_PER_ROUND_TRIP: usize = 32;
 
 statements! {
-    struct Sql { lock_lanes, lock_rows, cancel, retry, replay, redrive, discard, delete_processed, fence_old_relays }
+    struct Sql {
+        lock_lanes, lock_rows, cancel, retry, replay, redrive, discard, delete_processed, fence_old_relays, revisions
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -57,6 +59,13 @@ impl Repairer {
         };
         let batch: Vec<_> = targets.iter().map(|target| (*target.id.as_uuid(), target.lane)).collect();
         self.change_batch("changing messages", &batch, &Literal::raw("TRUE"), change).await
+    }
+
+    pub(crate) async fn revisions(&self) -> Result<Vec<i64>, Error> {
+        let operation = "reading the revisions";
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.revisions.text()).await?;
+        let revisions = rows.iter().map(|row| get(row, "revision")).collect::<Result<_, _>>();
+        revisions.map_err(|failure| self.table.error(operation, failure))
     }
 
     /// Increments each lane's revision in its own transaction, which holds no lock while it waits and so cannot

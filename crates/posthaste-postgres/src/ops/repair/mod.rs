@@ -12,7 +12,7 @@ use crate::connection::{Params, Purpose};
 use crate::table::value::{count, micros, stored_lane};
 use crate::table::{Table, statements};
 
-statements! { change_state, redrive, discard, purge_dead, delete_processed, end_backoff }
+statements! { change_state, redrive, discard, purge_dead, delete_processed, end_backoff, revisions }
 
 pub(crate) async fn repair(
     table: &Table,
@@ -51,6 +51,12 @@ pub(super) async fn apply(
     let row = table.query_one(Purpose::Other, operation, sql, params).await?;
     waker.wake();
     Ok(count(row.get(0)) as u64)
+}
+
+pub(crate) async fn revisions(table: &Table) -> Result<Vec<i64>, Error> {
+    let sql = Sql::new(table.name()).revisions;
+    let rows = table.query(Purpose::Other, "reading the revisions", &sql, &[]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
 pub(crate) async fn end_backoff(table: &Table, waker: &Waker) -> Result<(), Error> {

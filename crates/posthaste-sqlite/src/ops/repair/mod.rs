@@ -9,7 +9,7 @@ use super::inspect::Inspector;
 use crate::connection::Session;
 use crate::table::{Table, statements};
 
-statements! { cancel, retry, replay, fence_old_relays }
+statements! { cancel, retry, replay, fence_old_relays, revisions }
 
 /// Applies an action to one batch in one transaction. Returns the number of changed messages.
 pub(crate) fn apply(
@@ -53,6 +53,11 @@ pub(crate) fn apply(
         }
         Ok(Ok(changed))
     })?
+}
+
+pub(crate) fn revisions(table: &Table, session: &mut Session) -> Result<Vec<i64>, Error> {
+    let sql = Sql::new(table.name()).revisions;
+    table.read(session, "reading the revisions", |tx| tx.all(&sql, [], |row| row.get(0)))
 }
 
 /// Signals relays to end their backoffs, by changing the revision.
