@@ -352,6 +352,28 @@ impl Interface {
         self.add_json("readyz(fan-out)", &ready.1);
         self.add_metrics("label(fan-out)", &relay.get("/metrics").1);
     }
+
+    /// Adds the JSON of `tail`, `config route` and `cleanup`, and the dashboard's pages for one destination.
+    fn add_watching_and_cleanup(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        let _receivers = webhooks(binary.fixture);
+        binary.ok(&["migrate", CONFIG]);
+        let mut tail = binary.start(&["tail", "--payload", "--json"], Stdio::piped());
+        tail.wait_for_log("watching");
+        binary.enqueue(MESSAGES);
+        for _ in MESSAGES.lines() {
+            self.add_json("tail", &serde_json::from_str(&tail.line()).unwrap());
+        }
+        drop(tail);
+        self.add_output("config route", &binary, &format!("config route {CONFIG} --event-type text"));
+
+        binary.ok(&["relay", CONFIG, "--drain", "--lease=5m", "--publish-timeout=2m"]);
+        let ui = Ui::new(binary.start(&["ui", "--listen=0", "--time-limit=2m"], Stdio::piped()));
+        let requests =
+            ["messages", "dead", "actions/replay"].map(|page| format!("GET /{page}?destination=audit"));
+        self.add_responses("dashboard(fan-out)", &ui, &requests);
+        self.add_output("cleanup", &binary, "cleanup --once --retention 1ms");
+    }
 }
 
 /// The values of an option. `--help` gives each a line if they have descriptions, and lists them in brackets otherwise.
@@ -442,6 +464,10 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
     if interface.0.contains("flag posthaste migrate --add-branch VALUE") {
         interface.add_all_outboxes(path);
         interface.add_fan_out(path);
+    }
+    // Since 0.1.4.
+    if interface.0.contains("flag posthaste tail --json") {
+        interface.add_watching_and_cleanup(path);
     }
     interface.0
 }

@@ -97,6 +97,11 @@ fn released_tables_accept_additions(fixture: &Fixture, database: &str, release: 
         assert_eq!(fixture.ok(&check), "up to date\n");
         assert_eq!(fixture.ok(&add), "up to date\n");
     }
+
+    // The tables of 0.1.4 and later have this index already.
+    let has_time_index = recorded(release, &format!("{database}.sql")).contains("_by_time");
+    let expected = if has_time_index { "up to date\n" } else { "added time-index\n" };
+    assert_eq!(fixture.ok(&["migrate", "--add", "time-index"]), expected);
     check_contents(fixture, database, release);
 }
 
