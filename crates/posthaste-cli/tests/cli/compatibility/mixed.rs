@@ -1,5 +1,8 @@
 //! Each released binary alongside the current one. `./test full mixed` builds them and runs these tests.
 
+mod aged;
+mod deletions;
+
 use std::fs::{self, File};
 use std::process::Stdio;
 
