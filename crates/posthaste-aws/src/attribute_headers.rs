@@ -1,10 +1,13 @@
-//! The headers that are always attributes, because subscription filters use them.
+//! Which headers can be attributes, and which always are because subscription filters use them.
 
 use posthaste::Error;
+use posthaste_connect::cloud::is_word;
 use posthaste_connect::invalid;
 
-use crate::entry::{MAX_ATTRIBUTES, OVERFLOW, is_attribute_name};
-
+/// A JSON object of the headers that are not attributes.
+pub(crate) const OVERFLOW: &str = "x-outbox-headers";
+/// SNS accepts more, but then silently drops the message for SQS subscriptions with raw delivery.
+pub(crate) const MAX_ATTRIBUTES: usize = 10;
 /// One attribute must remain for the headers that do not fit.
 const MAX_NAMES: usize = MAX_ATTRIBUTES - 1;
 
@@ -51,4 +54,11 @@ fn check(name: &str) -> Result<(), Error> {
         ));
     }
     Ok(())
+}
+
+pub(crate) fn is_attribute_name(name: &str) -> bool {
+    let is_reserved = name
+        .split_once('.')
+        .is_some_and(|(first, _)| first.eq_ignore_ascii_case("aws") || first.eq_ignore_ascii_case("amazon"));
+    is_word(name, 256, "_-.") && !is_reserved && !name.split('.').any(str::is_empty)
 }

@@ -7,21 +7,17 @@ use std::fmt::Write;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{PublishError, Record};
-use posthaste_connect::cloud::{is_word, spare_attributes};
+use posthaste_connect::cloud::spare_attributes;
 use posthaste_connect::{Template, metadata};
 use sha2::{Digest, Sha256};
 
-use crate::attribute_headers::AttributeHeaders;
+use crate::attribute_headers::{AttributeHeaders, MAX_ATTRIBUTES, OVERFLOW, is_attribute_name};
 
 pub(crate) const DATA_TYPE: &str = "String";
 /// How the body is encoded, unless it is the payload itself.
 const ENCODING: &str = "x-outbox-encoding";
-/// A JSON object of the headers that are not attributes.
-pub(crate) const OVERFLOW: &str = "x-outbox-headers";
 /// The body of a tombstone or an empty payload, since a body cannot be empty.
 const PLACEHOLDER: &str = "null";
-/// SNS accepts more, but then silently drops the message for SQS subscriptions with raw delivery.
-pub(crate) const MAX_ATTRIBUTES: usize = 10;
 const MAX_ID_BYTES: usize = 128;
 const HASH_PREFIX: &str = "sha256:";
 
@@ -116,13 +112,6 @@ fn attributes(
 
 fn is_attribute(name: &str, value: &str) -> bool {
     is_attribute_name(name) && !value.trim().is_empty() && is_xml_text(value)
-}
-
-pub(crate) fn is_attribute_name(name: &str) -> bool {
-    let is_reserved = name
-        .split_once('.')
-        .is_some_and(|(first, _)| first.eq_ignore_ascii_case("aws") || first.eq_ignore_ascii_case("amazon"));
-    is_word(name, 256, "_-.") && !is_reserved && !name.split('.').any(str::is_empty)
 }
 
 fn is_xml_text(text: &str) -> bool {
