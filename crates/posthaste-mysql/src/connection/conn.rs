@@ -9,6 +9,7 @@ use posthaste::{Error, ErrorKind};
 use posthaste_connect::pool::Source;
 use tokio::time::Instant;
 
+use crate::connection::isolation::{Isolation, Step, with_level_changes};
 use crate::connection::open::open;
 use crate::connection::row::missing_result;
 use crate::connection::target::Target;
@@ -20,6 +21,8 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A driver connection with the store's session settings.
 pub(super) struct Connection {
     conn: Option<Conn>,
+    /// The session's isolation level. It is unknown after a round trip that did not complete.
+    isolation: Option<Isolation>,
     pub(super) server: Server,
     /// Differs between servers, and survives a restart.
     pub(super) server_id: u64,
@@ -63,6 +66,8 @@ pub(crate) struct ResultSet {
     pub(crate) rows: Vec<Row>,
     /// The number of rows that the statement matched, whether or not it changed them.
     pub(crate) affected: u64,
+    /// Whether the statement is of a kind that returns rows.
+    pub(super) has_columns: bool,
 }
 
 impl Connection {
@@ -77,6 +82,7 @@ impl Connection {
         let server = Server { is_mariadb: false, version: (0, 0) };
         let mut connection = Self {
             conn: Some(conn),
+            isolation: None,
             server,
             server_id: 0,
             max_packet: 0,
@@ -127,12 +133,28 @@ impl Connection {
     /// Applies the session settings.
     pub(super) async fn configure(&mut self, timeouts: Timeouts) -> Result<(), Failure> {
         self.query(&session_settings(self.server, timeouts)).await?;
+        self.isolation = Some(Isolation::Committed);
         self.timeouts = timeouts;
         Ok(())
     }
 
+    /// Sends steps in one round trip. The results begin with that of the first step's first statement.
+    pub(super) async fn run(&mut self, steps: &[Step<'_>]) -> Result<Vec<ResultSet>, mysql_async::Error> {
+        let level = self.isolation.take();
+        let mut results = match with_level_changes(level, steps).as_slice() {
+            [only] => self.query(only).await?,
+            several => self.query(&several.join(";")).await?,
+        };
+        self.isolation = steps.last().map(|(last, _)| *last);
+
+        if steps.first().is_some_and(|(first, _)| level != Some(*first)) {
+            results.remove(0);
+        }
+        Ok(results)
+    }
+
     /// Sends statements in one round trip, and returns the result of each.
-    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, mysql_async::Error> {
+    async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, mysql_async::Error> {
         let conn = self.conn.as_mut().ok_or(mysql_async::DriverError::ConnectionClosed)?;
         let mut result = conn.query_iter(sql).await?;
         let mut results = Vec::new();
@@ -143,7 +165,11 @@ impl Connection {
             let is_last = result.is_empty();
             let affected = if has_rows { 0 } else { result.affected_rows() };
             let rows = result.collect::<Row>().await?;
-            results.push(ResultSet { rows: if has_rows { rows } else { Vec::new() }, affected });
+            results.push(ResultSet {
+                rows: if has_rows { rows } else { Vec::new() },
+                affected,
+                has_columns: has_rows,
+            });
             if is_last {
                 return Ok(results);
             }
@@ -152,7 +178,7 @@ impl Connection {
                 let affected = result.affected_rows();
                 result.collect::<Row>().await?;
                 if !has_rows {
-                    results.push(ResultSet { rows: Vec::new(), affected });
+                    results.push(ResultSet { rows: Vec::new(), affected, has_columns: false });
                 }
                 return Ok(results);
             }

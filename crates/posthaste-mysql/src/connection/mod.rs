@@ -5,6 +5,7 @@
 
 mod conn;
 mod connector;
+mod isolation;
 mod open;
 mod row;
 mod session;
@@ -23,6 +24,7 @@ use posthaste_connect::pool::{Pool, Source};
 pub(crate) use self::conn::ResultSet;
 use self::conn::Timeouts;
 use self::connector::MySqlConnector;
+pub(crate) use self::isolation::Isolation;
 pub(crate) use self::row::{first, get, get_uuid, missing_result};
 pub(crate) use self::session::Session;
 pub(crate) use self::target::Target;

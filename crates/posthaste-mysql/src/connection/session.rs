@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::connection::conn::{ResultSet, Server};
 use crate::connection::connector::{Failover, MySqlConnector};
+use crate::connection::isolation::{Isolation, Step};
 use crate::connection::row::{first, missing_result};
 use crate::error::Failure;
 
@@ -65,15 +66,34 @@ impl Session {
         self.checkout.deadline = Instant::now() + limit;
     }
 
-    /// Sends statements in one round trip, within the session's time limit.
+    /// Sends statements in one round trip, within the session's time limit. They run at READ COMMITTED, unless a
+    /// snapshot is open.
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, Failure> {
+        self.run(&[(Isolation::Committed, sql)]).await
+    }
+
+    /// Sends steps in one round trip, and returns only the results of the statements that select rows.
+    pub(crate) async fn select(&mut self, steps: &[Step<'_>]) -> Result<Vec<ResultSet>, Failure> {
+        let mut results = self.run(steps).await?;
+        results.retain(|result| result.has_columns);
+        Ok(results)
+    }
+
+    /// Sends one statement at READ UNCOMMITTED, and returns its rows.
+    pub(crate) async fn uncommitted_rows(&mut self, sql: &str) -> Result<Vec<Row>, Failure> {
+        let result = self.select(&[(Isolation::Uncommitted, sql)]).await?.pop();
+        Ok(result.ok_or_else(missing_result)?.rows)
+    }
+
+    async fn run(&mut self, steps: &[Step<'_>]) -> Result<Vec<ResultSet>, Failure> {
         if !std::mem::take(&mut self.checks_primary) {
-            return self.send(sql).await;
+            return self.send(steps).await;
         }
 
-        let checked =
-            format!("SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine;{sql}");
-        let mut results = self.send(&checked).await?.into_iter();
+        // The check reads no table, so it needs no level of its own.
+        let level = steps.first().map_or(Isolation::Committed, |(level, _)| *level);
+        let check = (level, "SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine");
+        let mut results = self.send(&[&[check], steps].concat()).await?.into_iter();
         let flags = results.next().ok_or_else(missing_result)?.rows;
         let is_set = |flag| first::<String>(&flags, flag).map(|value| !matches!(value.as_str(), "0" | "OFF"));
         if is_set("engine")? {
@@ -87,12 +107,12 @@ impl Session {
 
         // This fails unless the user is exempt from `read_only`. An exempt user gets no error after a switchover, so
         // the pool reconnects periodically.
-        self.send("START TRANSACTION READ WRITE;COMMIT").await?;
+        self.send(&[(level, "START TRANSACTION READ WRITE;COMMIT")]).await?;
         if self.is_reconnect_due() {
             tracing::warn!("the server has read_only set; reconnecting in case the primary has changed");
             self.retire_connections();
         }
-        self.send(sql).await
+        self.send(steps).await
     }
 
     /// Limits the reconnects of the whole pool to one per interval.
@@ -110,8 +130,8 @@ impl Session {
         self.failover.epoch.fetch_max(self.epoch().saturating_add(1), Ordering::Relaxed);
     }
 
-    async fn send(&mut self, sql: &str) -> Result<Vec<ResultSet>, Failure> {
-        let result = tokio::time::timeout_at(self.checkout.deadline, self.checkout.connection.query(sql));
+    async fn send(&mut self, steps: &[Step<'_>]) -> Result<Vec<ResultSet>, Failure> {
+        let result = tokio::time::timeout_at(self.checkout.deadline, self.checkout.connection.run(steps));
         Ok(result.await.map_err(|_elapsed| Failure::TimedOut)??)
     }
 

@@ -1,3 +1,2 @@
 -- The row with the lowest sequence number, from the start of its index. It includes uncommitted rows.
-SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;
 SELECT {witness:t} FROM {outbox} t FORCE INDEX (posthaste_seq) ORDER BY t.seq LIMIT 1

@@ -17,7 +17,7 @@ use posthaste::dialect::{DueSearch, PageBuilder, Selection};
 use posthaste::{DueRecords, Fetched, Lane, MessageId, Position, ReadRequest, Scan};
 use tokio::time::Instant;
 
-use crate::connection::{ResultSet, Session, get, missing_result};
+use crate::connection::{Isolation, ResultSet, Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
@@ -101,14 +101,16 @@ impl PendingScanner {
             return Ok(None);
         }
 
-        let mut statements = vec![self.sql.revisions.text(), self.index_scan(order)];
-        if request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed) {
-            statements.push(self.sql.shared_lanes.text());
-        }
-        let mut results = session.query(&statements.join(";")).await?.into_iter();
+        let revisions = self.sql.revisions.text();
+        let index_scan = self.index_scan(order);
+        let may_share_lanes = request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed);
+        let shared_lanes = may_share_lanes.then(|| self.sql.shared_lanes.text());
+        let mut steps = vec![(Isolation::Committed, &*revisions), (Isolation::Uncommitted, &*index_scan)];
+        steps.extend(shared_lanes.as_deref().map(|sql| (Isolation::Committed, sql)));
+
+        let mut results = session.select(&steps).await?.into_iter();
         let revisions = results.next().ok_or_else(missing_result)?;
-        // The result in between belongs to the statement that sets the isolation level.
-        let index_scan = results.nth(1).ok_or_else(missing_result)?;
+        let index_scan = results.next().ok_or_else(missing_result)?;
         let is_shared = results.next().is_some_and(|shared| !shared.rows.is_empty());
 
         if let Some(row) = revisions.rows.first()
@@ -160,10 +162,8 @@ impl PendingScanner {
         Ok(None)
     }
 
-    /// Two statements: the first sets the isolation level of the second.
     fn index_scan(&self, order: Order) -> String {
-        let index_scan = order.bind(&self.sql.pending_entries, &[("limit", limit(MAX_ENTRIES))]);
-        format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{index_scan}")
+        order.bind(&self.sql.pending_entries, &[("limit", limit(MAX_ENTRIES))])
     }
 
     /// Loads rows in one snapshot, and then scans the index again in the same round trip.
@@ -176,12 +176,15 @@ impl PendingScanner {
     ) -> Result<(Rows, Vec<Entry>), Failure> {
         let lookups = self.rows.lookups(order, request, ids, false);
         let mut sql = lookups.join(";");
+        let mut level = Isolation::Committed;
         // A single statement has a snapshot of its own.
         if lookups.len() > 1 {
             sql = format!("{};{sql};COMMIT", self.rows.begin_snapshot.text());
+            level = Isolation::RepeatableRead;
         }
 
-        let mut results = session.query(&format!("{sql};{}", self.index_scan(order))).await?;
+        let mut results =
+            session.select(&[(level, &sql), (Isolation::Uncommitted, &self.index_scan(order))]).await?;
         let index_scan = results.pop().ok_or_else(missing_result)?;
         let rescanned = entries(index_scan)?;
         Ok((decode_rows(results)?, rescanned))

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use posthaste::dialect::{Selection, fill_payloads, revision_in_epoch};
 use posthaste::{Error, Fetched, MessageId, Page};
 
-use crate::connection::{Purpose, Session, missing_result};
+use crate::connection::{Isolation, Purpose, Session, missing_result};
 use crate::error::Failure;
 use crate::read::pending::PendingScanner;
 use crate::read::rows::large_json::LargeJson;
@@ -96,7 +96,8 @@ impl Reader {
         // back catches up again, so it is checked whenever a scan resumes.
         let needs_check = if order == Order::Sequence { page.skips_rows } else { resumes(selection) };
         if needs_check && let Some(check) = self.watermarks.rewind_check() {
-            let result = session.query(&check).await?.pop().ok_or_else(missing_result)?;
+            let mut results = session.select(&[(Isolation::Uncommitted, &check)]).await?;
+            let result = results.pop().ok_or_else(missing_result)?;
             self.watermarks.validate(session, &result).await?;
         }
         self.watermarks.note_first_ready(page.first_ready);
@@ -130,9 +131,10 @@ impl Reader {
         let needs_rewind_check = horizon.is_some() || resumes(selection);
         let rewind = if needs_rewind_check { self.watermarks.rewind_check() } else { None };
         let mut statements = vec!["COMMIT".to_owned()];
-        statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statements));
+        statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statement));
         statements.extend(rewind.clone());
-        let mut results = session.query(&statements.join(";")).await?;
+        let level = if statements.len() > 1 { Isolation::Uncommitted } else { Isolation::Committed };
+        let mut results = session.select(&[(level, &statements.join(";"))]).await?;
 
         let mut is_valid = true;
         if rewind.is_some() {

@@ -7,7 +7,7 @@
 use mysql_async::Row;
 use uuid::Uuid;
 
-use crate::connection::{ResultSet, Session, first, get, get_uuid, missing_result};
+use crate::connection::{ResultSet, Session, first, get, get_uuid};
 use crate::error::Failure;
 use crate::table::value::int;
 use crate::table::{Table, statements};
@@ -108,15 +108,15 @@ impl RewindDetector {
         Ok(Horizon::Sequence(SequenceHorizon { seq, first, last, is_drained: false }))
     }
 
-    /// The statements that begin a check. They must run after the read that they validate.
-    pub(crate) fn statements(&self, known: Horizon) -> String {
+    /// The statement that begins a check. It must run at READ UNCOMMITTED, after the read that it validates.
+    pub(crate) fn statement(&self, known: Horizon) -> String {
         match known {
             Horizon::Time { .. } => self.clock.clone(),
             Horizon::Sequence(known) => self.last_row_up_to(known.seq),
         }
     }
 
-    /// Completes a check, given the last result of its statements.
+    /// Completes a check, given the result of its statement.
     pub(crate) async fn judge(
         &self,
         session: &mut Session,
@@ -185,10 +185,9 @@ impl RewindDetector {
     }
 }
 
-/// Runs statements of which the last selects a witness.
+/// Selects a witness, whether it is committed or not.
 async fn witness(session: &mut Session, sql: &str) -> Result<Option<Witness>, Failure> {
-    let result = session.query(sql).await?.pop().ok_or_else(missing_result)?;
-    Witness::decode(&result.rows)
+    Witness::decode(&session.uncommitted_rows(sql).await?)
 }
 
 /// The counter in a table's definition. It directly follows the engine, before any comment.

@@ -185,7 +185,7 @@ impl Watermarks {
 
     /// The statements that check for a rewind, if a horizon has been reported.
     pub(crate) fn rewind_check(&self) -> Option<String> {
-        Some(self.rewinds.statements(self.lock().horizon?))
+        Some(self.rewinds.statement(self.lock().horizon?))
     }
 
     /// Completes that check, given its last result. Returns `false` if it had to forget all positions and reset the lanes.

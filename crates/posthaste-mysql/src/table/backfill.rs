@@ -11,7 +11,7 @@ use mysql_async::Row;
 use posthaste::Error;
 use tokio::time::Instant;
 
-use crate::connection::{Purpose, Session, first, get, missing_result};
+use crate::connection::{Isolation, Purpose, Session, first, get, missing_result};
 use crate::error::Failure;
 use crate::table::value::{bytes, int, limit, list};
 use crate::table::{Backfill, Table};
@@ -59,11 +59,13 @@ impl Table {
     async fn estimate(&self, session: &mut Session) -> Result<u64, Failure> {
         let sample = self.sql.sample_pending.bind(&[("stride", int(STRIDE)), ("limit", limit(MAX_SAMPLE))]);
         let mut uncommitted = 0;
-        for rows in session.rows_at(&sample, 1).await?.chunks(MAX_IDS) {
+        for rows in session.uncommitted_rows(&sample).await?.chunks(MAX_IDS) {
             let ids = rows.iter().map(|row| get::<Vec<u8>>(row, "id").map(|id| bytes(&id)));
             let ids = list(ids.collect::<Result<Vec<_>, _>>()?);
-            let results = session.query(&self.sql.count_rows.bind(&[("ids", ids)])).await?;
-            let [committed, _, all] = &results[..] else { return Err(missing_result()) };
+            let count = self.sql.count_rows.bind(&[("ids", ids)]);
+            let results =
+                session.select(&[(Isolation::Committed, &count), (Isolation::Uncommitted, &count)]).await?;
+            let [committed, all] = &results[..] else { return Err(missing_result()) };
             let all_rows: u64 = first(&all.rows, "total")?;
             let committed_rows: u64 = first(&committed.rows, "total")?;
             uncommitted += all_rows.saturating_sub(committed_rows);

@@ -1,4 +1,2 @@
--- How many of these rows are committed, and then how many exist at all.
-SELECT COUNT(*) AS total FROM {outbox} FORCE INDEX (PRIMARY) WHERE id IN (:ids);
-SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;
+-- How many of these rows the isolation level shows, from the primary key.
 SELECT COUNT(*) AS total FROM {outbox} FORCE INDEX (PRIMARY) WHERE id IN (:ids)

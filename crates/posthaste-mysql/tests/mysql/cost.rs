@@ -90,10 +90,10 @@ async fn a_poll_takes_at_most_two_round_trips_and_a_settle_one() {
     for server in SERVERS {
         let observed = Observed::new(server).await;
         assert!(observed.fetch(None, false).await.records.is_empty());
-        assert_eq!(observed.cost(), (1, 3), "{server:?}");
+        assert_eq!(observed.cost(), (1, 4), "{server:?}");
         observed.insert(10).await;
         let records = observed.fetch(None, false).await.records;
-        assert_eq!(observed.cost(), (2, 6), "{server:?}");
+        assert_eq!(observed.cost(), (2, 8), "{server:?}");
 
         let relay = RelayId::random();
         let leases = observed.store.lease(&LeaseRequest::new(relay, Duration::from_hours(1))).await.unwrap();
@@ -121,7 +121,7 @@ async fn an_earlier_backlog_adds_nothing_to_a_poll() {
         let cursor = after_a_backlog(&observed).await;
         observed.insert(10).await;
         assert_eq!(observed.fetch(cursor, false).await.records.len(), 10);
-        assert_eq!(observed.cost(), (2, 6), "{server:?}");
+        assert_eq!(observed.cost(), (2, 8), "{server:?}");
     }
 }
 
@@ -135,7 +135,7 @@ async fn a_poll_notices_a_reused_number_before_its_cursor() {
         let page = observed.fetch(cursor, false).await;
         assert!(page.reached.iter().all(|reached| reached.revision != 0), "{server:?}");
         // The last round trip reads the table's counter, because the row at the horizon is gone.
-        assert_eq!(observed.cost(), (3, 6), "{server:?}");
+        assert_eq!(observed.cost(), (3, 7), "{server:?}");
     }
 }
 

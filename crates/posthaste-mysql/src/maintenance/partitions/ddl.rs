@@ -109,7 +109,7 @@ async fn maintain_in(
 async fn is_large(table: &Table, session: &mut Session, partition: &str) -> Result<bool, Failure> {
     let partition = ("partition", Literal::raw(MySqlTable::quote(partition)));
     let sql = Sql::new(&table.name).partition_size.bind(&[partition, ("limit", limit(MAX_COPIED_ROWS + 1))]);
-    let size = session.rows_at(&sql, 1).await?;
+    let size = session.uncommitted_rows(&sql).await?;
     Ok(first::<usize>(&size, "total")? > MAX_COPIED_ROWS || first::<u64>(&size, "bytes")? > MAX_COPIED_BYTES)
 }
 

@@ -8,7 +8,7 @@ use posthaste::internal::follow::{Arrival, Existing, Follower, LOOKBACK, MAX_ROW
 use posthaste::internal::positions::{Positions, Unseen};
 use posthaste::{Error, MessageId};
 
-use super::scanner::{Head, Isolation, Scanner};
+use super::scanner::{Head, Scanner, Visibility};
 use super::{OPERATION, SECOND};
 use crate::table::{Order, OrderCache, Table};
 
@@ -99,7 +99,7 @@ impl Cursor {
         }
 
         let old = self.unseen.positions().within(i64::MIN..=self.checkpoint.position).collect();
-        let rows = self.scanner.rows(&old, Isolation::Uncommitted, head.now).await?;
+        let rows = self.scanner.rows(&old, Visibility::Uncommitted, head.now).await?;
         if rows.len() < MAX_ROWS {
             let mut kept = Positions::after(self.checkpoint.position);
             let awaited = rows.iter().filter(|row| self.unseen.contains(row.position, row.id));
@@ -111,7 +111,7 @@ impl Cursor {
     }
 
     async fn read(&mut self, head: Head) -> Result<Polled, Error> {
-        let mut rows = self.scanner.rows(self.unseen.positions(), Isolation::Committed, head.now).await?;
+        let mut rows = self.scanner.rows(self.unseen.positions(), Visibility::Committed, head.now).await?;
         // Rows that were seen stay in a range of times, so the next poll would get no further.
         let is_overrun = self.scanner.order == Order::Time && rows.len() >= MAX_ROWS;
         rows.retain(|row| self.unseen.take(row.position, row.id));

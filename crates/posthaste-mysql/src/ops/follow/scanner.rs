@@ -27,7 +27,7 @@ const MAX_PENDING: usize = 50_000;
 const ID_TOLERANCE: i64 = 5 * SECOND;
 
 #[derive(Clone, Copy)]
-pub(super) enum Isolation {
+pub(super) enum Visibility {
     Committed,
     Uncommitted,
 }
@@ -52,7 +52,7 @@ impl Scanner {
     pub(super) async fn new(table: Arc<Table>, order: Order) -> Result<Self, Error> {
         let mut scanner = Self { sql: Sql::new(&table.name), table, order, lanes: Vec::new() };
         scanner.lanes =
-            scanner.query(&scanner.sql.lanes.text(), Isolation::Committed, |row| get(row, "lane")).await?;
+            scanner.query(&scanner.sql.lanes.text(), Visibility::Committed, |row| get(row, "lane")).await?;
         Ok(scanner)
     }
 
@@ -68,9 +68,7 @@ impl Scanner {
                 Order::Time => Head { position: now, created: 0, now },
             })
         };
-        // An isolation level applies to the next statement that reads a table, which the clock does not.
-        let isolation = if self.order == Order::Time { Isolation::Committed } else { Isolation::Uncommitted };
-        let head = self.query(&statement.text(), isolation, decode).await?.pop();
+        let head = self.query(&statement.text(), Visibility::Uncommitted, decode).await?.pop();
         head.ok_or_else(|| self.table.error(OPERATION, missing_result()))
     }
 
@@ -80,11 +78,11 @@ impl Scanner {
             self.order.bind(&self.sql.newest_pending, &[("lowest", uuid(lowest)), ("limit", limit(rows))])
         };
         let committed =
-            self.query(&statement(Uuid::nil(), MAX_PENDING), Isolation::Committed, decode).await?;
+            self.query(&statement(Uuid::nil(), MAX_PENDING), Visibility::Committed, decode).await?;
         let lowest = committed.get(MAX_PENDING - 1).map_or(Uuid::nil(), |row| *row.id.as_uuid());
         let committed: HashSet<_> = committed.iter().map(|row| row.id).collect();
 
-        let mut rows = self.query(&statement(lowest, MAX_ROWS), Isolation::Uncommitted, decode).await?;
+        let mut rows = self.query(&statement(lowest, MAX_ROWS), Visibility::Uncommitted, decode).await?;
         rows.retain(|row| !committed.contains(&row.id));
         Ok(rows)
     }
@@ -93,13 +91,13 @@ impl Scanner {
     pub(super) async fn rows(
         &self,
         positions: &Positions,
-        isolation: Isolation,
+        visibility: Visibility,
         now: i64,
     ) -> Result<Vec<Arrival>, Error> {
         let ranges: Vec<_> = positions.ranges().collect();
         let mut rows = Vec::new();
         for chunk in ranges.chunks(MAX_RANGES) {
-            rows.extend(self.query(&self.statement(chunk, now), isolation, decode).await?);
+            rows.extend(self.query(&self.statement(chunk, now), visibility, decode).await?);
             if rows.len() >= MAX_ROWS {
                 break;
             }
@@ -129,16 +127,14 @@ impl Scanner {
     async fn query<T>(
         &self,
         sql: &str,
-        isolation: Isolation,
+        visibility: Visibility,
         decode: impl Fn(&Row) -> Result<T, Failure>,
     ) -> Result<Vec<T>, Error> {
-        let rows = match isolation {
-            Isolation::Committed => self.table.scan(OPERATION, sql).await?,
-            Isolation::Uncommitted => {
+        let rows = match visibility {
+            Visibility::Committed => self.table.scan(OPERATION, sql).await?,
+            Visibility::Uncommitted => {
                 let mut session = self.table.session(Purpose::Other, OPERATION).await?;
-                let rows = session
-                    .rows_at(&format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{sql}"), 1)
-                    .await;
+                let rows = session.uncommitted_rows(sql).await;
                 self.table.finish(session, OPERATION, rows).await?
             }
         };

@@ -1,3 +1,3 @@
 -- Starts the snapshot in which a read sees all of its rows. It takes no row locks, and ends with the read.
-SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;
+-- It needs REPEATABLE READ.
 START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY

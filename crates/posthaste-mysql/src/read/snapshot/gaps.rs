@@ -137,8 +137,7 @@ impl Gaps {
                 order.bind(&self.sql.landmark, &values)
             });
             let arms = arms.collect::<Vec<_>>().join(" UNION ALL ");
-            let sql = format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{arms}");
-            for mut row in session.rows_at(&sql, 1).await? {
+            for mut row in session.uncommitted_rows(&arms).await? {
                 let lane = lane(take(&mut row, 0)?);
                 let landmark = RowId::decode(&mut row)?.position;
                 found.insert(lane, landmark);

@@ -10,7 +10,7 @@ use posthaste::dialect::{DueSearch, Selection};
 use posthaste::{Fetched, Keys, Lane, MessageId, Page, Position, ReadRequest};
 use uuid::Uuid;
 
-use crate::connection::{ResultSet, Session, get, missing_result};
+use crate::connection::{Isolation, ResultSet, Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows};
@@ -291,9 +291,9 @@ impl SnapshotScanner {
             Opening::Rows => statements.push(self.rows.ranges(order, request)),
         }
 
-        let mut results = session.query(&statements.join(";")).await?;
+        let mut results = session.select(&[(Isolation::RepeatableRead, &statements.join(";"))]).await?;
         let listed = if probes { None } else { results.pop() };
-        let [_, _, any_scheduled, lanes] = &results[..] else { return Err(missing_result()) };
+        let [any_scheduled, lanes] = &results[..] else { return Err(missing_result()) };
         let has_blockers = !any_scheduled.rows.is_empty();
 
         let mut revisions = HashMap::new();

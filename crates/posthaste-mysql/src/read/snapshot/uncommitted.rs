@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use mysql_async::Row;
 use posthaste::{Position, Reached, ReadRequest};
 
-use crate::connection::{ResultSet, Session};
+use crate::connection::{Isolation, ResultSet, Session};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::snapshot::listing::scans_by_lane;
@@ -18,7 +18,6 @@ const MIN_ROWS: usize = 256;
 const LANES_PER_ARM: usize = 8;
 /// With more entries than this that the snapshot did not show, each lane is checked with its own limit.
 const MAX_UNSEEN: usize = 256;
-const READ_UNCOMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED";
 
 statements! { pub(crate) struct UncommittedSql { scanned_entries, ready_entries } }
 
@@ -80,8 +79,8 @@ impl<'a> UncommittedCheck<'a> {
         Self { sql, order, request, lanes: lanes.collect(), max_entries }
     }
 
-    /// The statements that list the entries of all scanned ranges, if there are any.
-    pub(crate) fn statements(&self) -> Option<String> {
+    /// The statement that lists the entries of all scanned ranges, if there are any. It needs READ UNCOMMITTED.
+    pub(crate) fn statement(&self) -> Option<String> {
         let ranges = self.checked().map(|(lane, scanned)| {
             let range = self.order.around(scanned.after, scanned.until);
             format!("(t.lane = {lane} AND {})", range.as_sql())
@@ -95,10 +94,10 @@ impl<'a> UncommittedCheck<'a> {
             self.order.bind(&self.sql.scanned_entries, &[("ranges", Literal::raw(ranges.join(" OR ")))])
         });
         let arms = arms.collect::<Vec<_>>().join(" UNION ALL ");
-        Some(format!("{READ_UNCOMMITTED};{arms} LIMIT {}", self.max_entries))
+        Some(format!("{arms} LIMIT {}", self.max_entries))
     }
 
-    /// Takes the results of the statements, and returns the first uncommitted position of each scan.
+    /// Takes the result of the statement, and returns the first uncommitted position of each scan.
     pub(crate) async fn finish(
         mut self,
         session: &mut Session,
@@ -106,7 +105,7 @@ impl<'a> UncommittedCheck<'a> {
     ) -> Result<Vec<Option<Position>>, Failure> {
         let mut entries = rows(results);
         if entries.len() >= self.max_entries {
-            entries = rows(session.query(&self.statements_by_lane()).await?);
+            entries = rows(session.select(&[(Isolation::Uncommitted, &self.statements_by_lane())]).await?);
         }
 
         let scans = scans_by_lane(self.request);
@@ -133,7 +132,7 @@ impl<'a> UncommittedCheck<'a> {
             self.order.bind(&self.sql.ready_entries, &values)
         });
         let arms: Vec<_> = arms.collect();
-        let index_scan = |arms: &[String]| format!("{READ_UNCOMMITTED};{}", arms.join(" UNION ALL "));
+        let index_scan = |arms: &[String]| arms.join(" UNION ALL ");
         arms.chunks(MAX_ARMS).map(index_scan).collect::<Vec<_>>().join(";")
     }
 
