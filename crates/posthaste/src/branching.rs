@@ -53,6 +53,10 @@ pub trait Branching: Store + Admin {
         Ok(())
     }
 
+    /// Logs [`Admin::warnings`] at the start of a relay, unless they were logged or returned to a caller before.
+    #[doc(hidden)]
+    async fn posthaste_log_warnings(&self) {}
+
     /// Makes these names known as destinations, as a relay's first lease does. Idempotent.
     async fn register(&self, names: &[String]) -> Result<(), Error>;
 

@@ -340,6 +340,7 @@ async fn dry_run(target: &Target, additions: &[String], branches: Option<&Wanted
 async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
+    plan::check_engine(&database, schema).await?;
     if !schema.inbox_only {
         branches::check_leftovers(&database).await?;
         print_adoption_changes(&target.table, &plan::adoption_changes(&database).await?);

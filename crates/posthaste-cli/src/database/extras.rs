@@ -21,6 +21,14 @@ pub(crate) enum Extras {
 }
 
 impl Extras {
+    /// Fails if the outbox does not exist, and the server's engine cannot keep its guarantees.
+    pub(crate) async fn check_engine(&self) -> Result<(), Error> {
+        match self {
+            Self::Postgres(store) => store.posthaste_check_engine().await,
+            Self::MySql(store) => store.posthaste_check_engine().await,
+        }
+    }
+
     /// Migrates only the inbox.
     pub(crate) async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
         match self {

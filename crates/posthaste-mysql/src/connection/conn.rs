@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
+use posthaste::internal::other_engine::OtherEngine;
 use posthaste::{Error, ErrorKind};
 use posthaste_connect::pool::Source;
 use tokio::time::Instant;
 
+use crate::connection::engine;
 use crate::connection::isolation::{Isolation, Step, with_level_changes};
 use crate::connection::open::open;
 use crate::connection::row::missing_result;
@@ -24,6 +26,7 @@ pub(super) struct Connection {
     /// The session's isolation level. It is unknown after a round trip that did not complete.
     isolation: Option<Isolation>,
     pub(super) server: Server,
+    pub(super) other_engine: Option<OtherEngine>,
     /// Differs between servers, and survives a restart.
     pub(super) server_id: u64,
     /// The session's `max_allowed_packet`.
@@ -84,6 +87,7 @@ impl Connection {
             conn: Some(conn),
             isolation: None,
             server,
+            other_engine: None,
             server_id: 0,
             max_packet: 0,
             timeouts,
@@ -93,25 +97,38 @@ impl Connection {
         };
 
         let set_up = tokio::time::timeout(timeouts.connect, async {
-            let sql =
-                "SELECT VERSION(), CONCAT_WS(' ', @@server_id, @@hostname, @@port), @@max_allowed_packet";
-            let mut row = connection.query(sql).await?.pop().and_then(|mut result| result.rows.pop());
-            let mut text = |column| row.as_mut().and_then(|row| row.take_opt::<String, _>(column)?.ok());
-            connection.server = Server::parse(&text(0).unwrap_or_default())?;
-
-            let mut hasher = DefaultHasher::new();
-            text(1).hash(&mut hasher);
-            connection.server_id = hasher.finish();
-            connection.max_packet =
-                text(2).and_then(|bytes| bytes.parse().ok()).ok_or_else(missing_result)?;
-
+            connection.identify_server().await?;
             if let Some(image) = source.current().row_image {
                 connection.set_row_image(image).await?;
             }
             connection.configure(timeouts).await
         });
-        set_up.await.unwrap_or(Err(Failure::TimedOut))?;
-        Ok(connection)
+        let result = set_up.await.unwrap_or(Err(Failure::TimedOut));
+
+        match (result, connection.other_engine) {
+            (Ok(()), _) => Ok(connection),
+            (Err(failure), Some(engine)) => Err(engine.explain(failure.into_error("connecting", "")).into()),
+            (Err(failure), None) => Err(failure),
+        }
+    }
+
+    async fn identify_server(&mut self) -> Result<(), Failure> {
+        // A proxy can answer the variables itself, and pass the function on to the server behind it.
+        let sql = "SELECT VERSION(), CONCAT_WS(' ', @@server_id, @@hostname, @@port), @@max_allowed_packet, \
+                   @@version, @@version_comment";
+        let mut row = self.query(sql).await?.pop().and_then(|mut result| result.rows.pop());
+        let text = |column| row.as_mut().and_then(|row| row.take_opt::<String, _>(column)?.ok());
+        let [version, identity, max_packet, announced, comment] =
+            [0, 1, 2, 3, 4].map(text).map(Option::unwrap_or_default);
+
+        self.other_engine = engine::recognize(&format!("{version} {announced}"), &comment);
+        self.server = Server::parse(&version)?;
+        self.max_packet = max_packet.parse().ok().ok_or_else(missing_result)?;
+
+        let mut hasher = DefaultHasher::new();
+        identity.hash(&mut hasher);
+        self.server_id = hasher.finish();
+        Ok(())
     }
 
     async fn set_row_image(&mut self, image: &str) -> Result<(), Failure> {

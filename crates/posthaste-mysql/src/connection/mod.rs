@@ -5,6 +5,7 @@
 
 mod conn;
 mod connector;
+mod engine;
 mod isolation;
 mod open;
 mod row;

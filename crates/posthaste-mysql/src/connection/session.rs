@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
+use posthaste::internal::other_engine::OtherEngine;
 use posthaste::{Error, ErrorKind};
 use posthaste_connect::pool::Checkout;
 use tokio::time::Instant;
@@ -33,6 +34,10 @@ impl Session {
 
     pub(crate) fn server(&self) -> Server {
         self.checkout.connection.server
+    }
+
+    pub(crate) fn other_engine(&self) -> Option<OtherEngine> {
+        self.checkout.connection.other_engine
     }
 
     /// The most bytes that the server accepts in one round trip.

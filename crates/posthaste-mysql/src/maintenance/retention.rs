@@ -58,7 +58,7 @@ impl Retention for Deleter {
     }
 
     async fn log_warnings(&self) -> Result<(), Error> {
-        self.warnings.log_multi_primary().await;
+        self.warnings.log_once().await;
         Ok(())
     }
 }

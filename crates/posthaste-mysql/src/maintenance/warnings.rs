@@ -1,24 +1,25 @@
-//! Server settings that need an operator's attention.
+//! Problems of the setup that need an operator's attention.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use posthaste::Error;
-use posthaste::dialect::checks::multi_primary_warning;
+use posthaste::dialect::checks::{multi_primary_warning, to_warning};
+use posthaste::internal::other_engine::OtherEngine;
+use posthaste::{Error, ErrorKind, Finding};
 
 use crate::connection::{Purpose, get};
-use crate::table::{Table, statements};
+use crate::table::{Order, Table, statements};
 
 const OPERATION: &str = "checking the server";
 
 statements! { struct Sql { statement_binlog } }
 
-/// Detects statement-based logging and multi-primary clusters.
+/// The checks that a relay and `doctor` share.
 pub(crate) struct Warnings {
     table: Arc<Table>,
     sql: Sql,
-    /// Whether the check for a multi-primary cluster has run, and its result was logged or returned to a caller.
+    /// Whether the warnings were logged or returned to a caller.
     has_warned: AtomicBool,
 }
 
@@ -28,9 +29,39 @@ impl Warnings {
     }
 
     pub(crate) async fn all(&self) -> Result<Vec<String>, Error> {
-        let binlog = self.statement_binlog().await?;
-        // A proxy may refuse the statement.
-        Ok(binlog.into_iter().chain(self.multi_primary().await.ok().flatten()).collect())
+        let mut warnings = Vec::from_iter(self.other_engine().await?.map(to_warning));
+        self.has_warned.store(true, Ordering::Relaxed);
+
+        // A proxy or another engine may refuse any of these statements, which must not hide the other warnings.
+        warnings.extend(self.statement_binlog().await.ok().flatten());
+        warnings.extend(self.multi_primary().await.ok().flatten());
+        warnings.extend(self.missing_sequence().await.ok().flatten().map(to_warning));
+        Ok(warnings)
+    }
+
+    pub(crate) async fn other_engine(&self) -> Result<Option<Finding>, Error> {
+        let session = self.table.session(Purpose::Other, "connecting").await?;
+        let finding = session.other_engine().map(OtherEngine::finding);
+        self.table.finish(session, OPERATION, Ok(finding)).await
+    }
+
+    pub(crate) async fn missing_sequence(&self) -> Result<Option<Finding>, Error> {
+        let indexes = self.table.query(Purpose::Other, OPERATION, &self.table.indexes_sql()).await?;
+        if indexes.is_empty() {
+            let text = format!("{} is missing or hidden from this user", self.table.name);
+            return Err(Error::new(ErrorKind::NotMigrated, text));
+        }
+        if Order::decode(&indexes) == Order::Sequence {
+            return Ok(None);
+        }
+
+        Ok(Some(Finding::info(
+            "ordering",
+            "the outbox has no sequence, so order within a key depends on created_at (the server's clock), then on id; \
+             a multi-row INSERT or a clock that steps back can reorder messages",
+            "run `posthaste migrate --add sequence`, which blocks producers while it copies the table; until then, use \
+             ascending ids within one INSERT and leave created_at to the server",
+        )))
     }
 
     pub(crate) async fn statement_binlog(&self) -> Result<Option<String>, Error> {
@@ -43,16 +74,17 @@ impl Warnings {
     pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
         let rows =
             self.table.query(Purpose::Other, OPERATION, include_str!("multi_primary_settings.sql")).await?;
-        self.has_warned.store(true, Ordering::Relaxed);
         let variable = |row| Some((get(row, "Variable_name").ok()?, get(row, "Value").ok()?));
         Ok(multi_primary_sign(&rows.iter().filter_map(variable).collect()).map(multi_primary_warning))
     }
 
     /// Warns once, for an embedded relay whose program does not ask for warnings.
-    pub(crate) async fn log_multi_primary(&self) {
-        if !self.has_warned.load(Ordering::Relaxed)
-            && let Ok(Some(warning)) = self.multi_primary().await
-        {
+    pub(crate) async fn log_once(&self) {
+        // A branch always has a sequence, and its outbox warns about the server.
+        if self.table.is_branch || self.has_warned.load(Ordering::Relaxed) {
+            return;
+        }
+        for warning in self.all().await.unwrap_or_default() {
             tracing::warn!("{warning}");
         }
     }

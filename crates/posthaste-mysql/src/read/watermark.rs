@@ -183,12 +183,12 @@ impl Watermarks {
         Ok(users == Some(0))
     }
 
-    /// The statements that check for a rewind, if a horizon has been reported.
+    /// The statement that checks for a rewind, if a horizon has been reported.
     pub(crate) fn rewind_check(&self) -> Option<String> {
         Some(self.rewinds.statement(self.lock().horizon?))
     }
 
-    /// Completes that check, given its last result. Returns `false` if it had to forget all positions and reset the lanes.
+    /// Completes that check, given its result. Returns `false` if it had to forget all positions and reset the lanes.
     pub(crate) async fn validate(&self, session: &mut Session, result: &ResultSet) -> Result<bool, Failure> {
         let Some(known) = self.lock().horizon else { return Ok(true) };
         match self.rewinds.judge(session, known, result).await? {

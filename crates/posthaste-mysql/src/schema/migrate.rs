@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::dialect::RESTORE_MIGRATION;
+use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::schema::{ALL_VERSIONS, DESTINATIONS, INBOX, NEWEST, OUTBOX, check_version};
 use posthaste::{Error, ErrorKind, Migration};
 
@@ -115,6 +116,10 @@ impl Schema {
         origin: Option<&Table>,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Migration>, Failure> {
+        if wanted.contains(&OUTBOX) {
+            self.check_engine_in(session).await?;
+        }
+
         let name = format!("{}.{}", self.table.database, self.table.name.derived(""));
         let seconds = self.options.migration_timeout.as_secs().max(1);
         // The name is hashed because lock names are limited in length.
@@ -153,6 +158,25 @@ impl Schema {
             tracing::warn!(%error, "installing the enqueue procedure failed; only SQL producers use it");
         }
         Ok(missing)
+    }
+
+    /// Fails if the outbox does not exist, and the server's engine cannot keep its guarantees.
+    pub(crate) async fn check_engine(&self) -> Result<(), Error> {
+        let mut session = self.table.session(Purpose::Other, CHECKING).await?;
+        let checked = self.check_engine_in(&mut session).await;
+        self.table.finish(session, CHECKING, checked).await
+    }
+
+    async fn check_engine_in(&self, session: &mut Session) -> Result<(), Failure> {
+        // A branch belongs to an outbox that exists.
+        let engine = session.other_engine().filter(|_| !self.table.is_branch);
+        let Some(refusal) = engine.and_then(OtherEngine::refusal) else { return Ok(()) };
+        match self.state(session).await {
+            Ok(state) if state.versions.contains(&OUTBOX) => Ok(()),
+            Err(failure) if failure.is_fatal() => Err(failure),
+            // Such an engine may not support the catalog queries.
+            Ok(_) | Err(_) => Err(refusal.into()),
+        }
     }
 
     /// Runs all but the last statement of a migration, which records it.

@@ -42,6 +42,10 @@ impl Branching for MySqlStore {
         self.0.leaser.shorten_leases(own_period).await
     }
 
+    async fn posthaste_log_warnings(&self) {
+        self.0.warnings.log_once().await;
+    }
+
     async fn register(&self, names: &[String]) -> Result<(), Error> {
         self.0.leaser.register(names).await
     }

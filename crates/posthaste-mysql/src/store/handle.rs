@@ -140,6 +140,12 @@ impl MySqlStore {
         self.0.schema.rewrites_payloads().await
     }
 
+    /// Fails if a migration would refuse to create the outbox on this server's engine.
+    #[doc(hidden)]
+    pub async fn posthaste_check_engine(&self) -> Result<(), Error> {
+        self.0.schema.check_engine().await
+    }
+
     /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons
     /// and must be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
     pub fn enqueue_procedure_sql(&self) -> String {

@@ -2,14 +2,16 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use posthaste::internal::other_engine::OtherEngine;
 use posthaste_connect::pool::{Connector, Source};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Statement};
 
 use super::direct::is_direct_to_primary;
+use super::engine;
 use super::open::open_client;
 use super::settings::{Timeouts, session_settings};
 use super::statements::StatementCache;
@@ -43,6 +45,8 @@ pub(crate) struct PostgresConnector {
     pub(super) source: Arc<Source<Target>>,
     pub(super) statement_timeout: Duration,
     pub(super) is_pooled: Arc<AtomicBool>,
+    /// Set by the first connection.
+    pub(super) other_engine: OnceLock<Option<OtherEngine>>,
 }
 
 impl PostgresConnector {
@@ -92,6 +96,9 @@ impl Connector for PostgresConnector {
             Connection { client, prepared: None, is_pooled, is_shared, server_id: None, revision, task };
 
         let setup = tokio::time::timeout(self.source.current().connect_timeout, async {
+            if self.other_engine.get().is_none() {
+                _ = self.other_engine.set(engine::recognize(&connection.client).await?);
+            }
             if !self.is_pooled.load(Ordering::Relaxed) && is_direct_to_primary(&connection.client).await? {
                 connection.prepared = Some(Mutex::new(StatementCache::new()));
             }
@@ -102,7 +109,12 @@ impl Connector for PostgresConnector {
             }
             Ok::<_, tokio_postgres::Error>(connection)
         });
-        Ok(setup.await.map_err(|_elapsed| Failure::TimedOut)??)
+        let result = setup.await.map_err(|_elapsed| Failure::TimedOut)?;
+
+        result.map_err(Failure::from).map_err(|failure| match self.other_engine.get() {
+            Some(Some(engine)) => engine.explain(failure.into_error("connecting", "CONNECT")).into(),
+            _ => failure,
+        })
     }
 }
 

@@ -8,6 +8,7 @@ mod connector;
 mod defaults;
 mod dialects;
 mod direct;
+pub(crate) mod engine;
 mod hosts;
 mod open;
 mod passfile;
@@ -17,7 +18,7 @@ mod ssl;
 mod statements;
 mod target;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use connector::PostgresConnector;
@@ -25,6 +26,7 @@ pub(crate) use dialects::first_schema;
 pub(crate) use direct::is_direct_to_primary;
 pub(crate) use hosts::Server;
 pub(crate) use open::open;
+use posthaste::internal::other_engine::OtherEngine;
 pub(crate) use posthaste_connect::pool::Purpose;
 use posthaste_connect::pool::{Pool, Reservation, Source};
 pub(crate) use session::{Params, Query, Session};
@@ -89,6 +91,11 @@ impl Connections {
         self.source().current()
     }
 
+    /// The engine that the first connection has found, if that is not PostgreSQL.
+    pub(crate) fn other_engine(&self) -> Option<OtherEngine> {
+        self.pool.connector().other_engine.get().copied().flatten()
+    }
+
     pub(crate) fn begin_read(&self) -> &Begin {
         &self.begin_read[usize::from(self.is_shared())]
     }
@@ -132,7 +139,7 @@ impl Connections {
 }
 
 fn connector(source: Arc<Source<Target>>, statement_timeout: Duration) -> PostgresConnector {
-    PostgresConnector { source, statement_timeout, is_pooled: Arc::default() }
+    PostgresConnector { source, statement_timeout, is_pooled: Arc::default(), other_engine: OnceLock::new() }
 }
 
 /// The source of a URL that never changes.

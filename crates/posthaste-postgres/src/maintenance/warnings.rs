@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use posthaste::Error;
-use posthaste::dialect::checks::multi_primary_warning;
+use posthaste::dialect::checks::{multi_primary_warning, to_warning};
+use posthaste::fan_out::is_branch_table;
+use posthaste::internal::other_engine::OtherEngine;
+use posthaste::{Error, ErrorKind, Finding};
 
 use crate::connection::Purpose;
 use crate::schema::{Sequence, missing_wake_row};
@@ -17,7 +19,7 @@ pub(crate) struct Warnings {
     sequence: Arc<Sequence>,
     /// The warning from resolving the search path.
     pub(crate) search_path: Option<String>,
-    /// Whether the setup warnings were logged or returned to a caller.
+    /// Whether the warnings were logged or returned to a caller.
     has_reported: AtomicBool,
 }
 
@@ -27,27 +29,38 @@ impl Warnings {
     }
 
     pub(crate) async fn all(&self) -> Result<Vec<String>, Error> {
-        let mut warnings = Vec::from_iter(self.sequence.check_lag().await?);
-        // An error is ignored, because a monitoring role may lack the privilege.
-        if let Ok(Some(problem)) = missing_wake_row(&self.table, "checking the wake table").await {
-            warnings.push(format!("{problem}; run `posthaste migrate` to restore it"));
-        }
-        warnings.extend(self.setup().await);
+        let mut warnings = self.about_server().await?;
+        warnings.extend(self.about_table().await);
         Ok(warnings)
     }
 
-    /// Logs a lagging sequence. Also logs the setup warnings once, for an embedded relay whose program does not request
-    /// them.
+    /// Warns once, for an embedded relay whose program does not ask for warnings.
+    pub(crate) async fn log_once(&self) {
+        if self.has_reported.load(Ordering::Relaxed) {
+            return;
+        }
+
+        // The outbox of a branch warns about the server.
+        let is_branch = is_branch_table(&self.table.name().derived(""));
+        let warnings =
+            if is_branch { self.about_table().await } else { self.all().await.unwrap_or_default() };
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    /// Logs a lagging sequence, or all warnings if the server could not be reached before.
     pub(super) async fn log(&self) -> Result<(), Error> {
         if !self.has_reported.load(Ordering::Relaxed) {
-            for warning in self.setup().await {
-                tracing::warn!("{warning}");
-            }
-        }
-        if let Some(warning) = self.sequence.check_lag().await? {
+            self.log_once().await;
+        } else if let Some(warning) = self.sequence.check_lag().await? {
             tracing::warn!("{warning}");
         }
         Ok(())
+    }
+
+    pub(crate) async fn other_engine(&self) -> Result<Option<Finding>, Error> {
+        Ok(self.table.other_engine().await?.map(OtherEngine::finding))
     }
 
     pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
@@ -56,9 +69,27 @@ impl Warnings {
         Ok(signs.first().map(|row| multi_primary_warning(row.get("sign"))))
     }
 
-    async fn setup(&self) -> Vec<String> {
+    async fn about_server(&self) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::from_iter(self.other_engine().await?.map(to_warning));
+        warnings.extend(self.search_path.clone());
+        warnings.extend(self.multi_primary().await.ok().flatten());
+        Ok(warnings)
+    }
+
+    /// A check can fail for a role with few privileges, or on a locked table. That must not hide the other warnings.
+    async fn about_table(&self) -> Vec<String> {
+        let settings = match self.sequence.settings().await {
+            Err(error) if error.kind() == ErrorKind::Unavailable => return Vec::new(),
+            result => result.ok(),
+        };
         self.has_reported.store(true, Ordering::Relaxed);
-        let multi_primary = self.multi_primary().await.ok().flatten();
-        self.search_path.iter().cloned().chain(multi_primary).collect()
+
+        let unordered = settings.and_then(|settings| settings.check_order());
+        let mut warnings = Vec::from_iter(unordered.map(to_warning));
+        warnings.extend(self.sequence.check_lag().await.ok().flatten());
+        if let Ok(Some(problem)) = missing_wake_row(&self.table, "checking the wake table").await {
+            warnings.push(format!("{problem}; run `posthaste migrate` to restore it"));
+        }
+        warnings
     }
 }

@@ -96,6 +96,12 @@ impl Schema {
         })
     }
 
+    pub(crate) async fn has_outbox(&self) -> Result<bool, Error> {
+        let session = self.table.session(Purpose::Other, CHECKING).await?;
+        let catalog = session.within(self.catalog(session.client())).await;
+        Ok(self.table.finish(session, CHECKING, catalog)?.is_outbox)
+    }
+
     /// Fails if a relation has a name that a new outbox needs. The inbox and the migration history may exist already.
     pub(crate) async fn check_names_are_free(&self) -> Result<(), Error> {
         let names = ["lane", "relay", "key", "wake", "destination"].map(|it| self.table.name().qualified(it));

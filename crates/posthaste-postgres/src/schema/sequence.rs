@@ -3,13 +3,32 @@
 
 use std::sync::Arc;
 
-use posthaste::Error;
 use posthaste::dialect::literal;
+use posthaste::{Error, Finding};
+use tokio_postgres::types::Type;
 
 use crate::connection::Purpose;
 use crate::table::{Table, statements};
 
 statements! { last_issued, sequence_lag }
+
+/// What the catalog says about a sequence.
+pub(crate) struct SequenceSettings {
+    /// Qualified and quoted.
+    pub(crate) name: String,
+    pub(crate) is_readable: bool,
+    is_unordered: bool,
+}
+
+impl SequenceSettings {
+    /// An error if the sequence does not issue its values in ascending order.
+    pub(crate) fn check_order(&self) -> Option<Finding> {
+        let name = &self.name;
+        let message = format!("{name} caches values or counts down, which breaks the order within a key");
+        let fix = format!("run `ALTER SEQUENCE {name} CACHE 1 INCREMENT 1`");
+        self.is_unordered.then(|| Finding::error("sequence", message, fix))
+    }
+}
 
 pub(crate) struct Sequence {
     table: Arc<Table>,
@@ -24,6 +43,19 @@ impl Sequence {
     /// The statement that reads the last issued position. Its parameter is the table's name.
     pub(crate) fn last_issued_sql(&self) -> &str {
         &self.sql.last_issued
+    }
+
+    pub(crate) async fn settings(&self) -> Result<SequenceSettings, Error> {
+        let schema = self.table.name().schema();
+        let name = self.table.name().derived("");
+        let params = [(&schema as _, Type::TEXT), (&name as _, Type::TEXT)];
+        let sql = include_str!("sequence_settings.sql");
+        let row = self.table.query_one(Purpose::Other, "checking the sequence", sql, &params).await?;
+        Ok(SequenceSettings {
+            name: row.get("name"),
+            is_readable: row.get("is_readable"),
+            is_unordered: row.get("is_unordered"),
+        })
     }
 
     /// A warning if the sequence lags behind the table.

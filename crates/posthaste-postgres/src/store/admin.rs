@@ -5,6 +5,7 @@ use posthaste::dialect::checks;
 use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::ops::Overdue;
+use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -24,6 +25,7 @@ use crate::schema::{additions, scripts};
 impl Admin for PostgresStore {
     /// Also creates the first partitions of a new partitioned outbox.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
+        self.posthaste_check_engine().await?;
         let jobs = self.jobs().await?;
         let applied = jobs.schema.migrate(&ALL_VERSIONS).await?;
         if !applied.is_empty()
@@ -176,7 +178,10 @@ impl Diagnose for PostgresStore {
                     Diagnostics { table, row_security, sequence, notifier, warnings, processed };
                 diagnostics.run(self, options).await
             }
-            Err(error) => vec![checks::failed("connection", &error)],
+            Err(error) => {
+                let engine = self.other_engine().map(OtherEngine::finding);
+                engine.into_iter().chain([checks::failed("connection", &error)]).collect()
+            }
         }
     }
 }

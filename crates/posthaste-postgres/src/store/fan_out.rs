@@ -46,6 +46,12 @@ impl Branching for PostgresStore {
         self.jobs().await?.leaser.shorten_leases(own_period).await
     }
 
+    async fn posthaste_log_warnings(&self) {
+        if let Ok(jobs) = self.jobs().await {
+            jobs.warnings.log_once().await;
+        }
+    }
+
     async fn register(&self, names: &[String]) -> Result<(), Error> {
         self.jobs().await?.leaser.register(names).await
     }

@@ -11,8 +11,9 @@ use posthaste::dialect::{ExpiredCopies, PostgresTable};
 use posthaste::fan_out::OpenBranches;
 use posthaste::internal::grants::GrantRequest;
 use posthaste::internal::maintenance::Retention;
+use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::schema::INBOX;
-use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
+use posthaste::{Cleaner, Error, ErrorKind, Inbox, Migration, Outbox, Waker};
 
 use super::jobs::Jobs;
 use crate::connection::Purpose;
@@ -186,6 +187,20 @@ impl PostgresStore {
         self.jobs().await?.schema.check_names_are_free().await
     }
 
+    /// Fails if the outbox does not exist, and the server's engine cannot keep its guarantees.
+    #[doc(hidden)]
+    pub async fn posthaste_check_engine(&self) -> Result<(), Error> {
+        let engine = self.0.configured.other_engine().await?;
+        let Some(refusal) = engine.and_then(OtherEngine::refusal) else { return Ok(()) };
+        let exists = async { self.jobs().await?.schema.has_outbox().await };
+        match exists.await {
+            Ok(true) => Ok(()),
+            Err(error) if error.kind() == ErrorKind::Unavailable => Err(error),
+            // Such an engine may not support the catalog queries.
+            Ok(false) | Err(_) => Err(refusal),
+        }
+    }
+
     /// The state of the function `<table>_enqueue`. A migration changes it unless it is current or foreign.
     #[doc(hidden)]
     pub async fn enqueue_function_state(&self) -> Result<Routine, Error> {
@@ -335,6 +350,11 @@ impl PostgresStore {
             self.0.configured.connections().start_sharing();
             Self::in_pool(options, &self.0.pool)
         })
+    }
+
+    /// The engine that a connection has found, if that is not PostgreSQL.
+    pub(super) fn other_engine(&self) -> Option<OtherEngine> {
+        self.0.configured.connections().other_engine()
     }
 
     pub(super) fn options(&self) -> &PostgresOptions {

@@ -12,13 +12,14 @@ use std::sync::Arc;
 
 use posthaste::Error;
 use posthaste::dialect::PostgresTable;
+use posthaste::internal::other_engine::OtherEngine;
 pub(crate) use sql::statements;
 pub(crate) use timestamp::Timestamp;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 
 use self::encoding::Encoding;
-use crate::connection::{Connections, Params, Purpose, Query, Session};
+use crate::connection::{Connections, Params, Purpose, Query, Session, engine};
 use crate::error::Failure;
 
 /// An outbox table with its side tables. Each `operation` argument names the work in an error, as in "settling".
@@ -39,6 +40,21 @@ impl Table {
 
     pub(crate) fn connections(&self) -> &Arc<Connections> {
         &self.connections
+    }
+
+    /// The engine that stores this table, if that is not PostgreSQL. It connects if necessary.
+    pub(crate) async fn other_engine(&self) -> Result<Option<OtherEngine>, Error> {
+        let operation = "connecting";
+        let session = self.session(Purpose::Other, operation).await?;
+        self.finish(session, operation, Ok(()))?;
+
+        let found = self.connections.other_engine();
+        if found != Some(engine::CITUS) {
+            return Ok(found);
+        }
+        let sql = sql::fill(&self.name, include_str!("is_distributed.sql"), &[]);
+        let rows = self.query(Purpose::Other, operation, &sql, &[]).await.unwrap_or_default();
+        Ok(if rows.is_empty() { found } else { Some(engine::DISTRIBUTED_CITUS) })
     }
 
     /// Makes texts storable, as [`Encoding::fit`] does.

@@ -24,6 +24,15 @@ pub fn from_message(check: &'static str, text: &str, default_fix: &str) -> Findi
     Finding::error(check, message, fix)
 }
 
+/// A finding as a warning of the form `problem; fix`.
+#[doc(hidden)]
+pub fn to_warning(finding: Finding) -> String {
+    match finding.fix {
+        Some(fix) => format!("{}; {fix}", finding.message),
+        None => finding.message,
+    }
+}
+
 /// The finding for an error that would also stop a relay.
 pub fn failed(check: &'static str, error: &Error) -> Finding {
     let fix = match error.kind() {

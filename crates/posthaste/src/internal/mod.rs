@@ -8,6 +8,7 @@ pub mod lease_watch;
 pub mod maintenance;
 pub mod ops;
 mod options;
+pub mod other_engine;
 pub mod repertoire;
 pub mod schema;
 pub mod settle;

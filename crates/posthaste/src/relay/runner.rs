@@ -17,6 +17,7 @@ use super::snapshot::{Summary, Wait};
 use super::stranded::StrandedWatch;
 use crate::error::Error;
 use crate::store::RelayId;
+use crate::support::FanOutSupport;
 
 /// The longest time between two attempts to build the parts.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -38,6 +39,7 @@ pub(super) fn run(
             let parts = handle.parts();
             let mut watch = StrandedWatch::new(&*blueprint.store, &parts, &handle);
             let span = parts[0].span();
+            log_warnings(&parts).instrument(span.clone()).await;
             let relay = parts[0].role.premise.relay_id();
             if let Some(name) = parts[0].role.premise.only_branch() {
                 span.in_scope(|| {
@@ -109,6 +111,19 @@ async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goa
     }
     handle.replace(parts);
     Ok(true)
+}
+
+/// Lets the stores warn about their setup, unless the relay is stopped first.
+async fn log_warnings(parts: &[Arc<Shared>]) {
+    let stores: Vec<_> =
+        parts.iter().filter_map(|part| part.store.fan_out()).map(FanOutSupport::store).collect();
+    let logging = join_all(stores.iter().map(|store| store.posthaste_log_warnings()));
+    let mut stop = parts[0].stop_requests();
+    tokio::select! {
+        biased;
+        _ = logging => {}
+        _ = stop.wait_for(|stop| *stop != Stop::No) => {}
+    }
 }
 
 fn log_wait(wait: &Wait) {

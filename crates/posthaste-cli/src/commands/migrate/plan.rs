@@ -37,6 +37,7 @@ pub(super) async fn preview(target: &Target, additions: &[String]) -> Result<Vec
     }
     let database = target.open_unchecked()?;
     let schema = &target.settings.schema;
+    check_engine(&database, schema).await?;
     let mut pending = database.admin.pending_migrations().await?;
     schema.retain_selected(&mut pending);
     let mut lines = describe("would apply", &pending);
@@ -76,6 +77,14 @@ pub(super) async fn preview(target: &Target, additions: &[String]) -> Result<Vec
         lines.push(format!("would update {}", Addition::ENQUEUE_FUNCTION));
     }
     Ok(lines)
+}
+
+/// Refuses a new outbox on an unsuitable engine. It must precede other queries, whose errors would not name the cause.
+pub(super) async fn check_engine(database: &Database, schema: &SchemaArgs) -> Result<(), Failure> {
+    match &database.extras {
+        Some(extras) if !schema.inbox_only => Ok(extras.check_engine().await?),
+        _ => Ok(()),
+    }
 }
 
 fn with_automatic(additions: &[String]) -> Vec<String> {

@@ -16,7 +16,7 @@ use crate::grants::ROLES;
 use crate::maintenance::{Warnings, partitions};
 use crate::schema::{Catalog, enqueue_procedure};
 use crate::table::value::{duration, int};
-use crate::table::{Order, Statement, Table};
+use crate::table::{Statement, Table};
 
 const OPERATION: &str = "checking the database";
 /// Access to a database, a table or a column is denied.
@@ -78,12 +78,18 @@ pub(crate) struct Diagnostics<'a> {
 impl Diagnostics<'_> {
     /// Runs all checks. Those that all stores share query `admin`.
     pub(crate) async fn run(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
+        let mut findings = match self.warnings.other_engine().await {
+            Ok(engine) => Vec::from_iter(engine),
+            Err(error) => return vec![checks::failed("connection", &error)],
+        };
         let server = match self.server().await {
             Ok(server) => server,
             Err(failure) => {
-                return vec![checks::failed("connection", &self.table.error("connecting", failure))];
+                findings.push(checks::failed("connection", &self.table.error("connecting", failure)));
+                return findings;
             }
         };
+
         let or_incomplete = |check, result: Result<Finding, Failure>| match result {
             Ok(finding) => finding,
             Err(failure) if failure.code() == Some(GLOBAL_PRIVILEGE_NEEDED) => {
@@ -94,8 +100,7 @@ impl Diagnostics<'_> {
             Err(failure) => checks::incomplete(check, &self.table.error(OPERATION, failure)),
         };
         let schema = Schema::load(admin).await;
-        let mut findings =
-            vec![server.connection(), or_incomplete("tls", self.tls().await), schema.version()];
+        findings.extend([server.connection(), or_incomplete("tls", self.tls().await), schema.version()]);
         findings.push(checks::single_writer(self.warnings.multi_primary().await));
         if !schema.may_be_current() {
             return findings;
@@ -245,16 +250,9 @@ impl Diagnostics<'_> {
     }
 
     async fn ordering(&self) -> Result<Finding, Failure> {
-        if Order::decode(&self.rows(&self.table.indexes_sql()).await?) == Order::Sequence {
-            return Ok(Finding::ok("ordering", "messages are ordered by a server-assigned sequence"));
-        }
-        Ok(Finding::info(
-            "ordering",
-            "the outbox has no sequence, so order within a key depends on created_at (the server's clock), then on id; \
-             a multi-row INSERT or a clock that steps back can reorder messages",
-            "run `posthaste migrate --add sequence`, which blocks producers while it copies the table; until then, use \
-             ascending ids within one INSERT and leave created_at to the server",
-        ))
+        let problem = self.warnings.missing_sequence().await?;
+        Ok(problem
+            .unwrap_or_else(|| Finding::ok("ordering", "messages are ordered by a server-assigned sequence")))
     }
 
     /// Checks whether the payload column rewrites JSON. MariaDB reports its JSON type as `longtext`, and keeps the

@@ -37,16 +37,24 @@ pub(crate) struct Diagnostics<'a> {
 
 impl Diagnostics<'_> {
     pub(crate) async fn run(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
-        let server = match self.row(include_str!("server.sql")).await {
-            Ok(server) => server,
+        let mut findings = match self.warnings.other_engine().await {
+            Ok(engine) => Vec::from_iter(engine),
             Err(error) => return vec![checks::failed("connection", &error)],
         };
+        let server = match self.row(include_str!("server.sql")).await {
+            Ok(server) => server,
+            Err(error) => {
+                findings.push(checks::failed("connection", &error));
+                return findings;
+            }
+        };
+
         let role = server.get("role");
         let name = format!("PostgreSQL {}", server.get::<_, &str>("version"));
         let fix = "connect to the primary, with default_transaction_read_only off";
         let connection = checks::connection(name, server.get("read_only"), fix);
         let schema = checks::Schema::load(admin).await;
-        let mut findings = vec![connection, or_incomplete("tls", self.tls(&server).await), schema.version()];
+        findings.extend([connection, or_incomplete("tls", self.tls(&server).await), schema.version()]);
         let search_path = self.warnings.search_path.as_ref().and_then(|warning| warning.rsplit_once("; "));
         findings.extend(search_path.map(|(message, fix)| Finding::warning("search_path", message, fix)));
         findings.push(checks::single_writer(self.warnings.multi_primary().await));
@@ -129,11 +137,11 @@ impl Diagnostics<'_> {
         }
         // A relay can run without reading the sequence. The privilege is listed only with other missing ones, so that
         // one command grants everything.
-        if let Ok(sequence) = self.sequence_settings().await
+        if let Ok(sequence) = self.sequence.settings().await
             && !privileges.is_empty()
-            && !sequence.get::<_, bool>("is_readable")
+            && !sequence.is_readable
         {
-            privileges.push(format!("SELECT ON SEQUENCE {}", sequence.get::<_, &str>("name")));
+            privileges.push(format!("SELECT ON SEQUENCE {}", sequence.name));
         }
         for suffix in INDEXES {
             if self.relation(suffix, &[]).await?.is_none() {
@@ -163,23 +171,14 @@ impl Diagnostics<'_> {
         self.table.finish(session, OPERATION, findings)
     }
 
-    async fn sequence_settings(&self) -> Result<Row, Error> {
-        let schema = self.table.name().schema();
-        let name = self.table.name().derived("");
-        let params = [(&schema as _, Type::TEXT), (&name as _, Type::TEXT)];
-        self.table.query_one(Purpose::Other, OPERATION, include_str!("sequence.sql"), &params).await
-    }
-
     async fn sequence(&self, role: &str) -> Result<Finding, Error> {
         let check = "sequence";
-        let sequence = self.sequence_settings().await?;
-        let name: &str = sequence.get("name");
-        if sequence.get("is_unordered") {
-            let message = format!("{name} caches values or counts down, which breaks the order within a key");
-            let fix = format!("run `ALTER SEQUENCE {name} CACHE 1 INCREMENT 1`");
-            return Ok(Finding::error(check, message, fix));
+        let sequence = self.sequence.settings().await?;
+        if let Some(problem) = sequence.check_order() {
+            return Ok(problem);
         }
-        if !sequence.get::<_, bool>("is_readable") {
+        let name = &sequence.name;
+        if !sequence.is_readable {
             let message = format!("{role} cannot read {name} to check whether it lags behind the table");
             let fix = format!("run `GRANT SELECT ON SEQUENCE {name} TO {role}`");
             return Ok(Finding::warning(check, message, fix));
