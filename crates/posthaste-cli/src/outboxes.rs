@@ -11,7 +11,9 @@ mod lock;
 mod named;
 pub(crate) mod offline;
 mod outbox;
+pub(crate) mod parent;
 pub(crate) mod select;
+mod server;
 mod set;
 
 pub(crate) use self::location::confirm_same_server;

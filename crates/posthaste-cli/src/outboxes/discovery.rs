@@ -2,20 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Mutex;
 
 use futures_util::future::join_all;
-use posthaste::Error;
-use posthaste::dialect::{MySqlTable, PostgresTable, SqliteTable};
-use posthaste_runtime::internal::{Catalog, Match, Pattern, catalog_filters};
-use posthaste_sqlite::{SqliteOptions, SqliteStore};
+use posthaste_runtime::internal::{Match, Pattern};
 use tokio::sync::OnceCell;
 
 use super::location::{confirm_same_server, locate};
 use super::lock::lock;
 use super::outbox::{Outbox, identity, url};
-use crate::database::{DatabaseUrl, Extras, Target, sqlite_store};
+use super::server::Server;
+use crate::database::Target;
 use crate::failure::Failure;
 
 /// What the patterns match. The lists are sorted by name, and exclude the named outboxes.
@@ -50,11 +47,6 @@ pub(super) struct Finder {
     aliases: Mutex<BTreeMap<String, Option<String>>>,
 }
 
-enum Server {
-    Sqlite(PathBuf, SqliteStore),
-    Remote(Extras),
-}
-
 impl Finder {
     pub(super) async fn find(
         &self,
@@ -62,7 +54,9 @@ impl Finder {
         patterns: &[Pattern],
         claims: &[Claim],
     ) -> Result<Matches, Failure> {
-        let server = self.server.get_or_try_init(async || Server::open(target)).await?;
+        // The schema of an unqualified table is the default schema.
+        let any = Target { table: "outbox".to_owned(), ..target.clone() };
+        let server = self.server.get_or_try_init(async || Server::open(&any)).await?;
         let catalog = server.catalog(patterns).await?;
         // The comparison ignores the user, because a named outbox may reach the same table as another user.
         let identify = |other: &Target| {
@@ -73,7 +67,6 @@ impl Finder {
             claims.iter().filter_map(|claim| Some((identify(claim.target.as_ref()?)?, claim))).collect();
         let (tables, unmatched) =
             catalog.matching(patterns, |schema, table, suffix| server.derived(schema, table, suffix).ok());
-        let any = Target { table: "outbox".to_owned(), ..target.clone() };
         self.find_aliases(&any, claims, tables.keys().map(|(_, table)| table.to_lowercase()).collect()).await;
         if let Some((database, _)) = identify(&any) {
             let aliases = lock(&self.aliases);
@@ -153,62 +146,5 @@ impl Finder {
 impl fmt::Debug for Finder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Finder").finish_non_exhaustive()
-    }
-}
-
-impl Server {
-    fn open(target: &Target) -> Result<Self, Failure> {
-        if let DatabaseUrl::Sqlite(path) = DatabaseUrl::parse(target.require_url()?)? {
-            let store = sqlite_store(&path, SqliteOptions::default(), target.pools.as_ref())?;
-            return Ok(Self::Sqlite(path, store));
-        }
-        // The schema of an unqualified table is the default schema.
-        let database = Target { table: "outbox".to_owned(), ..target.clone() }.open_unchecked()?;
-        database
-            .extras
-            .map(Self::Remote)
-            .ok_or_else(|| Failure::failed("this database cannot list its tables"))
-    }
-
-    async fn catalog(&self, patterns: &[Pattern]) -> Result<Catalog, Error> {
-        let (schemas, tables) = catalog_filters(patterns);
-        let (default_schema, rows) = match self {
-            Self::Sqlite(path, store) => {
-                let tables = if path.exists() { store.list_tables().await? } else { Vec::new() };
-                let rows = tables.into_iter().map(Some).chain([None]).map(|table| (String::new(), table));
-                (String::new(), rows.collect())
-            }
-            Self::Remote(Extras::Postgres(store)) => store.list_tables(&schemas, &tables).await?,
-            Self::Remote(Extras::MySql(store)) => store.list_tables(&schemas, &tables).await?,
-        };
-        Ok(Catalog::new(default_schema, rows))
-    }
-
-    /// The name of a side table. It fails if the store does not accept the schema's or the table's name.
-    fn derived(&self, schema: &str, table: &str, suffix: &str) -> Result<String, Error> {
-        Ok(match self {
-            Self::Sqlite(..) => SqliteTable::new(table)?.derived(suffix),
-            Self::Remote(Extras::Postgres(_)) => PostgresTable::new(schema, table)?.derived(suffix),
-            Self::Remote(Extras::MySql(_)) => {
-                MySqlTable::parse(&self.spell(Some(schema), table))?.derived(suffix)
-            }
-        })
-    }
-
-    /// A table as `--table` takes it.
-    fn spell(&self, schema: Option<&str>, table: &str) -> String {
-        let quote = match self {
-            Self::Sqlite(..) => return table.to_owned(),
-            Self::Remote(Extras::Postgres(_)) => "\"",
-            Self::Remote(Extras::MySql(_)) => "`",
-        };
-        let parts = schema.into_iter().chain([table]).map(|part| {
-            if part.contains('.') || part.starts_with(quote) {
-                format!("{quote}{}{quote}", part.replace(quote, &quote.repeat(2)))
-            } else {
-                part.to_owned()
-            }
-        });
-        parts.collect::<Vec<_>>().join(".")
     }
 }

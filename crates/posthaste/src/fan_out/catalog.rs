@@ -13,9 +13,14 @@ const MAX_SEPARATORS: usize = 6;
 /// A pattern for `LIKE … ESCAPE '!'` that matches the table of every branch of an outbox, and possibly others.
 pub fn branch_pattern(outbox: &str) -> String {
     let escape = |text: &str| text.replace('!', "!!").replace('_', "!_").replace('%', "!%");
-    let prefix = format!("{outbox}_to_");
-    let kept = prefix.floor_char_boundary(MAX_TABLE_BYTES - TABLE_SUFFIX.len() - HASH_BYTES);
-    format!("{}%{}", escape(&prefix[..kept]), escape(TABLE_SUFFIX))
+    format!("{}%{}", escape(&branch_prefix(outbox)), escape(TABLE_SUFFIX))
+}
+
+/// How the table of every branch of an outbox begins, even if its name is shortened.
+pub(super) fn branch_prefix(outbox: &str) -> String {
+    let mut prefix = format!("{outbox}_to_");
+    prefix.truncate(prefix.floor_char_boundary(MAX_TABLE_BYTES - TABLE_SUFFIX.len() - HASH_BYTES));
+    prefix
 }
 
 /// The destinations whose branch is among `tables`. `registered` reads the names in the table of destinations that belongs to

@@ -64,6 +64,15 @@ impl Directory {
         first.is_empty() || second.is_empty() || !first.is_disjoint(&second)
     }
 
+    /// Whether the destination has had an address of the same system as this one.
+    pub(super) fn has_used_system(&self, destination: &str, address: &str) -> bool {
+        self.systems(destination).contains(&AddressHash::of(address).system)
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(String::as_str)
+    }
+
     fn systems(&self, destination: &str) -> BTreeSet<u32> {
         self.addresses.iter().filter(|(name, _)| name == destination).map(|(_, hash)| hash.system).collect()
     }

@@ -38,6 +38,7 @@ mod diagnosis;
 mod directory;
 mod mover;
 mod names;
+mod parent;
 mod table;
 mod tables;
 
@@ -57,6 +58,8 @@ pub(crate) use self::mover::{is_mover, is_mover_into, mover_id};
 pub(crate) use self::names::{AddressHash, MARKER_PREFIX, marker};
 #[doc(hidden)]
 pub use self::names::{COPIER, branch_table, is_branch_table, marked};
+#[doc(hidden)]
+pub use self::parent::Parent;
 #[doc(hidden)]
 pub use self::table::Table;
 pub(crate) use self::table::has_relay;

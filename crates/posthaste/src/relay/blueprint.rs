@@ -85,7 +85,7 @@ impl Blueprint {
         }
         let routing = Routing::new(&self.routes, &destinations, |route| &route.to[0]);
         let role = Role::outbox(Arc::new(premise), None);
-        self.part(self.store.clone(), destinations, routing, role, None)
+        self.part(self.store.clone(), destinations, routing, role, self.origin.shared_destination.clone())
     }
 
     /// The parts of a relay that serves branches.

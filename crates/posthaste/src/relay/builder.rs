@@ -15,7 +15,7 @@ use super::snapshot::Summary;
 use super::{routing, runner};
 use crate::admin::Admin;
 use crate::error::Error;
-use crate::fan_out::Branches;
+use crate::fan_out::{Branches, Parent};
 use crate::glob::Glob;
 use crate::health::DEFAULT_DESTINATION;
 use crate::publisher::{FailureClass, PublishError, Publisher};
@@ -69,6 +69,7 @@ impl Relay {
             outbox: None,
             group: None,
             is_one_of_several: false,
+            parent: None,
         }
     }
 
@@ -157,6 +158,7 @@ pub struct RelayBuilder {
     outbox: Option<String>,
     group: Option<RelayGroup>,
     is_one_of_several: bool,
+    parent: Option<Parent>,
 }
 
 impl RelayBuilder {
@@ -232,6 +234,13 @@ impl RelayBuilder {
     /// [name this one](Record::outbox_if_several). A [group](Self::group) implies that.
     pub fn one_of_several(mut self) -> Self {
         self.is_one_of_several = true;
+        self
+    }
+
+    /// Declares that the store's table is a branch, so that its messages get the ids that the outbox's relay would send.
+    #[doc(hidden)]
+    pub fn posthaste_branch_of(mut self, parent: Parent) -> Self {
+        self.parent = Some(parent);
         self
     }
 
@@ -458,6 +467,7 @@ impl RelayBuilder {
             outbox,
             group,
             is_one_of_several,
+            parent,
         } = self;
         if let Some(name) = &publisher_name {
             Destination::elsewhere(name).check()?;
@@ -491,7 +501,13 @@ impl RelayBuilder {
             batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
         let is_one_of_several = is_one_of_several || group.is_some();
-        let origin = Origin { name: outbox, is_one_of_several, shared_destination: None };
+        let mut origin = Origin { name: outbox, is_one_of_several, shared_destination: None };
+        if let Some(parent) = parent {
+            let addresses: Vec<_> = destinations.iter().filter_map(Destination::address).collect();
+            origin.shared_destination = parent.shared_destination(&addresses);
+            origin.name = parent.name.or(origin.name);
+        }
+
         let hooks = Arc::new(hooks);
         let blueprint =
             Blueprint { store, destinations, routes, publisher_name, settings, hooks, origin, group };

@@ -15,7 +15,7 @@ use super::sharing;
 use crate::config::Configuration;
 use crate::database::Target;
 use crate::failure::Failure;
-use crate::outboxes::{Outbox, Outboxes};
+use crate::outboxes::{Outbox, Outboxes, parent};
 use crate::service;
 
 pub(super) struct Configured<'a> {
@@ -114,10 +114,14 @@ impl Source for Configured<'_> {
             target.open_unchecked()?.check_readable().await?;
         }
 
+        let parent = Box::pin(parent::find(&target, self.config)).await?;
         let warnings = database.tables().warnings().await.unwrap_or_default();
         let must_be_reachable = is_final && self.settings.limits.fail_fast;
         let mut opened = self.served.open(name, database, self.settings, must_be_reachable).await?;
         opened.relay = opened.relay.idle_poll(self.settings.idle_poll(outboxes));
+        if let Some(parent) = parent {
+            opened.relay = opened.relay.posthaste_branch_of(parent);
+        }
         for warning in warnings {
             tracing::warn!("{warning}");
         }
