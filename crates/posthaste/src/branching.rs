@@ -133,7 +133,8 @@ impl Branch {
         let problem = match error.kind() {
             ErrorKind::NotMigrated => format!(
                 "its table {table} is missing, incomplete or hidden from this user; run `posthaste migrate` with the \
-                 relay's configuration, or `posthaste migrate --add-branch {destination}` (`Branches::create` in Rust)"
+                 relay's configuration, or `posthaste migrate --add-branch {destination}` (`Branches::create` in Rust); \
+                 if it was dropped on purpose, run `posthaste migrate --remove-branch {destination}` instead"
             ),
             ErrorKind::PermissionDenied => format!(
                 "{error}; on {table} and its side tables a user needs the privileges that it has on the outbox, and a relay \

@@ -37,7 +37,10 @@ pub(super) async fn diagnose(
         findings.push(match database.branches.check(name).await {
             Ok(()) => backlog(name, database, identity.as_ref(), config).await,
             Err(error) if error.kind() == ErrorKind::NotMigrated => {
-                let fix = format!("run `posthaste migrate --add-branch {name}`");
+                let fix = format!(
+                    "run `posthaste migrate --add-branch {name}`; if it was dropped on purpose, run \
+                     `posthaste migrate --remove-branch {name}` instead"
+                );
                 Finding::error(
                     CHECK,
                     format!("the branch of {name} is missing, incomplete or hidden from this user"),

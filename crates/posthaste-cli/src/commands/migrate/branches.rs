@@ -6,6 +6,7 @@ use posthaste::ErrorKind;
 use posthaste::internal::schema::OUTBOX;
 use posthaste::ops::shell_quote;
 
+use super::plan::creates_outbox;
 use crate::config::{Configuration, check_destination_name, parse_routes};
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic};
@@ -100,6 +101,9 @@ impl Wanted {
         for name in &self.removed {
             if branches.remove(name).await? {
                 lines.push(format!("removed the branch of {name}"));
+                if is_dropped(database, name).await {
+                    continue;
+                }
                 let table = shell_quote(&branches.open(name)?.table);
                 let command = format!("posthaste migrate --print --uninstall --table {table}");
                 diagnostic(
@@ -114,6 +118,16 @@ impl Wanted {
         }
         let mut printed = BTreeSet::new();
         for name in self.all(database).await? {
+            // Someone who removes one dropped branch does not want the others back.
+            if !self.removed.is_empty() && !self.names.contains(&name) && is_dropped(database, &name).await {
+                let fix = format!("run `posthaste migrate --remove-branch {name}`");
+                diagnostic(
+                    "warning",
+                    &format!("the branch of {name} is still in use, but has no table; {fix}"),
+                );
+                continue;
+            }
+
             let failed = |error| Failure::from(error).at(format_args!("the branch of {name}"));
             let indexes = missing_indexes(database, &name).await;
             let mut notes = Vec::new();
@@ -131,6 +145,12 @@ impl Wanted {
         }
         Ok(lines)
     }
+}
+
+/// Whether the table of a branch is known to be missing.
+async fn is_dropped(database: &Database, destination: &str) -> bool {
+    let Ok(branch) = database.branches.open(destination) else { return false };
+    branch.admin.pending_migrations().await.is_ok_and(|pending| creates_outbox(&pending))
 }
 
 /// The indexes that the outbox has and a branch lacks. Errors are ignored, because migrating the branch reports them.
