@@ -1,4 +1,4 @@
-//! Creates or drops one partition, without blocking producers for long.
+//! Creates, drops or transfers one partition, without blocking producers for long.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 use uuid::Uuid;
 
+use super::owner;
 use super::plan::millis;
 use crate::connection::Purpose;
 use crate::error::Failure;
@@ -27,6 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) enum Change {
     Create { lower: Uuid, upper: Uuid },
     Drop { include_dead: bool },
+    Owner,
 }
 
 pub(super) enum Outcome {
@@ -74,6 +76,10 @@ impl Ddl<'_> {
                 _ if !has_lock => None,
                 Change::Create { lower, upper } => Some(self.create(client, name, lower, upper).await?),
                 Change::Drop { include_dead } => Some(self.drop_expired(client, name, include_dead).await?),
+                Change::Owner => {
+                    owner::transfer(self.table, client, name).await?;
+                    Some(Outcome::Applied)
+                }
             };
             client.batch_execute("COMMIT").await?;
             Ok::<_, Failure>(outcome)
@@ -145,6 +151,7 @@ impl Ddl<'_> {
              ALTER TABLE {partition} DROP CONSTRAINT posthaste_bounds"
         );
         client.batch_execute(&attach).await?;
+        owner::transfer(self.table, client, name).await?;
         tracing::info!(partition = name, "partition created");
         Ok(Outcome::Applied)
     }

@@ -4,12 +4,14 @@
 //! `ddl.rs` makes one change, and `periodic.rs` repeats the run.
 
 mod ddl;
+mod owner;
 mod periodic;
 mod plan;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+pub(crate) use owner::check_owners;
 pub(crate) use periodic::run_periodically;
 pub use plan::{PartitionPlan, PartitionReport};
 use posthaste::{Error, ErrorKind};
@@ -40,6 +42,15 @@ pub(crate) async fn maintain(
     let ddl = Ddl { table, timeout, stopping };
     let mut report = PartitionReport::default();
     let mut layout = load_layout(table).await?;
+    for name in owner::transferable(table).await? {
+        // If the partition is locked, the next run tries again.
+        if stopping.load(Ordering::Relaxed)
+            || matches!(ddl.apply(&name, Change::Owner).await?, Outcome::Postponed)
+        {
+            break;
+        }
+    }
+
     let unit = match plan.every {
         Partition::Day => "day",
         Partition::Month => "month",

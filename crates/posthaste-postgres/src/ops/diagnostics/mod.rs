@@ -75,6 +75,7 @@ impl Diagnostics<'_> {
         findings.extend(Box::pin(growth::check(admin, options, self.size().await, self.processed)).await);
         let time_covered = partitions::time_covered(self.table).await;
         findings.push(or_incomplete("partitions", time_covered.map(checks::partitions)));
+        findings.extend(partitions::check_owners(self.table).await.ok().flatten());
         findings.push(checks::relay_health(admin).await);
         checks::whole_outbox(admin, options, findings).await
     }
