@@ -3,8 +3,80 @@
 use super::catalog::{Column, Kind, Table};
 use super::dialect::{Dialect, Values, fill};
 use super::expressions::Expressions;
-use super::mapping::Columns;
-use super::session::{Fault, Session};
+use super::mapping::{Columns, Layout, Mapping};
+use super::session::{Fault, Name, Session};
+use super::visibility::sees_triggers;
+
+/// The warnings about the options and the user, which apply whatever rows the table has.
+pub(super) async fn setup(
+    session: &mut Session,
+    source: &Name,
+    table: &Table,
+    mapping: &Mapping,
+    columns: &Columns,
+) -> Result<Vec<String>, Fault> {
+    let mut warnings = Vec::new();
+    if mapping.layout == Some(Layout::Debezium) {
+        warnings.extend(debezium(columns, session.dialect));
+    }
+    if columns.aggregate_id.is_none() && mapping.aggregate_id_column.is_none() {
+        warnings.push(missing_key(source, table, columns, session.dialect));
+    }
+    if !sees_triggers(session, source).await? {
+        warnings.push(format!(
+            "this user cannot see the triggers of {source}, so one that already forwards its rows would be overlooked; \
+             grant it TRIGGER"
+        ));
+    }
+    Ok(warnings)
+}
+
+/// The warning that messages get no ordering key, with a statement that derives one from the JSON in another column.
+fn missing_key(source: &Name, table: &Table, columns: &Columns, dialect: Dialect) -> String {
+    let problem = "no --key-column is given, so the messages have no order, and those of one entity can overtake each \
+                   other; name the column that identifies the entity, or pass --key-column '' if order does not matter";
+    let headers = columns.headers.as_ref().or_else(|| table.column("headers"));
+    let holder = headers.or(columns.payload.as_ref());
+    let Some(definition) = holder.map(|column| derived_key(column, dialect)) else {
+        return problem.to_owned();
+    };
+
+    format!(
+        "{problem}. If the key is in JSON, pass --key-column ordering_key after you have run this with its name in \
+         place of KEY (see docs/migrating.md): ALTER TABLE {} ADD COLUMN ordering_key {definition}",
+        source.qualified(dialect)
+    )
+}
+
+/// The definition of a generated column with the member `KEY` of a JSON object. A value that is not JSON gives NULL, so
+/// it fails no INSERT.
+fn derived_key(column: &Column, dialect: Dialect) -> String {
+    let name = dialect.quote(&column.name);
+    match (dialect, column.kind) {
+        (Dialect::Postgres, Kind::Json) => format!("text GENERATED ALWAYS AS ({name} ->> 'KEY') STORED"),
+        // Before PostgreSQL 16, a cast to JSON cannot be guarded.
+        (Dialect::Postgres, kind) => {
+            let text = if kind == Kind::Binary {
+                format!("encode({name}, 'escape')")
+            } else {
+                format!("{name}::text")
+            };
+            format!(r#"text GENERATED ALWAYS AS (substring({text} FROM '"KEY" *: *"?([^",}}]+)')) STORED"#)
+        }
+        (Dialect::MySql, _) => {
+            let text = format!("CONVERT({name} USING utf8mb4)");
+            let member = format!(r#"NULLIF(JSON_UNQUOTE(JSON_EXTRACT({text}, '$."KEY"')), 'null')"#);
+            format!(
+                "LONGTEXT CHARACTER SET utf8mb4 GENERATED ALWAYS AS (IF(JSON_VALID({text}), {member}, NULL)) STORED"
+            )
+        }
+        (Dialect::Sqlite, _) => {
+            let text = format!("CAST({name} AS TEXT)");
+            let member = format!(r#"json_extract({text}, '$."KEY"')"#);
+            format!("TEXT GENERATED ALWAYS AS (CASE WHEN json_valid({text}) THEN {member} END) VIRTUAL")
+        }
+    }
+}
 
 /// A warning if the table does not tell the order of the rows of a key in the backlog.
 pub(super) async fn order(
@@ -40,7 +112,7 @@ pub(super) async fn order(
 }
 
 /// Warnings about the columns that Debezium encodes differently than the Kafka preset.
-pub(super) fn debezium(columns: &Columns, dialect: Dialect) -> Vec<String> {
+fn debezium(columns: &Columns, dialect: Dialect) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(key) = &columns.aggregate_id {
         let name = &key.name;

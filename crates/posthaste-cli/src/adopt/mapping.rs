@@ -47,7 +47,7 @@ pub(crate) struct Mapping {
 
     /// The aggregate id or ordering key [default: no order]
     #[arg(long, value_name = "COLUMN", visible_alias = "key-column")]
-    aggregate_id_column: Option<String>,
+    pub(super) aggregate_id_column: Option<String>,
 
     /// The payload: text, JSON or bytes. NULL is a tombstone [default: payload]
     #[arg(long, value_name = "COLUMN")]

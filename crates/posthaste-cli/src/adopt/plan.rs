@@ -125,9 +125,7 @@ impl Plan {
         if !adoption.keeps_rows {
             warnings.extend(obstacles.check_delete(&source)?);
         }
-        if mapping.layout == Some(Layout::Debezium) {
-            warnings.extend(doubts::debezium(&columns, dialect));
-        }
+        warnings.extend(doubts::setup(session, &source, &table, mapping, &columns).await?);
         let mut values = row_values(session, &expressions, &adoption);
         values.extend(rule_values(&expressions, &obstacles, &source.qualified(dialect)));
         values.extend(layout_values(session, &columns, &mut warnings).await?);
