@@ -11,7 +11,7 @@ const REPAIR: &str = "UPDATE (status, attempt_count, next_attempt_at, parked, la
 
 pub(crate) const ROLES: Roles = Roles(&[
     (Migrator, Outbox, Schema, &["CREATE", "ALTER", "INDEX", "DROP", "CREATE ROUTINE", "ALTER ROUTINE"]),
-    (Migrator, Outbox, Schema, &["SELECT", "INSERT", "UPDATE", "LOCK TABLES"]),
+    (Migrator, Outbox, Schema, &["SELECT", "INSERT", "UPDATE", "LOCK TABLES", "TRIGGER"]),
     (Producer, Outbox, Table(""), &["INSERT"]),
     (Producer, Outbox, Table("key"), &["INSERT"]),
     (Producer, Outbox, Table("migrations"), &["SELECT"]),

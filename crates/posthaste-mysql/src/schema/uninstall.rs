@@ -54,6 +54,7 @@ fn expand(table: &MySqlTable, branches: &[MySqlTable], placeholder: &str) -> Str
         }
         "side_suffixes" => literals(SIDE_TABLES.map(|suffix| format!("_{suffix}"))),
         "find_branches" => fill(include_str!("uninstall_branches.sql"), table, branches),
+        "check_visibility" => fill(include_str!("uninstall_visibility.sql"), table, branches),
         "branches" => literals(branches.iter().map(|branch| branch.derived(""))),
         "procedures" => literals(branches.iter().chain([table]).map(|table| table.derived("enqueue"))),
         "drop_procedures" => {

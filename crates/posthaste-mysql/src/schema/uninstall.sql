@@ -32,6 +32,15 @@ SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') U
     AND (COLUMN_COMMENT = 'posthaste' OR IF(COLUMN_NAME = 'seq', @posthaste_has_sequence, ORDINAL_POSITION >= @posthaste_first))
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
+-- A trigger of any table can be a producer. This matches an INSERT that names an added column, and a call of the procedure.
+-- The characters with the code 92 quote the names.
+SET @posthaste_producer = CONCAT(
+    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT({name:outbox} USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[[:space:]]*[(]([^)]*[[:space:],])?(', REPLACE(@posthaste_added, ',', '|'), ')[[:space:],)]|',
+    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT({name:outbox_enqueue} USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[[:space:]]*[(]');
+
+{check_visibility}
 {find_branches}
 SET @posthaste_refusal = 'DO `nothing was dropped because of the previous error`';
 
@@ -57,9 +66,16 @@ SET @posthaste_refusal = CONVERT(CASE
     THEN 'DO `an index of yours uses a column that Posthaste added, so change or drop that index first`'
     WHEN @posthaste_added <> '' AND EXISTS (SELECT 1 FROM information_schema.TRIGGERS
         WHERE EVENT_OBJECT_SCHEMA = {database} AND EVENT_OBJECT_TABLE = {name:outbox}
-        AND CONVERT(REPLACE(ACTION_STATEMENT, '`', '') USING utf8mb4)
+        AND CONVERT(REPLACE(REPLACE(ACTION_STATEMENT, '`', ''), '"', '') USING utf8mb4)
             REGEXP CONCAT('(NEW|OLD)[.](', REPLACE(@posthaste_added, ',', '|'), ')([^a-z0-9_]|$)'))
     THEN 'DO `a trigger of yours uses a column that Posthaste added, so change or drop that trigger first`'
+    WHEN @posthaste_added <> '' AND EXISTS (SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = {database}
+        AND CONVERT(REPLACE(REPLACE(ACTION_STATEMENT, '`', ''), '"', '') USING utf8mb4) REGEXP @posthaste_producer)
+    THEN 'DO `a trigger of yours enqueues with a column or procedure that Posthaste added, so change or drop that trigger first`'
+    WHEN @posthaste_sees_tables IS NOT TRUE
+    THEN 'DO `this user cannot see all tables, so branches and adopted tables could be overlooked. Grant it SELECT on the database`'
+    WHEN @posthaste_added <> '' AND @posthaste_sees_triggers IS NOT TRUE AND @posthaste_triggers_checked IS NOT TRUE
+    THEN 'DO `cannot see if a trigger uses a column that Posthaste added. Grant TRIGGER on the database to this user directly, or check yourself and first run SET @posthaste_triggers_checked = 1`'
     WHEN EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
         AND ROUTINE_NAME IN ({procedures}) AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
     THEN 'DO `a procedure of yours has the name of the enqueue procedure, so rename it first`'

@@ -126,7 +126,8 @@ mod tests {
         let table = MySqlTable::parse("app.events").unwrap();
         let mut files = sql_files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
         // The procedure and the uninstall script are not `Statement`s.
-        let scripts = ["enqueue_procedure.sql", "uninstall.sql", "uninstall_branches.sql"];
+        let scripts =
+            ["enqueue_procedure.sql", "uninstall.sql", "uninstall_branches.sql", "uninstall_visibility.sql"];
         files.retain(|path| !scripts.iter().any(|script| path.ends_with(script)));
         assert!(files.len() > 100, "{files:?}");
         for path in files {
