@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::dialect::checks::to_warning;
 use posthaste::{
     BatchOutcome, Batching, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
@@ -43,6 +44,10 @@ impl AwsPublisher {
     /// Creates a publisher, which loads credentials and connects on first use.
     pub fn new(options: AwsOptions) -> Self {
         let subject = format!("{} {} {}", options.service.name, options.service.noun, options.resource.name);
+        if let Some(limit) = order_limit(&options, &subject) {
+            tracing::warn!("{}", to_warning(limit));
+        }
+
         let proxy = Proxy::or_default(options.proxy.as_ref());
         let chain = Chain::new(options.clone(), proxy.clone());
         Self(Arc::new(Shared { options, proxy, subject, chain, session: LazyConnection::default() }))
@@ -198,11 +203,7 @@ impl Publisher for AwsPublisher {
             let fix = format!("allow {}; publishing does not need that", options.service.check_actions);
             findings.push(Finding::info(CHECK, message, fix));
         }
-        if !options.resource.is_fifo() {
-            let message = format!("{subject} is not FIFO, so it keeps no order and drops no duplicates");
-            let fix = format!("if consumers rely on the order of a key, use a FIFO {}", options.service.noun);
-            findings.push(Finding::info(CHECK, message, fix));
-        }
+        findings.extend(order_limit(options, subject));
         Ok(findings)
     }
 
@@ -226,6 +227,13 @@ impl Publisher for AwsPublisher {
     async fn probe(&self) -> Result<(), PublishError> {
         self.diagnose().await.map(drop)
     }
+}
+
+/// A finding if the queue or topic does not keep the order of a key.
+fn order_limit(options: &AwsOptions, subject: &str) -> Option<Finding> {
+    let message = format!("{subject} is not FIFO, so it keeps no order and drops no duplicates");
+    let fix = format!("if consumers rely on the order of a key, use a FIFO {}", options.service.noun);
+    (!options.resource.is_fifo()).then(|| Finding::info(CHECK, message, fix))
 }
 
 impl fmt::Debug for AwsPublisher {

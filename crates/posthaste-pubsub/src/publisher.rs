@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::dialect::checks::to_warning;
 use posthaste::{
     BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
@@ -42,6 +43,10 @@ struct Shared {
 impl PubSubPublisher {
     /// Creates a publisher, which loads credentials and connects on first use.
     pub fn new(options: PubSubOptions) -> Self {
+        if let Some(limit) = order_limit(&options) {
+            tracing::warn!("{}", to_warning(limit));
+        }
+
         let proxy = Proxy::or_default(options.proxy.as_ref());
         let proxy =
             proxy.server_for(&options.url()).map(Option::<&_>::cloned).map_err(|error| error.to_string());
@@ -171,11 +176,7 @@ impl Publisher for PubSubPublisher {
                 "grant `pubsub.topics.get`; publishing does not need it",
             ));
         }
-        if self.0.options.url() == GLOBAL_ENDPOINT {
-            let message =
-                "the global endpoint keeps the order of a key only if all relays reach the same region";
-            findings.push(Finding::info(CHECK, message, "set the same `region` for all relays"));
-        }
+        findings.extend(order_limit(&self.0.options));
         Ok(findings)
     }
 
@@ -194,6 +195,13 @@ impl Publisher for PubSubPublisher {
     async fn probe(&self) -> Result<(), PublishError> {
         self.diagnose().await.map(drop)
     }
+}
+
+/// A finding if the endpoint may not keep the order of a key.
+fn order_limit(options: &PubSubOptions) -> Option<Finding> {
+    let message = "the global endpoint keeps the order of a key only if all relays reach the same region";
+    (options.url() == GLOBAL_ENDPOINT)
+        .then(|| Finding::info(CHECK, message, "set the same `region` for all relays"))
 }
 
 impl fmt::Debug for PubSubPublisher {

@@ -101,6 +101,19 @@ mod emulator {
         }
     }
 
+    #[tokio::test]
+    async fn the_relay_warns_that_a_standard_queue_keeps_no_order() {
+        for (suffix, warnings) in [("", 1), (".fifo", 0)] {
+            let queue = Emulated::create("sqs", suffix).await;
+            let fixture = Fixture::new();
+            let mut relay =
+                command(&fixture, &queue, &["relay", "--drain", "--to", &format!("sqs://{}", queue.name)]);
+            relay.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", "test");
+            let result = run(relay, b"");
+            assert_eq!(result.stderr.matches("keeps no order").count(), warnings, "{result:?}");
+        }
+    }
+
     /// Starts a relay without credentials, and waits for its outage. Then writes them, and waits for the delivery.
     async fn recovers_with(credentials: &str, emulated: &Emulated, url: &str, reason: &str) {
         let fixture = Fixture::new();
