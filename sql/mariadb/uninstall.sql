@@ -30,6 +30,45 @@ SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') U
     AND (COLUMN_COMMENT = 'posthaste' OR IF(COLUMN_NAME = 'seq', @posthaste_has_sequence, ORDINAL_POSITION >= @posthaste_first))
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
+SET @posthaste_producer = CONCAT(
+    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT('outbox' USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[[:space:]]*[(]([^)]*[[:space:],])?(', REPLACE(@posthaste_added, ',', '|'), ')[[:space:],)]|',
+    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT('outbox_enqueue' USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[[:space:]]*[(]');
+
+SET @posthaste_on_database = NULL, @posthaste_on_table = NULL, @posthaste_sees_tables = NULL, @posthaste_sees_triggers = NULL;
+
+SET @posthaste_grantees = CONVERT(CONCAT_WS(',',
+    CONCAT('''', LEFT(CURRENT_USER(), CHAR_LENGTH(CURRENT_USER()) - CHAR_LENGTH(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)) - 1),
+        '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), ''''),
+    REPLACE(CURRENT_ROLE(), '`', '''')) USING utf8mb4) COLLATE utf8mb4_bin;
+
+SET @posthaste_on_database = (
+    WITH matching AS (
+        SELECT GRANTEE AS grantee, PRIVILEGE_TYPE AS privilege, RANK() OVER (PARTITION BY GRANTEE ORDER BY
+            LOCATE('%', TABLE_SCHEMA) = 0 DESC, LOCATE('%', TABLE_SCHEMA) DESC, CHAR_LENGTH(TABLE_SCHEMA) DESC) AS precedence
+        FROM information_schema.SCHEMA_PRIVILEGES
+        WHERE CONVERT(DATABASE() USING utf8mb4) COLLATE utf8mb4_bin
+            LIKE REPLACE(REPLACE(CONVERT(TABLE_SCHEMA USING utf8mb4), '!', '!!'), CHAR(92 USING utf8mb4), '!') ESCAPE '!'
+        UNION ALL
+        SELECT GRANTEE, PRIVILEGE_TYPE, 1 FROM information_schema.USER_PRIVILEGES
+    )
+    SELECT CONVERT(COALESCE(GROUP_CONCAT(DISTINCT privilege), '') USING utf8mb4) FROM matching
+    WHERE precedence = 1 AND privilege IN ('SELECT', 'INSERT', 'UPDATE', 'TRIGGER')
+        AND FIND_IN_SET(CONVERT(grantee USING utf8mb4), @posthaste_grantees));
+
+SET @posthaste_on_table = (SELECT CONVERT(COALESCE(GROUP_CONCAT(DISTINCT PRIVILEGE_TYPE), '') USING utf8mb4)
+    FROM information_schema.TABLE_PRIVILEGES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox'
+    AND FIND_IN_SET(CONVERT(GRANTEE USING utf8mb4), @posthaste_grantees));
+
+SET @posthaste_sees_tables = @posthaste_on_database NOT IN ('', 'TRIGGER')
+    OR NOT (FIND_IN_SET('DROP', @posthaste_on_table) OR FIND_IN_SET('ALTER', @posthaste_on_table));
+
+SET @posthaste_sees_triggers = (SELECT IF(COUNT(*) > 0, COUNT(ACTION_STATEMENT) = COUNT(*),
+        FIND_IN_SET('TRIGGER', @posthaste_on_database) OR FIND_IN_SET('TRIGGER', @posthaste_on_table)
+        OR VERSION() REGEXP '^(10[.]11|1[1-9])[.].*MariaDB')
+    FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = DATABASE() AND EVENT_OBJECT_TABLE = 'outbox');
+
 SET @posthaste_claims = NULL, @posthaste_records = NULL, @posthaste_branches = NULL, @posthaste_objects = NULL,
     @posthaste_undelivered = NULL, @posthaste_change = NULL, @posthaste_drop_branches = NULL,
     @posthaste_concat_limit = @@SESSION.group_concat_max_len, SESSION group_concat_max_len = 16777216;
@@ -187,9 +226,16 @@ SET @posthaste_refusal = CONVERT(CASE
     THEN 'DO `an index of yours uses a column that Posthaste added, so change or drop that index first`'
     WHEN @posthaste_added <> '' AND EXISTS (SELECT 1 FROM information_schema.TRIGGERS
         WHERE EVENT_OBJECT_SCHEMA = DATABASE() AND EVENT_OBJECT_TABLE = 'outbox'
-        AND CONVERT(REPLACE(ACTION_STATEMENT, '`', '') USING utf8mb4)
+        AND CONVERT(REPLACE(REPLACE(ACTION_STATEMENT, '`', ''), '"', '') USING utf8mb4)
             REGEXP CONCAT('(NEW|OLD)[.](', REPLACE(@posthaste_added, ',', '|'), ')([^a-z0-9_]|$)'))
     THEN 'DO `a trigger of yours uses a column that Posthaste added, so change or drop that trigger first`'
+    WHEN @posthaste_added <> '' AND EXISTS (SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = DATABASE()
+        AND CONVERT(REPLACE(REPLACE(ACTION_STATEMENT, '`', ''), '"', '') USING utf8mb4) REGEXP @posthaste_producer)
+    THEN 'DO `a trigger of yours enqueues with a column or procedure that Posthaste added, so change or drop that trigger first`'
+    WHEN @posthaste_sees_tables IS NOT TRUE
+    THEN 'DO `this user cannot see all tables, so branches and adopted tables could be overlooked. Grant it SELECT on the database`'
+    WHEN @posthaste_added <> '' AND @posthaste_sees_triggers IS NOT TRUE AND @posthaste_triggers_checked IS NOT TRUE
+    THEN 'DO `cannot see if a trigger uses a column that Posthaste added. Grant TRIGGER on the database to this user directly, or check yourself and first run SET @posthaste_triggers_checked = 1`'
     WHEN EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = DATABASE()
         AND ROUTINE_NAME IN ('outbox_enqueue') AND ROUTINE_TYPE = 'PROCEDURE' AND ROUTINE_COMMENT <> 'posthaste')
     THEN 'DO `a procedure of yours has the name of the enqueue procedure, so rename it first`'

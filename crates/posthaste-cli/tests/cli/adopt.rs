@@ -4,6 +4,7 @@ mod backlog;
 pub(crate) mod client;
 mod forwarding;
 mod go_outbox;
+mod keys;
 mod lifecycle;
 mod missed;
 pub(crate) mod renames;
@@ -43,6 +44,7 @@ on_every_database! {
     backlog::delays_and_dead_letters_are_imported_once,
     backlog::an_open_transaction_postpones_the_switch,
     backlog::a_killed_import_under_load_loses_and_reorders_nothing,
+    keys::a_missing_key_is_reported_with_a_statement_that_derives_one,
     lifecycle::unsuitable_tables_are_refused,
     lifecycle::a_rule_that_refuses_the_mark_fails_no_insert,
     lifecycle::a_repeated_adoption_keeps_rows_and_imports_nothing_twice,

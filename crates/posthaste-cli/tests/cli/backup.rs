@@ -43,7 +43,9 @@ impl Pair {
                     url.user().unwrap(),
                     url.pass().unwrap_or_default()
                 );
-                pair.source.fixture.file(file, options);
+                // Managed servers require primary keys.
+                let strict = "[mysql]\ninit-command='SET SESSION sql_require_primary_key = ON'\n";
+                pair.source.fixture.file(file, options + if engine == Engine::MySql { strict } else { "" });
             }
         }
         pair
@@ -198,7 +200,7 @@ fn a_mysql_dump_that_failed_with_3105_and_has_no_routines_is_restored() {
     let Pair { source, target } = &pair;
     pair.fill("--payload binary");
     // A table of velmie/outbox gets virtual columns.
-    source.sql("CREATE TABLE \"a b\" (x INT, y INT AS (x + 1) VIRTUAL, z TEXT COMMENT ' GENERATED ALWAYS AS (', KEY (y))");
+    source.sql("CREATE TABLE \"a b\" (x INT PRIMARY KEY, y INT AS (x + 1) VIRTUAL, z TEXT COMMENT ' GENERATED ALWAYS AS (', KEY (y))");
     source.sql("INSERT INTO \"a b\" (x, z) VALUES (1, ';\n')");
 
     let script = "mariadb-dump --defaults-file=source.cnf $SOURCE_DATABASE > backup.sql\n\

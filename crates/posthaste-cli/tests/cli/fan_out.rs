@@ -38,6 +38,7 @@ on_every_database! {
     delivery::a_pattern_finds_outboxes_but_not_their_branches,
     operating::dead_letters_and_replays_belong_to_one_destination,
     operating::cancel_and_discard_by_key_reach_every_copy,
+    setup::dropped_branches_can_be_removed_as_the_relay_advises,
     setup::a_missing_branch_is_reported_with_its_fix,
     tables::a_purge_deletes_what_its_preview_counted,
     tables::a_relay_without_routes_does_not_overtake_a_branch_whose_marker_is_gone,

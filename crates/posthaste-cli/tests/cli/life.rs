@@ -15,10 +15,11 @@ use crate::support::{bare_command, run};
 
 type Stage = fn(&mut Team);
 
-const STAGES: [(&str, Stage); 10] = [
+const STAGES: [(&str, Stage); 11] = [
     ("install", stages::install),
     ("develop", stages::develop),
     ("deliver", stages::deliver),
+    ("partition", stages::partition),
     ("change", stages::change),
     ("roll back", stages::roll_back),
     ("move", stages::restore_elsewhere),

@@ -1,5 +1,6 @@
 //! The binary with Kafka, NATS JetStream and Redis Streams.
 
+mod branches;
 mod rotation;
 
 use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};

@@ -6,7 +6,6 @@ use posthaste::ErrorKind;
 use posthaste::internal::schema::OUTBOX;
 use posthaste::ops::shell_quote;
 
-use super::plan::creates_outbox;
 use crate::config::{Configuration, check_destination_name, parse_routes};
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic};
@@ -150,7 +149,7 @@ impl Wanted {
 /// Whether the table of a branch is known to be missing.
 async fn is_dropped(database: &Database, destination: &str) -> bool {
     let Ok(branch) = database.branches.open(destination) else { return false };
-    branch.admin.pending_migrations().await.is_ok_and(|pending| creates_outbox(&pending))
+    branch.admin.pending_migrations().await.is_ok_and(|pending| pending.iter().any(|it| it.version == OUTBOX))
 }
 
 /// The indexes that the outbox has and a branch lacks. Errors are ignored, because migrating the branch reports them.

@@ -1,7 +1,7 @@
 //! Previewing and undoing the adoption of a velmie/outbox table.
 
 use super::{mysql_client, run_mysql_client};
-use crate::mysql_server::{KINDS, Kind};
+use crate::mysql_server::{KINDS, Kind, PASSWORD};
 use crate::support::Fixture;
 
 /// What the producer of velmie/outbox inserts, and what its relay reads and settles.
@@ -230,5 +230,71 @@ fn a_dry_run_lists_the_changes_of_an_adoption_on_mysql_and_mariadb() {
         let log = fixture.run(&["migrate"]).stderr;
         let made: Vec<_> = log.lines().filter_map(|line| line.strip_prefix("  ")).collect();
         assert_eq!((announced.len(), &announced), (9, &made));
+    }
+}
+
+#[test]
+fn the_relay_warns_about_a_table_without_a_sequence_on_mysql() {
+    let fixture = velmie(Kind::MySql, "");
+    for (migrate, warnings) in [(&["migrate"][..], 1), (&["migrate", "--add=sequence"], 0)] {
+        fixture.ok(migrate);
+        let relay = fixture.run(&["relay", "--drain", "--to=null"]);
+        assert_eq!(relay.stderr.matches("can reorder messages").count(), warnings, "{relay:?}");
+    }
+}
+
+/// Runs a script as the fixture's own user, and continues after errors. Returns the errors.
+fn errors_as_user(fixture: &Fixture, script: &str) -> String {
+    let options = ["--force", &format!("-u{}", fixture.mysql().name), &format!("-p{PASSWORD}")];
+    let output = run_mysql_client(fixture, &options, script).stderr;
+    output.lines().filter(|line| line.starts_with("ERROR")).collect()
+}
+
+#[test]
+fn a_user_who_cannot_see_everything_changes_nothing_on_mysql_and_mariadb() {
+    for kind in KINDS {
+        let fixture = velmie(kind, "CREATE TABLE orders (seq INT PRIMARY KEY);");
+        let database = fixture.mysql();
+        let original = snapshot(&fixture);
+        let script = script(&fixture);
+        let assert_refused = |reason: &str| {
+            let before = snapshot(&fixture);
+            let errors = errors_as_user(&fixture, &script);
+            assert!(errors.contains(reason), "{kind:?} {reason}: {errors}");
+            assert_eq!(snapshot(&fixture), before, "{kind:?} {reason}");
+        };
+
+        let migrate = ["migrate", "--database-url", &database.user("ALL")];
+        assert_refused("cannot see all tables");
+
+        database.sql("REVOKE ALL ON {}.outbox FROM {}");
+        database.sql("GRANT CREATE, ALTER, INDEX, SELECT, INSERT, UPDATE, DROP, CREATE ROUTINE, ALTER ROUTINE ON {}.* TO {}");
+        fixture.ok(&migrate);
+        assert_eq!(errors_as_user(&fixture, &format!("SET @posthaste_triggers_checked = 1;\n{script}")), "");
+        assert_eq!(snapshot(&fixture), original, "{kind:?}");
+        fixture.ok(&migrate);
+        database
+            .sql("CREATE TRIGGER {}.t BEFORE INSERT ON {}.outbox FOR EACH ROW SET NEW.content_type = 'a/b'");
+        assert_refused("Grant TRIGGER");
+
+        database.raw_sql(&fixture.ok(&[
+            "migrate",
+            "--print",
+            &format!("--grant=migrator={}", database.name),
+        ]));
+        assert_refused("a trigger of yours uses");
+
+        let produce_with = |body: &str| {
+            database.sql("DROP TRIGGER {}.t");
+            database.sql(&format!("CREATE TRIGGER {{}}.t AFTER INSERT ON {{}}.orders FOR EACH ROW {body}"));
+        };
+        produce_with("INSERT INTO `outbox` (event_type, `idempotency_key`) VALUES ('e', NEW.seq)");
+        assert_refused("a trigger of yours enqueues");
+        produce_with("CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)");
+        assert_refused("a trigger of yours enqueues");
+
+        produce_with("INSERT INTO outbox (event_type, payload) VALUES ('parked', NEW.seq)");
+        assert_eq!(errors_as_user(&fixture, &script), "", "{kind:?}");
+        assert_eq!(snapshot(&fixture), original, "{kind:?}");
     }
 }

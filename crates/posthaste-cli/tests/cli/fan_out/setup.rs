@@ -2,6 +2,7 @@
 
 use super::Pair;
 use crate::mysql_server::KINDS;
+use crate::sql::sql_at;
 use crate::support::{Fixture, run_at};
 
 pub(super) fn a_missing_branch_is_reported_with_its_fix(pair: &Pair) {
@@ -20,6 +21,27 @@ pub(super) fn a_missing_branch_is_reported_with_its_fix(pair: &Pair) {
     pair.ok("migrate --check");
     pair.ok("relay --drain");
     assert_eq!(pair.counts(), [1, 1]);
+}
+
+pub(super) fn dropped_branches_can_be_removed_as_the_relay_advises(pair: &Pair) {
+    let fixture = &pair.fixture;
+    pair.ok("migrate");
+    pair.ok("relay --drain");
+    for table in ["outbox_to_a__branch", "outbox_to_b__branch"] {
+        sql_at(&fixture.url(), &fixture.ok(&["migrate", "--print", "--uninstall", "--table", table]));
+    }
+    fixture.enqueue_one(&["--event-type", "e"]);
+
+    let relay = ["relay", "--drain", "--to", &pair.receiver.url("/a")];
+    fixture.run(&relay).failed_with(1, &["--add-branch a", "--remove-branch a"]);
+    assert!(fixture.run(&["doctor"]).stdout.contains("--remove-branch b"));
+
+    let first = fixture.run(&["migrate", "--remove-branch", "a"]);
+    assert!(first.stderr.contains("--remove-branch b"), "{first:?}");
+    assert_eq!(first.succeeded(), "removed the branch of a\n");
+    fixture.ok(&["migrate", "--remove-branch", "b"]);
+    fixture.ok(&relay);
+    assert_eq!(pair.counts(), [1, 0]);
 }
 
 /// Checks that the user of `url` can relay only once `grant` has run.

@@ -86,6 +86,29 @@ pub(super) fn deliver(team: &mut Team) {
     relays.into_iter().for_each(stop);
 }
 
+/// The partitioner creates partitions. The migrator can still dump the outbox, and indexes it in the next stage.
+pub(super) fn partition(team: &mut Team) {
+    if !team.is_partitioned() {
+        return;
+    }
+    let report = team.json("partitioner", "partitions --once --lookahead 160d").remove(0);
+    let created = report["created"][0].as_str().unwrap();
+    if team.accounts.engine != Engine::Postgres {
+        return;
+    }
+    expect_problems(team, "partitions", &[]);
+
+    // The partitioner of an earlier release keeps what it creates.
+    team.administer(&format!("ALTER TABLE {created} OWNER TO {}", team.accounts.name("partitioner")));
+    expect_problems(team, "partitions", &["outbox".to_owned()]);
+    team.ok("partitioner", "partitions --once");
+
+    let url = team.accounts.url("migrator");
+    let (server, schema) = url.split_once("schema=").unwrap();
+    let dump = isolated_command("pg_dump", &["--schema", schema, server.trim_end_matches(['?', '&'])]);
+    assert!(run(dump, b"").succeeded().contains(created));
+}
+
 pub(super) fn change(team: &mut Team) {
     team.ok("migrator", "migrate --add aggregate-index");
     team.deploy(&[NEWCOMER], &["a", "b", NEWCOMER]);
@@ -209,13 +232,12 @@ pub(super) fn age(team: &mut Team) {
     let deleted: Vec<_> = results.iter().map(|result| result["deleted"].clone()).collect();
     assert_eq!(deleted, vec![count; team.outboxes().len()]);
 
-    let partitioner = team.account_for("partitioner");
     let line = format!("partitions --once --retention 7d --outbox {}", team.outboxes()[0]);
     if team.is_partitioned() {
         let count = expire(team, "calm");
-        assert_eq!(team.json(partitioner, &line)[0]["deleted"], count);
+        assert_eq!(team.json("partitioner", &line)[0]["deleted"], count);
     } else {
-        team.run(partitioner, &line).failed_with(2, &["partition"]);
+        team.run("partitioner", &line).failed_with(2, &["partition"]);
     }
 
     // This key has copies for the destination that has left.

@@ -133,19 +133,17 @@ impl Team {
         if self.accounts.engine == Engine::Sqlite {
             return;
         }
-        let roles = roles.iter().filter(|role| self.account_for(role) == **role);
         let options: Vec<_> =
-            roles.map(|role| format!("--grant {role}={}", self.accounts.name(role))).collect();
+            roles.iter().map(|role| format!("--grant {role}={}", self.accounts.name(role))).collect();
         self.administer(&self.ok("migrator", &format!("migrate --print {}", options.join(" "))));
-    }
-
-    /// On PostgreSQL, only the owner of a table can change its partitions.
-    pub(super) fn account_for<'a>(&self, role: &'a str) -> &'a str {
-        if role == "partitioner" && self.accounts.engine == Engine::Postgres { "migrator" } else { role }
     }
 
     pub(super) fn grant_all(&self) {
         self.grant(&ROLES);
+        if self.accounts.engine == Engine::Postgres {
+            let [migrator, partitioner] = ["migrator", "partitioner"].map(|role| self.accounts.name(role));
+            self.administer(&format!("GRANT {migrator} TO {partitioner}"));
+        }
     }
 
     /// Commits the messages of a key to every outbox, in the state `ready` or `waiting`.

@@ -1,0 +1,36 @@
+//! Tables without a column for the ordering key.
+
+use super::client::{Db, field};
+
+pub(super) fn a_missing_key_is_reported_with_a_statement_that_derives_one(db: &Db) {
+    let id = db.pick("INTEGER", "bigserial", "BIGINT AUTO_INCREMENT");
+    for (table, kind, unusual) in
+        [("typed", db.pick("TEXT", "jsonb", "JSON"), "[]"), ("plain", "TEXT", "not JSON")]
+    {
+        db.sql(&format!(
+            "CREATE TABLE {table} (id {id} PRIMARY KEY, topic TEXT, headers {kind}, payload TEXT)"
+        ));
+        let insert = |topic: &str, headers: &str| {
+            db.sql(&format!(
+                "INSERT INTO {table} (topic, headers, payload) VALUES ('{topic}', '{headers}', '1')"
+            ));
+        };
+        let adopt = |options: &str| {
+            let result = db.run(&format!("adopt --from {table} --topic-column topic --backlog {options}"));
+            assert_eq!(result.code, 0, "{result:?}");
+            result.stderr.lines().find(|line| line.contains("have no order")).map(str::to_owned)
+        };
+        insert("a", r#"{"entity-id": "é7"}"#);
+
+        assert_eq!(adopt("--dry-run --key-column="), None);
+        let warning = adopt("--dry-run").unwrap();
+        db.sql(&warning[warning.find("ALTER TABLE").unwrap()..].replace("KEY", "entity-id"));
+        assert_eq!(adopt("--key-column ordering_key"), None);
+
+        insert("b", r#"{"other":1,"entity-id":8}"#);
+        insert("c", unusual);
+        let published = db.fixture.drain_by_event_type();
+        assert_eq!(published.len(), 3);
+        assert_eq!(field(&published[..2], "aggregate_id"), ["é7", "8"], "{kind}");
+    }
+}
