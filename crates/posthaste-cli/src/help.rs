@@ -26,6 +26,7 @@ const EVERYDAY_OPTIONS: &[(&[&str], &[&str])] = &[
             "drain",
             "fail-fast",
             "max-in-flight",
+            "retry-period",
             "max-attempts",
             "grace-period",
             "on-dead",

@@ -2,13 +2,22 @@
 
 use std::time::Duration;
 
+use crate::diagnostics::Finding;
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::internal::backoff::exponential;
+use crate::internal::text::human;
+use crate::validate::MAX_DELAY;
+
+/// Retries that end sooner than this do not outlast a bad deployment.
+const SHORT_PERIOD: Duration = Duration::from_mins(1);
+/// Stores count attempts in a signed 32-bit column.
+const MAX_DERIVED_ATTEMPTS: u32 = 1 << 30;
 
 /// The backoff and attempt limit for failed publishes.
 ///
-/// The default is exponential backoff from 1 s to 5 min with full jitter. A record is dead-lettered after 5 attempts.
+/// The default is exponential backoff from 1 s to 5 min with full jitter. A record is dead-lettered after 5 attempts,
+/// which take less than 15 s. Set a [`retry_period`](Self::retry_period) to outlast a fault of the receiver.
 ///
 /// ```
 /// use std::time::Duration;
@@ -22,6 +31,8 @@ pub struct RetryPolicy {
     backoff: Backoff,
     max_attempts: Option<u32>,
     explicit_limit: bool,
+    /// The time from which `max_attempts` was derived.
+    period: Option<Duration>,
 }
 
 /// Compares the backoff and the limit, whether that is the default or was set.
@@ -45,6 +56,40 @@ pub enum Backoff {
         /// The maximum delay after any attempt.
         cap: Duration,
     },
+}
+
+impl Backoff {
+    /// The mean of the total time that a record waits between this many attempts.
+    fn mean_wait(self, attempts: u32) -> Duration {
+        let retries = attempts.saturating_sub(1);
+        match self {
+            Self::Immediate => Duration::ZERO,
+            Self::Fixed(delay) => delay.saturating_mul(retries),
+            Self::Exponential { base, cap } => {
+                // The bound no longer grows after this many doublings.
+                let growing = retries.min(u64::BITS);
+                let first = (0..growing).map(|retry| exponential(base, retry, cap));
+                let rest = exponential(base, growing, cap).saturating_mul(retries - growing);
+                // Full jitter waits for half of the bound on average.
+                first.fold(rest, Duration::saturating_add) / 2
+            }
+        }
+    }
+
+    /// The fewest attempts whose mean wait reaches the period.
+    fn attempts_for(self, period: Duration) -> u32 {
+        let mut too_few = 1;
+        let mut enough = MAX_DERIVED_ATTEMPTS;
+        while enough - too_few > 1 {
+            let middle = u32::midpoint(too_few, enough);
+            if self.mean_wait(middle) < period {
+                too_few = middle;
+            } else {
+                enough = middle;
+            }
+        }
+        enough
+    }
 }
 
 impl RetryPolicy {
@@ -71,10 +116,59 @@ impl RetryPolicy {
         self
     }
 
-    /// Retries indefinitely.
-    pub fn unlimited_attempts(mut self) -> Self {
-        self.max_attempts = None;
+    /// Retries a failing record for about this long, and then dead-letters it.
+    ///
+    /// The limit is the number of attempts whose delays add up to the period on average. Unlike
+    /// [`max_attempts`](Self::max_attempts), this leaves the [grace period](crate::RelayBuilder::grace_period) on.
+    /// Failures that use no attempts, such as outages, stay unlimited. [`check`](Self::check) refuses a policy with both
+    /// limits, or with a period and no delay.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use posthaste::RetryPolicy;
+    ///
+    /// let policy = RetryPolicy::default().retry_period(Duration::from_hours(24));
+    /// assert!(!policy.is_exhausted(500));
+    /// ```
+    pub fn retry_period(mut self, period: Duration) -> Self {
+        self.max_attempts = Some(self.backoff.attempts_for(period));
+        self.period = Some(period);
         self
+    }
+
+    /// Retries indefinitely.
+    pub fn unlimited_attempts(self) -> Self {
+        Self { max_attempts: None, explicit_limit: false, period: None, ..self }
+    }
+
+    /// Says how long a failing message is retried.
+    #[doc(hidden)]
+    pub fn posthaste_describe(&self) -> String {
+        match self.max_attempts.map(|attempts| (attempts, self.backoff.mean_wait(attempts))) {
+            None => "is retried without a limit".to_owned(),
+            Some((..=1, _)) => "is not retried".to_owned(),
+            Some((attempts, Duration::ZERO)) => format!("is retried without a delay ({attempts} attempts)"),
+            Some((attempts, wait)) => format!("is retried for about {} ({attempts} attempts)", human(wait)),
+        }
+    }
+
+    /// The warning for a relay that skips dead letters, if the default limit ends the retries within a minute.
+    #[doc(hidden)]
+    pub fn posthaste_check_period(&self) -> Option<Finding> {
+        let is_chosen = self.explicit_limit || self.period.is_some();
+        if is_chosen || self.backoff.mean_wait(self.max_attempts?) >= SHORT_PERIOD {
+            return None;
+        }
+
+        let message = format!(
+            "with these settings, a failing message {}, and then its key goes on without it",
+            self.posthaste_describe()
+        );
+        Some(Finding::warning(
+            "retries",
+            message,
+            "set retry_period, for example to 24h, and set on_dead to park",
+        ))
     }
 
     pub(crate) fn has_explicit_limit(&self) -> bool {
@@ -99,11 +193,18 @@ impl RetryPolicy {
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the attempt limit is zero or the cap is below the
-    /// base delay.
+    /// base delay. A retry period must be from more than zero to ten years, needs a delay, and excludes `max_attempts`.
     pub fn check(&self) -> Result<(), Error> {
         let problem = match self.backoff {
             _ if self.max_attempts == Some(0) => "max attempts is 0; it must be at least 1",
             Backoff::Exponential { base, cap } if cap < base => "the backoff cap is below the base delay",
+            _ if self.period.is_none() => return Ok(()),
+            _ if self.explicit_limit => "max_attempts and retry_period are both set; remove one of them",
+            _ if self.period == Some(Duration::ZERO) => "retry_period is 0; it must be greater than zero",
+            _ if self.period > Some(MAX_DELAY) => "retry_period is longer than ten years",
+            backoff if backoff.mean_wait(2).is_zero() => {
+                "retry_period needs a backoff, but that is zero; raise retry_base, or set max_attempts instead"
+            }
             _ => return Ok(()),
         };
         Err(Error::invalid_input(problem))
@@ -113,7 +214,7 @@ impl RetryPolicy {
 impl Default for RetryPolicy {
     fn default() -> Self {
         let backoff = Backoff::Exponential { base: Duration::from_secs(1), cap: Duration::from_mins(5) };
-        Self { backoff, max_attempts: Some(5), explicit_limit: false }
+        Self { backoff, max_attempts: Some(5), explicit_limit: false, period: None }
     }
 }
 
@@ -201,6 +302,42 @@ mod tests {
         let second = Duration::from_secs(1);
         assert!(RetryPolicy::exponential(second * 2, second).check().is_err());
         assert!(RetryPolicy::default().max_attempts(0).check().is_err());
+    }
+
+    #[test]
+    fn the_delays_of_a_retry_period_add_up_to_about_that_period() {
+        let second = Duration::from_secs(1);
+        let day = Duration::from_hours(24);
+        let mut random = fastrand::Rng::with_seed(1);
+        for (backoff, period) in [
+            (RetryPolicy::default(), day),
+            (RetryPolicy::default(), day * 30),
+            (RetryPolicy::exponential(second / 100, second / 10), second * 60),
+            (RetryPolicy::fixed(second * 7), second * 600),
+        ] {
+            let policy = backoff.retry_period(period);
+            assert!(policy.check().is_ok() && !policy.has_explicit_limit());
+            let retries = (1..u32::MAX).take_while(|attempts| !policy.is_exhausted(*attempts));
+            let total: Duration = retries.map(|attempts| policy.delay(attempts, &mut random)).sum();
+            assert!((0.9..1.1).contains(&total.div_duration_f64(period)), "{policy:?}: {total:?}");
+        }
+        assert_eq!(RetryPolicy::fixed(day).retry_period(second).max_attempts, Some(2));
+    }
+
+    #[test]
+    fn a_retry_period_needs_a_delay_and_excludes_max_attempts() {
+        let hour = Duration::from_hours(1);
+        for policy in [
+            RetryPolicy::default().retry_period(hour).max_attempts(3),
+            RetryPolicy::default().max_attempts(3).retry_period(hour),
+            RetryPolicy::default().retry_period(Duration::ZERO),
+            RetryPolicy::default().retry_period(Duration::MAX),
+            RetryPolicy::immediate().retry_period(hour),
+            RetryPolicy::fixed(Duration::ZERO).retry_period(hour),
+            RetryPolicy::exponential(Duration::ZERO, hour).retry_period(hour),
+        ] {
+            assert!(policy.check().unwrap_err().to_string().contains("retry_period"), "{policy:?}");
+        }
     }
 
     #[test]

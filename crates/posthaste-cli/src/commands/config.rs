@@ -4,7 +4,7 @@ pub(crate) mod route;
 
 use clap::{Command, Subcommand};
 
-use super::relay::{Plan, RelayArgs};
+use super::relay::{Plan, RelayArgs, Retries};
 use crate::config::Configuration;
 use crate::failure::{Failure, warn};
 use crate::outboxes::{Outboxes, select};
@@ -46,7 +46,7 @@ Examples:
 
 const EXAMPLES: &str = "\
 Takes the same file, variables and options as `posthaste relay`, and opens no connection. The output \
-is a configuration file with secrets replaced by ***.
+is a configuration file with secrets replaced by ***. It ends with what happens to a message that keeps failing.
 
 Exits with code 2 if a key is unknown or a value is invalid.
 
@@ -71,7 +71,13 @@ pub(crate) fn run(
     for warning in plan.warnings().chain(config.route_warnings(&outboxes.names(), false)) {
         warn(&format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }
+
+    let retries = Retries::new(settings, config);
     let mut output = Output::new();
-    config.print(&mut output, cli)?;
+    config.print(&mut output, cli, &|destination| retries.ignores_grace_period(destination))?;
+    output.line("")?;
+    for line in retries.describe() {
+        output.line(format_args!("# {line}"))?;
+    }
     Ok(output.finish()?)
 }

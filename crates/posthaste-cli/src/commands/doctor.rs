@@ -12,7 +12,7 @@ use self::findings::{count, finding_json, reconcile, summary, table, totals};
 use self::overview::Report;
 use super::CommandFuture;
 use super::filter::single_outbox_flags;
-use super::relay::{Plan, RelayArgs};
+use super::relay::{Plan, RelayArgs, Retries};
 use crate::config::Configuration;
 use crate::durations;
 use crate::failure::Failure;
@@ -81,6 +81,7 @@ pub(crate) fn run<'a>(
         let are_complete =
             outboxes.is_many() && batch.is_ok() && outcomes.clone().all(|it| it.result.is_ok());
         destinations.extend(config.route_warnings(&names, are_complete));
+        destinations.extend(Retries::new(&args.settings, config).warnings());
         let report = Report::new(batch, destinations, config);
         let printed = if outboxes.is_many() {
             report.print(args.json, config)

@@ -59,6 +59,8 @@ pub(crate) struct DestinationArgs {
     pub(crate) publish_timeout: Option<Duration>,
     #[arg(long, value_parser = at_least_one_u32)]
     pub(crate) max_attempts: Option<NonZeroU32>,
+    #[arg(long, value_parser = durations::parse_delay)]
+    pub(crate) retry_period: Option<Duration>,
     #[arg(long, value_parser = durations::parse_delay_or_zero)]
     pub(crate) grace_period: Option<Duration>,
     #[arg(long, value_enum)]
@@ -73,6 +75,7 @@ impl DestinationArgs {
     /// Whether it has its own retry policy.
     pub(crate) fn has_retry_policy(&self) -> bool {
         self.max_attempts.is_some()
+            || self.retry_period.is_some()
             || self.retry_backoff.is_some()
             || self.retry_base.is_some()
             || self.retry_cap.is_some()
@@ -217,6 +220,9 @@ impl Destination {
         let mut args = DestinationArgs::default();
         if name != DEFAULT_DESTINATION {
             args = DestinationArgs::from_arg_matches(&matches).map_err(invalid)?;
+            sources.check_retry_limits()?;
+            args.max_attempts.take_if(|_| !sources.applies("max_attempts"));
+            args.retry_period.take_if(|_| !sources.applies("retry_period"));
         }
         Ok(Self { name: name.to_owned(), args, url_file: url_file(&sources), sources })
     }

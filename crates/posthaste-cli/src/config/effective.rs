@@ -20,6 +20,12 @@ use crate::output::Output;
 /// Options that behave differently when they are set, even to their default value.
 const SIGNIFICANT_WHEN_SET: [&str; 4] = ["to", "max_attempts", "settle_linger", "retain"];
 
+/// Follows the source of a `grace_period` that has no effect.
+const IGNORED: &str = "; ignored because max_attempts is set (set retry_period instead)";
+
+/// Tells whether the `grace_period` of a destination, or else that of `[relay]`, has no effect.
+type IgnoresGrace<'a> = &'a dyn Fn(Option<&Destination>) -> bool;
+
 /// The result of merging the file, the environment and the command line.
 #[derive(Debug)]
 pub(crate) struct Configuration {
@@ -102,7 +108,12 @@ impl Configuration {
     }
 
     /// Prints every setting with its source. A setting without a value is printed as a comment.
-    pub(crate) fn print(&self, output: &mut Output, command: &Command) -> io::Result<()> {
+    pub(crate) fn print(
+        &self,
+        output: &mut Output,
+        command: &Command,
+        ignores_grace: IgnoresGrace<'_>,
+    ) -> io::Result<()> {
         let mut table = "";
         for key in KEYS {
             if key.table != table {
@@ -114,6 +125,9 @@ impl Configuration {
             // output is used as a configuration file.
             if key.name == "idle_poll" && self.has_outboxes() && !self.sources.is_set(key.name) {
                 line = line.map(|line| format!("# {line}"));
+            }
+            if key.name == "grace_period" && ignores_grace(None) {
+                line = line.map(|line| line + IGNORED);
             }
             output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
         }
@@ -131,18 +145,18 @@ impl Configuration {
                 }
             }
         }
-        print_routing(output, &self.routing)
+        print_routing(output, &self.routing, ignores_grace)
     }
 }
 
-fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
+fn print_routing(output: &mut Output, routing: &Routing, ignores_grace: IgnoresGrace<'_>) -> io::Result<()> {
     if let Some(unnamed) = routing.unnamed.as_ref().filter(|unnamed| !unnamed.sources.values.is_empty()) {
         output.line("\n[destination]")?;
-        print_destination(output, unnamed)?;
+        print_destination(output, unnamed, ignores_grace)?;
     }
     for destination in &routing.destinations {
         output.line(format_args!("\n[destinations.{}]", quoted_key(&destination.name)))?;
-        print_destination(output, destination)?;
+        print_destination(output, destination, ignores_grace)?;
     }
     for route in routing.routes.iter() {
         output.line("\n[[routes]]")?;
@@ -164,10 +178,15 @@ fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
     Ok(())
 }
 
-fn print_destination(output: &mut Output, destination: &Destination) -> io::Result<()> {
+fn print_destination(
+    output: &mut Output,
+    destination: &Destination,
+    ignores_grace: IgnoresGrace<'_>,
+) -> io::Result<()> {
     for option in destination::options(&destination.name) {
         if let Some(line) = setting(option.get_id().as_str(), option, &destination.sources) {
-            output.line(line)?;
+            let is_ignored = option.get_id() == "grace_period" && ignores_grace(Some(destination));
+            output.line(if is_ignored { line + IGNORED } else { line })?;
         }
     }
     for (key, value) in &destination.sources.values {

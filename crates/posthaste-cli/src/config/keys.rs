@@ -49,6 +49,7 @@ pub(crate) const KEYS: &[Key] = &[
     relay("idle_poll"),
     relay("upkeep_every"),
     relay("fail_fast"),
+    relay("retry_period"),
     relay("max_attempts"),
     relay("retry_backoff"),
     relay("retry_base"),

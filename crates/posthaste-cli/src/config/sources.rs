@@ -89,9 +89,30 @@ impl Sources {
         self.get(option).is_some_and(|sourced| sourced.source == Source::CommandLine)
     }
 
-    /// Whether a URL or secret is overridden by its `_file` option, or the reverse.
+    /// Whether the user set the option, and its alternative does not override it.
+    pub(crate) fn applies(&self, option: &str) -> bool {
+        self.is_set(option) && !self.is_overridden(option)
+    }
+
+    /// Fails if one source sets both limits on retries.
+    pub(crate) fn check_retry_limits(&self) -> Result<(), Failure> {
+        let options = ["max_attempts", "retry_period"];
+        if !options.iter().all(|option| self.applies(option)) {
+            return Ok(());
+        }
+        let [attempts, period] = options.map(|option| self.name(option));
+        let source = self.values["retry_period"].source.name();
+        Err(Failure::bad_input(format!("{attempts} and {period} are both given ({source})"))
+            .hint("remove one of them; only retry_period leaves the grace period on"))
+    }
+
+    /// Whether the option's alternative has a source of higher precedence. That of a URL or secret is its `_file` option.
     pub(super) fn is_overridden(&self, option: &str) -> bool {
-        let other = option.strip_suffix("_file").map_or_else(|| format!("{option}_file"), str::to_owned);
+        let other = match option {
+            "max_attempts" => "retry_period".to_owned(),
+            "retry_period" => "max_attempts".to_owned(),
+            _ => option.strip_suffix("_file").map_or_else(|| format!("{option}_file"), str::to_owned),
+        };
         // `key` and `key_file`, for example, are unrelated settings.
         destination_keys::find(option) == destination_keys::find(&other)
             && self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)

@@ -238,6 +238,14 @@ pub(crate) struct Limits {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Retries and retention")]
 struct RetryArgs {
+    /// About how long a failing message is retried before it becomes a dead letter, such as 24h.
+    ///
+    /// The relay derives the number of attempts from this time and the retry delays. Unlike --max-attempts, it leaves the
+    /// grace period on. Outages and throttling are retried without a limit.
+    #[arg(long, value_name = "TIME", env = "POSTHASTE_RETRY_PERIOD")]
+    #[arg(value_parser = durations::parse_delay, allow_hyphen_values = true)]
+    retry_period: Option<Duration>,
+
     /// Failed attempts after which a message becomes a dead letter.
     ///
     /// Outages and throttling do not count as attempts.
@@ -375,7 +383,9 @@ impl RelayArgs {
     /// Reads secrets from their files, and records which settings are explicit.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
         self.failures.retain_is_set = sources.is_set("retain");
-        self.failures.max_attempts_is_set = sources.is_set("max_attempts");
+        sources.check_retry_limits()?;
+        self.failures.max_attempts_is_set = sources.applies("max_attempts");
+        self.failures.retry_period.take_if(|_| !sources.applies("retry_period"));
         self.limits.settle_linger_is_set = sources.is_set("settle_linger");
         self.limits.idle_poll_is_set = sources.is_set("idle_poll");
         if let Some(to) = sources.secret("to", "to_file")? {
@@ -388,6 +398,12 @@ impl RelayArgs {
             self.listen.listen_url_file = None;
         }
         Ok(())
+    }
+
+    /// Whether `--serve` includes a destination. An empty variable counts as not set.
+    pub(super) fn serves(&self, destination: &str) -> bool {
+        let serve = &self.routing.serve;
+        serve.iter().all(String::is_empty) || serve.iter().any(|name| name == destination)
     }
 
     /// The value of `--to-name`. An empty variable counts as not set.
@@ -420,20 +436,31 @@ impl RelayArgs {
             }
             Backoff::Fixed => RetryPolicy::fixed(base),
         };
-        // The policy has the same default limit, but an explicit one overrides grace periods.
-        let relay_limit = defaults.max_attempts_is_set.then_some(defaults.max_attempts);
-        let limit = destination.max_attempts.or(relay_limit);
-        limit.map_or(policy, |limit| policy.max_attempts(limit.get()))
+
+        match (self.max_attempts(destination), destination.retry_period.or(defaults.retry_period)) {
+            (Some(limit), _) => policy.max_attempts(limit.get()),
+            (None, Some(period)) => policy.retry_period(period),
+            (None, None) => policy,
+        }
+    }
+
+    /// The explicit `max_attempts` that applies to a destination, and turns its grace period off.
+    pub(super) fn max_attempts(&self, destination: &DestinationArgs) -> Option<NonZeroU32> {
+        let inherits = self.failures.max_attempts_is_set && destination.retry_period.is_none();
+        destination.max_attempts.or(inherits.then_some(self.failures.max_attempts))
+    }
+
+    pub(super) fn on_dead(&self) -> DeadPolicy {
+        match self.failures.on_dead {
+            OnDead::Skip => DeadPolicy::Skip,
+            OnDead::Park => DeadPolicy::Park,
+        }
     }
 
     /// Applies every setting except the destinations.
     pub(crate) fn configure(&self, mut builder: RelayBuilder) -> RelayBuilder {
         let limits = &self.limits;
         let failures = &self.failures;
-        let on_dead = match failures.on_dead {
-            OnDead::Skip => DeadPolicy::Skip,
-            OnDead::Park => DeadPolicy::Park,
-        };
 
         // The library treats these two settings differently once they are set, even to their defaults.
         if limits.settle_linger_is_set {
@@ -459,7 +486,7 @@ impl RelayArgs {
             .idle_poll(limits.idle_poll)
             .upkeep_every(limits.upkeep_every)
             .retry(self.retry(&DestinationArgs::default()))
-            .on_dead(on_dead)
+            .on_dead(self.on_dead())
             .keep_idempotency_keys(failures.keep_idempotency_keys)
             .keep_inbox(failures.keep_inbox.0)
     }

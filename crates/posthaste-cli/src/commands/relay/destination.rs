@@ -319,10 +319,9 @@ impl Planned {
     fn new(destination: &Destination, settings: &RelayArgs, recipe_of: RecipeOf) -> Result<Self, Failure> {
         let name = destination.name.clone();
         let args = destination.args.clone();
-        let serve = &settings.routing.serve;
         let to = args.to.as_ref().unwrap_or(&settings.to);
         let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
-        let is_served = serve.iter().all(String::is_empty) || serve.contains(&name);
+        let is_served = settings.serves(&name);
 
         let recipe = recipe_of(destination, to, timeout)?;
         let kind = recipe.kind;
