@@ -176,6 +176,10 @@ impl Cli {
                 check.settings.resolve(sources)
             }
             Command::Doctor(args) => args.settings.resolve(sources),
+            Command::Migrate(args) => {
+                args.resolve(sources);
+                Ok(())
+            }
             Command::Ui(args) => args.server.resolve(),
             Command::Demo(args) if args.ui => args.server.resolve(),
             _ => Ok(()),

@@ -21,6 +21,7 @@ mod sources;
 mod validate;
 mod variables;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -49,14 +50,14 @@ pub(crate) fn parse(
     let parse = |command: Command| command.try_get_matches_from(arguments).map_err(ExitError::Usage);
     let mut matches = parse(command.clone())?;
     let mut entries = Vec::new();
-    let mut in_file = Vec::new();
+    let mut in_file = BTreeMap::new();
     let mut configured = None;
     if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
         let file = File::read(path)?;
         entries = file.entries()?;
         let values = defaults::check(&file, &entries, command)
             .map_err(|failure| explain(failure, arguments, &entries))?;
-        in_file.extend(values.iter().map(|value| value.key.option));
+        in_file.extend(values.iter().map(|value| (value.key.option, value.text.clone())));
         matches = parse(configured.insert(defaults::with_defaults(command.clone(), &values)).clone())?;
     }
     let invalid = |failure| explain(failure, arguments, &entries);

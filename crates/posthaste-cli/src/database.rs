@@ -124,6 +124,11 @@ impl Target {
         Ok(sqlite::unopened(&self.table)?.schema_script()?)
     }
 
+    /// The script that creates an index of an SQLite outbox, if the addition is one.
+    pub(crate) fn sqlite_index_script(&self, addition: &str) -> Result<Option<String>, Failure> {
+        Ok(sqlite::unopened(&self.table)?.posthaste_index_sql(addition))
+    }
+
     /// The script that drops the outbox from SQLite. It opens no file.
     pub(crate) fn sqlite_uninstall_script(&self, destinations: &[String]) -> Result<String, Failure> {
         Ok(sqlite::unopened(&self.table)?.uninstall_sql_for(destinations))

@@ -1,6 +1,7 @@
 //! `posthaste migrate`: create or upgrade the tables.
 
 mod branches;
+mod configured;
 mod grants;
 mod plan;
 mod script;
@@ -10,10 +11,11 @@ use posthaste::internal::grants::Role;
 use posthaste::{Addition, Admin};
 
 use self::branches::{BranchArgs, Wanted};
+use self::configured::Configured;
 use self::grants::Grants;
 use self::plan::{AUTOMATIC, SEQUENCE_IMPACT, describe, missing_additions};
 use super::CommandFuture;
-use crate::config::Configuration;
+use crate::config::{Configuration, Sources};
 use crate::database::{Database, DatabaseUrl, Extras, Layout, SchemaArgs, Settings, Target};
 use crate::failure::{Failure, diagnostic, note, outbox_prefix, sanitize, warn};
 use crate::outboxes::batch::{self, Missing};
@@ -68,7 +70,7 @@ pub(crate) struct Args {
     ///
     /// Indexes are built without blocking producers, except on SQLite. Adding `sequence` blocks producers. Older
     /// versions of Posthaste keep working with these additions.
-    #[arg(long, value_name = "NAME", value_parser = ADDITIONS, conflicts_with = "inbox_only")]
+    #[arg(long, value_name = "NAME", value_parser = ADDITIONS, value_delimiter = ',', conflicts_with = "inbox_only")]
     add: Vec<String>,
 
     #[command(flatten)]
@@ -76,11 +78,17 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     branches: BranchArgs,
+
+    #[arg(skip)]
+    configured: Configured,
 }
 
 const EXAMPLES: &str = "\
 The command is safe to repeat and to run concurrently. It creates a missing SQLite file or PostgreSQL schema. \
 --partition, --payload and --lanes apply only when the outbox is created.
+
+The table [migrate] of the --config file can set add, payload, partition, lanes and wake_trigger. With --print, \
+the script then also creates the indexes in add.
 
 Two additions are installed without --add:
   relay-health      the column in which relays report outages
@@ -140,6 +148,15 @@ impl Args {
         self.print && self.grant.is_empty()
     }
 
+    /// Separates the file's settings from the options.
+    pub(crate) fn resolve(&mut self, sources: &Sources) {
+        self.configured = Configured::take(&mut self.add, &mut self.schema, sources);
+    }
+
+    fn additions(&self) -> Vec<String> {
+        [&self.add[..], &self.configured.additions].concat()
+    }
+
     fn settings(&self) -> Settings {
         Settings { schema: self.schema.clone(), ..Settings::default() }
     }
@@ -178,6 +195,7 @@ pub(crate) fn run<'a>(
 /// Prints, checks, previews or applies the migration of one outbox. `branches` is `None` with `--inbox-only`.
 async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Result<(), Failure> {
     let url = target.url.as_deref().map(DatabaseUrl::parse).transpose()?;
+    let target = &args.configured.apply(target, url.as_ref());
     if matches!(url, Some(DatabaseUrl::Sqlite(_)))
         && args.add.iter().any(|name| name == Addition::ENQUEUE_FUNCTION)
     {
@@ -205,11 +223,11 @@ async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Res
         }
         Ok(())
     } else if args.check {
-        check(target, &args.add, branches).await
+        check(target, &args.additions(), branches).await
     } else if args.dry_run {
-        dry_run(target, &args.add, branches).await
+        dry_run(target, args, branches).await
     } else {
-        migrate(target, &args.add, branches).await
+        migrate(target, args, branches).await
     }
 }
 
@@ -229,7 +247,7 @@ fn print(
         return Err(Failure::bad_input("--print with --add is not available for SQLite").hint(CHOOSE_DIALECT));
     }
     let extras = if is_sqlite { None } else { target.open_unchecked()?.extras };
-    let sql = match &extras {
+    let mut sql = match &extras {
         None if args.uninstall => target.sqlite_uninstall_script(destinations)?,
         None => format!("-- The outbox for SQLite.\n\n{}", target.sqlite_script()?),
         Some(Extras::Postgres(store)) if args.uninstall => store.uninstall_sql_for(destinations),
@@ -243,6 +261,9 @@ fn print(
             scripts.collect::<Vec<_>>().join("\n")
         }
     };
+    if !args.uninstall {
+        sql += &index_scripts(target, extras.as_ref(), &args.configured.additions)?;
+    }
     if url.is_none() {
         diagnostic(
             "note",
@@ -262,6 +283,20 @@ fn print(
         _ => "Drops the Posthaste outbox and all its messages",
     };
     Ok(print_script(&format!("-- {purpose}. {PORTABLE_HEADER}\n{}", script::portable(&sql, is_mariadb)))?)
+}
+
+/// The scripts of the additions that are indexes. A new outbox has the other additions anyway.
+fn index_scripts(target: &Target, extras: Option<&Extras>, additions: &[String]) -> Result<String, Failure> {
+    let mut scripts = Vec::new();
+    for name in additions {
+        let sql = match extras {
+            None => target.sqlite_index_script(name)?,
+            Some(Extras::Postgres(store)) => store.posthaste_index_sql(name),
+            Some(Extras::MySql(store)) => store.posthaste_index_sql(name),
+        };
+        scripts.extend(sql.map(|sql| format!("\n-- {name}\n{sql}")));
+    }
+    Ok(scripts.concat())
 }
 
 fn is_for_mariadb(url: &str) -> bool {
@@ -321,11 +356,12 @@ async fn check(target: &Target, additions: &[String], branches: Option<&Wanted>)
     if lines.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-async fn dry_run(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
-    let mut lines = plan::preview(target, additions).await?;
+async fn dry_run(target: &Target, args: &Args, branches: Option<&Wanted>) -> Result<(), Failure> {
+    let mut lines = plan::preview(target, &args.additions(), &args.schema).await?;
     if let Some(branches) = branches {
         if let Ok(database) = target.open_unchecked() {
             branches::check_leftovers(&database).await?;
+            branches.note_first_branches(&database).await;
         }
         lines.extend(branches.pending(target, "would create").await?);
         lines.extend(branches.inherited(target).await?);
@@ -337,7 +373,7 @@ async fn dry_run(target: &Target, additions: &[String], branches: Option<&Wanted
     Ok(lines.iter().try_for_each(|line| print_line(outbox_prefix() + &sanitize(line)))?)
 }
 
-async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted>) -> Result<(), Failure> {
+async fn migrate(target: &Target, args: &Args, branches: Option<&Wanted>) -> Result<(), Failure> {
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
     plan::check_engine(&database, schema).await?;
@@ -355,7 +391,7 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
     };
     let mut lines = describe("applied", &applied);
     // Only the outbox's own table is changed here. The branches inherit the additions in the next step.
-    lines.extend(add(database.branches.outbox(), additions, &missing).await?);
+    lines.extend(add(database.branches.outbox(), &args.additions(), &missing).await?);
     if let Some(branches) = branches {
         lines.extend(branches.apply(&database).await?);
     }
@@ -370,7 +406,11 @@ async fn migrate(target: &Target, additions: &[String], branches: Option<&Wanted
     if needs_update {
         report_update(&database).await?;
     }
-    if plan::creates_outbox(&applied) { Ok(()) } else { plan::check_existing(&database, schema).await }
+    if plan::creates_outbox(&applied) {
+        Ok(())
+    } else {
+        plan::check_existing(&database, schema, &args.schema).await
+    }
 }
 
 /// Reports whether an outdated enqueue routine was updated. The old routine works, so a failed update is only a

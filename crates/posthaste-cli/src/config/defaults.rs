@@ -3,7 +3,7 @@
 use clap::Command;
 use clap::builder::OsStr;
 
-use super::file::{Entry, File};
+use super::file::{Entry, File, Value};
 use super::keys::{KEYS, Key};
 use super::validate::check_value;
 use super::{outboxes, routing};
@@ -15,9 +15,6 @@ pub(crate) struct FileValue {
     pub(crate) key: &'static Key,
     pub(crate) text: String,
 }
-
-/// The commands whose options a file sets.
-const COMMANDS: [&[&str]; 4] = [&["relay"], &["doctor"], &["config", "check"], &["config", "route"]];
 
 /// Checks that every key is known and that its option accepts the value.
 pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<FileValue>, Failure> {
@@ -32,6 +29,9 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
             let known: Vec<_> = KEYS.iter().map(Key::path).collect();
             return Err(file.unknown_key(entry, known.iter().map(String::as_str)));
         };
+        if key.is_for_migrate() && entry.value == Value::List(Vec::new()) {
+            continue;
+        }
         let option = key.find_option(command);
         option
             .map_or_else(|| Err("cannot be set".to_owned()), |option| check_value(option, entry))
@@ -42,14 +42,17 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
 }
 
 /// Replaces the command's defaults with the file's values.
-pub(crate) fn with_defaults(command: Command, file_values: &[FileValue]) -> Command {
-    let (global, own): (Vec<_>, Vec<_>) = file_values
-        .iter()
-        .partition(|value| command.get_arguments().any(|option| option.get_id() == value.key.option));
-    let command = global.into_iter().fold(command, set_default);
-    COMMANDS.iter().fold(command, |command, path| {
-        modify_subcommand(command, path, &|sub| own.iter().copied().fold(sub, set_default))
-    })
+pub(crate) fn with_defaults(mut command: Command, file_values: &[FileValue]) -> Command {
+    for value in file_values {
+        if command.get_arguments().any(|option| option.get_id() == value.key.option) {
+            command = set_default(command, value);
+            continue;
+        }
+        for path in value.key.commands() {
+            command = modify_subcommand(command, path, &|sub| set_default(sub, value));
+        }
+    }
+    command
 }
 
 /// Changes the subcommand at a path.

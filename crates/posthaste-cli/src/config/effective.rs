@@ -1,6 +1,7 @@
 //! The effective configuration, and its output as TOML without secrets.
 
 use std::any::TypeId;
+use std::collections::BTreeMap;
 use std::io;
 
 use clap::{Arg, ArgMatches, Command};
@@ -42,8 +43,8 @@ pub(crate) struct Configuration {
 }
 
 impl Configuration {
-    /// `in_file` lists the options that the configuration file sets.
-    pub(super) fn new(matches: &ArgMatches, in_file: &[&str], routing: Routing) -> Self {
+    /// `in_file` has the values of the configuration file, by option.
+    pub(super) fn new(matches: &ArgMatches, in_file: &BTreeMap<&str, String>, routing: Routing) -> Self {
         let flag = |option: &'static str| {
             let value = SourcedValue::find(matches, option, false)?;
             (value.source == Source::CommandLine).then(|| (option, redact_url(&value.text)))

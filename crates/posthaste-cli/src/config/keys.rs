@@ -19,6 +19,10 @@ const fn relay(name: &'static str) -> Key {
     key("relay", name, name)
 }
 
+const fn migrate(name: &'static str) -> Key {
+    key("migrate", name, name)
+}
+
 /// All keys, in the order in which they are printed.
 pub(crate) const KEYS: &[Key] = &[
     key("database", "url", "database_url"),
@@ -30,6 +34,11 @@ pub(crate) const KEYS: &[Key] = &[
     key("database", "listen_url", "listen_url"),
     key("database", "listen_url_file", "listen_url_file"),
     key("database", "no_listen", "no_listen"),
+    migrate("add"),
+    migrate("payload"),
+    migrate("partition"),
+    migrate("lanes"),
+    migrate("wake_trigger"),
     relay("name"),
     relay("to"),
     relay("to_file"),
@@ -71,10 +80,23 @@ impl Key {
         format!("{}.{}", self.table, self.name)
     }
 
-    /// The key's option, among the global options and those of `relay`.
+    pub(super) fn is_for_migrate(&self) -> bool {
+        self.table == "migrate"
+    }
+
+    /// The commands that take the key's option, unless that is global.
+    pub(super) fn commands(&self) -> Vec<&'static [&'static str]> {
+        if self.is_for_migrate() {
+            return vec![&["migrate"]];
+        }
+        vec![&["relay"], &["doctor"], &["config", "check"], &["config", "route"]]
+    }
+
+    /// The key's option, among the global options and those of its command.
     pub(super) fn find_option<'a>(&self, cli: &'a Command) -> Option<&'a Arg> {
-        let relay = cli.find_subcommand("relay").into_iter().flat_map(Command::get_arguments);
-        cli.get_arguments().chain(relay).find(|option| option.get_id() == self.option)
+        let command = if self.is_for_migrate() { "migrate" } else { "relay" };
+        let own = cli.find_subcommand(command).into_iter().flat_map(Command::get_arguments);
+        cli.get_arguments().chain(own).find(|option| option.get_id() == self.option)
     }
 }
 
@@ -103,7 +125,8 @@ mod tests {
             .filter(|option| !INVOCATION_OPTIONS.contains(&option.get_id().as_str()))
             .map(|option| option.get_id().as_str())
             .collect();
-        let keys: BTreeSet<_> = KEYS.iter().map(|key| key.option).collect();
+        let keys: BTreeSet<_> =
+            KEYS.iter().filter(|key| !key.is_for_migrate()).map(|key| key.option).collect();
         assert_eq!(settings, keys);
         for id in settings {
             let option = relay.get_arguments().find(|option| option.get_id() == id).unwrap();

@@ -48,10 +48,15 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Collects the global and relay settings. `in_file` lists the options that the configuration file sets.
-    pub(super) fn new(matches: &ArgMatches, in_file: &[&str]) -> Self {
+    /// Collects the global and relay settings. `in_file` has the values of the configuration file, by option.
+    pub(super) fn new(matches: &ArgMatches, in_file: &BTreeMap<&str, String>) -> Self {
         let value = |key: &Key| {
-            let value = SourcedValue::find(matches, key.option, in_file.contains(&key.option))?;
+            // Other commands have unrelated options of the same names.
+            let value = if key.is_for_migrate() && matches.subcommand_name() != Some("migrate") {
+                SourcedValue { text: in_file.get(key.option)?.clone(), source: Source::File }
+            } else {
+                SourcedValue::find(matches, key.option, in_file.contains_key(key.option))?
+            };
             Some((key.option.to_owned(), value))
         };
         let outbox = SourcedValue::find(matches, "outbox", false).map(|value| ("outbox".to_owned(), value));

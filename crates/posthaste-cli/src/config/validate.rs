@@ -1,7 +1,8 @@
 //! Validates a value from the file against its command-line option.
 
+use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, ArgAction, Command};
+use clap::{Arg, ArgAction, Command, Id};
 
 use super::file::{Entry, Value};
 
@@ -21,7 +22,8 @@ pub(super) fn check_value(option: &Arg, entry: &Entry) -> Result<(), String> {
     }
     let long = option.get_long().unwrap_or_default();
     let argument = format!("--{long}={}", entry.value.text());
-    let probe = Command::new("probe").no_binary_name(true).arg(option.clone().global(false));
+    let alone = option.clone().global(false).conflicts_with(Resettable::<Id>::Reset);
+    let probe = Command::new("probe").no_binary_name(true).arg(alone);
     probe.try_get_matches_from([argument]).map(|_| ()).map_err(|error| reason(&error))
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use posthaste::Migration;
 
+use super::url::DatabaseUrl;
 use crate::failure::Failure;
 use crate::numbers::lanes;
 
@@ -100,6 +101,16 @@ impl Period {
 }
 
 impl SchemaArgs {
+    /// Removes the options that a kind of database does not support. No URL stands for SQLite.
+    pub(crate) fn retain_supported(&mut self, url: Option<&DatabaseUrl>) {
+        self.wake_trigger &= matches!(url, Some(DatabaseUrl::Postgres(_)));
+        self.payload.take_if(|_| !matches!(url, Some(DatabaseUrl::MySql(_))));
+        if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) {
+            self.partition = None;
+            self.lanes = None;
+        }
+    }
+
     /// Removes the migrations that the options exclude.
     pub(crate) fn retain_selected(&self, migrations: &mut Vec<Migration>) {
         migrations.retain(|migration| !self.inbox_only || migration.name == INBOX_MIGRATION);

@@ -105,14 +105,7 @@ impl Outboxes {
         let adapt = |target: &Target, mut settings: Settings| {
             settings.listen = self.listen_settings(target, &settings.listen);
             if is_mixed {
-                let schema = &mut settings.schema;
-                let url = url(target);
-                schema.wake_trigger &= matches!(url, Some(DatabaseUrl::Postgres(_)));
-                schema.payload.take_if(|_| !matches!(url, Some(DatabaseUrl::MySql(_))));
-                if matches!(url, Some(DatabaseUrl::Sqlite(_))) {
-                    schema.partition = None;
-                    schema.lanes = None;
-                }
+                settings.schema.retain_supported(url(target).as_ref());
             }
             target.with(settings)
         };

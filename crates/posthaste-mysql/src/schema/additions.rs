@@ -8,7 +8,7 @@ use posthaste::{Addition, Admin, Error, ErrorKind};
 use crate::connection::{Purpose, get};
 use crate::error::Failure;
 use crate::schema::catalog::Catalog;
-use crate::schema::{enqueue_procedure, relay_health, sequence};
+use crate::schema::{enqueue_procedure, layout, relay_health, sequence};
 use crate::table::{Order, Table};
 
 struct Index {
@@ -39,6 +39,22 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) fn index_names() -> [&'static str; 3] {
     INDEXES.map(|index| index.name)
+}
+
+/// A repeatable script that creates the index of an addition, if it is an index.
+pub(crate) fn index_sql(table: &Table, addition: &str) -> Option<String> {
+    let index = INDEXES.iter().find(|index| index.addition == addition)?;
+    let exists = format!(
+        "EXISTS (SELECT 1 FROM information_schema.STATISTICS\n    WHERE {} AND INDEX_NAME = '{}')",
+        layout::catalog_condition(&table.name, ""),
+        index.name
+    );
+    Some(layout::run_unless(&exists, &add_index(table, index)))
+}
+
+/// With `LOCK=NONE`, a server that would have to block writes refuses instead.
+fn add_index(table: &Table, Index { name, columns, .. }: &Index) -> String {
+    format!("ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE", table.name)
 }
 
 pub(crate) async fn list(table: &Table, catalog: &Catalog) -> Result<Vec<Addition>, Error> {
@@ -97,12 +113,9 @@ pub(crate) async fn apply(
 /// Adds the index, or the sequence if `index` is `None`.
 async fn alter_table(table: &Table, index: Option<&Index>) -> Result<bool, Failure> {
     let mut session = table.connections.dedicated(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
-    let Some(Index { addition, name, columns }) = index else {
+    let Some(index) = index else {
         return sequence::add(table, &mut session).await;
     };
-    tracing::info!(table = %table.name, addition, "building an index");
-    // With `LOCK=NONE`, a server that would have to block writes refuses instead.
-    let alter =
-        format!("ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE", table.name);
-    session.query(&alter).await.map(|_| true)
+    tracing::info!(table = %table.name, addition = index.addition, "building an index");
+    session.query(&add_index(table, index)).await.map(|_| true)
 }

@@ -174,7 +174,7 @@ pub(super) fn catalog_database(table: &MySqlTable) -> String {
     table.database().map_or_else(|| "DATABASE()".to_owned(), script_literal)
 }
 
-fn run_unless(condition: &str, statement: &str) -> String {
+pub(super) fn run_unless(condition: &str, statement: &str) -> String {
     format!(
         "SET @posthaste_change = IF({condition}, 'DO 0',\n    {});\n{RUN_CHANGE}\n",
         script_literal(statement)

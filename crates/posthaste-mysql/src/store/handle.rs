@@ -17,7 +17,7 @@ use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition, Payload};
 use crate::pool::MySqlPool;
-use crate::schema::{enqueue_procedure, layout, relay_health, uninstall};
+use crate::schema::{additions, enqueue_procedure, layout, relay_health, uninstall};
 use crate::store::jobs::Jobs;
 use crate::{fan_out, grants};
 
@@ -138,6 +138,12 @@ impl MySqlStore {
     /// [`ErrorKind::Unavailable`](posthaste::ErrorKind::Unavailable) if the server cannot be reached.
     pub async fn rewrites_payloads(&self) -> Result<bool, Error> {
         self.0.schema.rewrites_payloads().await
+    }
+
+    /// A repeatable script that creates the index of an addition, if it is an index.
+    #[doc(hidden)]
+    pub fn posthaste_index_sql(&self, addition: &str) -> Option<String> {
+        additions::index_sql(&self.0.table, addition)
     }
 
     /// Fails if a migration would refuse to create the outbox on this server's engine.

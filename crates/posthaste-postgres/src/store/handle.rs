@@ -20,7 +20,7 @@ use crate::connection::Purpose;
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport, run_periodically};
 use crate::options::{Partition, PostgresOptions};
 use crate::pool::PostgresPool;
-use crate::schema::additions::{enqueue_function, relay_health};
+use crate::schema::additions::{enqueue_function, index_sql, relay_health};
 use crate::schema::{scripts, search_path};
 use crate::table::Table;
 use crate::{fan_out, grants};
@@ -185,6 +185,12 @@ impl PostgresStore {
     #[doc(hidden)]
     pub async fn check_names_are_free(&self) -> Result<(), Error> {
         self.jobs().await?.schema.check_names_are_free().await
+    }
+
+    /// A repeatable script that creates the index of an addition, if it is an index.
+    #[doc(hidden)]
+    pub fn posthaste_index_sql(&self, addition: &str) -> Option<String> {
+        index_sql(&self.offline_name(), addition)
     }
 
     /// Fails if the outbox does not exist, and the server's engine cannot keep its guarantees.

@@ -38,6 +38,13 @@ const INDEXES: [Index; 3] = [
     Index { addition: Addition::TIME_INDEX, suffix: "by_time", definition: "(created_at)" },
 ];
 
+/// A repeatable statement that creates the index of an addition, if it is an index.
+pub(crate) fn index_sql(table: &Table, addition: &str) -> Option<String> {
+    let Index { suffix, definition, .. } = INDEXES.iter().find(|index| index.addition == addition)?;
+    let create = format!("CREATE INDEX IF NOT EXISTS main.{{outbox_{suffix}}} ON {{outbox}} {definition};\n");
+    Some(table.name().fill_names(&create))
+}
+
 pub(crate) fn list(table: &Table, connection: &Connection) -> Result<Vec<Addition>, Error> {
     let describe = |index: &Index| Ok(Addition::new(index.addition, has_index(table, connection, index)?));
     let has_reports =

@@ -116,6 +116,12 @@ impl SqliteStore {
         schema::script(self.jobs.table.name()).map_err(|source| error::map("printing the schema", source))
     }
 
+    /// A repeatable script that creates the index of an addition, if it is an index.
+    #[doc(hidden)]
+    pub fn posthaste_index_sql(&self, addition: &str) -> Option<String> {
+        schema::additions::index_sql(&self.jobs.table, addition)
+    }
+
     /// A script that drops the outbox with its messages and side tables.
     #[doc(hidden)]
     pub fn uninstall_sql(&self) -> String {

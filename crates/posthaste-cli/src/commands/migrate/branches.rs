@@ -10,6 +10,10 @@ use crate::config::{Configuration, check_destination_name, parse_routes};
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic};
 
+const FIRST_BRANCHES: &str = "if relays with --to are running, first restart them with --to-name NAME, where NAME is \
+    their destination's name in the new routes; otherwise a mistake in the new configuration can stop delivery, even \
+    after a rollback (see docs/fan-out.md)";
+
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Fan-out (see docs/fan-out.md)")]
 pub(super) struct BranchArgs {
@@ -69,6 +73,13 @@ impl Wanted {
         Ok(self.names.iter().cloned().chain(existing).collect())
     }
 
+    /// Says what running relays need, if the wanted branches are the outbox's first.
+    pub(super) async fn note_first_branches(&self, database: &Database) {
+        if !self.names.is_empty() && database.tables().all().await.is_ok_and(|tables| tables.len() == 1) {
+            diagnostic("note", FIRST_BRANCHES);
+        }
+    }
+
     /// A line for each addition that a branch would get because the outbox has it.
     pub(super) async fn inherited(&self, target: &Target) -> Result<Vec<String>, Failure> {
         let Ok(database) = target.open_unchecked() else { return Ok(Vec::new()) };
@@ -115,6 +126,8 @@ impl Wanted {
                 diagnostic("warning", &format!("the destination {name} has no branch in use"));
             }
         }
+        self.note_first_branches(database).await;
+
         let mut printed = BTreeSet::new();
         for name in self.all(database).await? {
             // Someone who removes one dropped branch does not want the others back.

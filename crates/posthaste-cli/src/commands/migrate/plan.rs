@@ -18,7 +18,11 @@ pub(super) const SEQUENCE_IMPACT: &str =
 const OUTBOX_MIGRATION: &str = "outbox";
 
 /// One line for each change that `migrate` would make. It fails where the migration is known to be refused.
-pub(super) async fn preview(target: &Target, additions: &[String]) -> Result<Vec<String>, Failure> {
+pub(super) async fn preview(
+    target: &Target,
+    additions: &[String],
+    options: &SchemaArgs,
+) -> Result<Vec<String>, Failure> {
     if let DatabaseUrl::Sqlite(path) = DatabaseUrl::parse(target.require_url()?)? {
         target.check()?;
         let store = sqlite_store(&path, SqliteOptions::default().table(&target.table).create(false), None)?;
@@ -47,7 +51,7 @@ pub(super) async fn preview(target: &Target, additions: &[String]) -> Result<Vec
     let changes = adoption_changes(&database).await?;
     let is_new = creates_outbox(&pending) && changes.is_empty();
     match &database.extras {
-        _ if !creates_outbox(&pending) => check_existing(&database, schema).await?,
+        _ if !creates_outbox(&pending) => check_existing(&database, schema, options).await?,
         Some(Extras::Postgres(store)) => store.check_names_are_free().await?,
         // This fails if the table to adopt is not partitioned.
         Some(extras) if !is_new && schema.partition.is_some() => _ = extras.partitioned_by().await?,
@@ -145,15 +149,19 @@ pub(super) async fn warn_of_missing_tables(database: &Database) -> Option<String
     Some("no migration is pending, but the outbox is incomplete".to_owned())
 }
 
-/// Compares the options for a new outbox with one that exists.
-pub(super) async fn check_existing(database: &Database, schema: &SchemaArgs) -> Result<(), Failure> {
+/// Compares the settings for a new outbox with one that exists. `options` are those from the command line.
+pub(super) async fn check_existing(
+    database: &Database,
+    schema: &SchemaArgs,
+    options: &SchemaArgs,
+) -> Result<(), Failure> {
     if let (Some(extras), Some(wanted)) = (&database.extras, schema.partition)
         && extras.partitioned_by().await?.is_some_and(|existing| existing != wanted)
     {
         return Err(Failure::bad_input("the outbox already exists with a different partition period")
             .hint("`posthaste partitions --partition` sets the period of new partitions"));
     }
-    if schema.lanes.is_some() || schema.payload.is_some() {
+    if options.lanes.is_some() || options.payload.is_some() {
         note("the outbox already exists; --payload and --lanes apply only when it is created");
     }
     Ok(())

@@ -22,6 +22,13 @@ pub(super) struct Index {
     definition: &'static str,
 }
 
+impl Index {
+    /// The part of `CREATE INDEX` that begins with the name.
+    fn on(&self, table: &PostgresTable) -> String {
+        format!("{} ON {table} {}", quote(&table.derived(self.suffix)), self.definition)
+    }
+}
+
 pub(super) const INDEXES: [Index; 3] = [
     Index {
         addition: Addition::IDEMPOTENCY_KEY_INDEX,
@@ -46,6 +53,12 @@ const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
 const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// A repeatable statement that creates the index of an addition, if it is an index. Writes wait until it ends.
+pub(crate) fn index_sql(table: &PostgresTable, addition: &str) -> Option<String> {
+    let index = INDEXES.iter().find(|index| index.addition == addition)?;
+    Some(format!("CREATE INDEX IF NOT EXISTS {};\n", index.on(table)))
+}
+
 pub(super) async fn is_applied(table: &Table, index: &Index) -> Result<bool, Error> {
     let outbox = table.name().to_string();
     let name = table.name().qualified(index.suffix);
@@ -68,6 +81,9 @@ async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
     if validity(&client, table.name(), index).await? == Some(true) {
         return Ok(false);
     }
+    if !is_direct_to_primary(&client).await? {
+        return add_to_empty_table(table.name(), &client, index).await.map(|()| true);
+    }
     lock_additions(table, &client).await?;
     if validity(&client, table.name(), index).await? == Some(true) {
         return Ok(false);
@@ -82,13 +98,26 @@ async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
     }
 }
 
-/// Excludes other builders until the connection closes. It is not the migration lock, so services can start
-/// meanwhile.
-async fn lock_additions(table: &Table, client: &Client) -> Result<(), Failure> {
-    if !is_direct_to_primary(client).await? {
+/// Indexes a new outbox in one transaction, which works through a pooler. Closing the connection rolls it back.
+async fn add_to_empty_table(table: &PostgresTable, client: &Client, index: &Index) -> Result<(), Failure> {
+    let is_new = format!("SELECT WHERE NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM {table})");
+    let is_interrupted = validity(client, table, index).await? == Some(false);
+    if is_interrupted || client.query_typed(&is_new, &[]).await?.is_empty() {
         let text = "building an index needs a direct connection to the primary, not a pooler or a standby";
         return Err(Error::new(ErrorKind::InvalidInput, text).into());
     }
+
+    // The timeouts bound the wait of producers that have begun meanwhile.
+    let sql = format!(
+        "BEGIN; SET LOCAL lock_timeout = '1s'; SET LOCAL statement_timeout = '10s'; CREATE INDEX IF NOT EXISTS {}; COMMIT",
+        index.on(table)
+    );
+    Ok(client.batch_execute(&sql).await?)
+}
+
+/// Excludes other builders until the connection closes. It is not the migration lock, so services can start
+/// meanwhile.
+async fn lock_additions(table: &Table, client: &Client) -> Result<(), Failure> {
     // A statement that waited for the lock would hold a snapshot, and the running build would deadlock on that.
     let lock = format!("SELECT WHERE pg_try_advisory_lock({})", table.name().lock_key().wrapping_add(2));
     while client.query_typed(&lock, &[]).await?.is_empty() {
@@ -98,9 +127,6 @@ async fn lock_additions(table: &Table, client: &Client) -> Result<(), Failure> {
 }
 
 async fn build_index(table: &Table, client: &Client, index: &Index) -> Result<(), Failure> {
-    let on = |table: &PostgresTable| {
-        format!("{} ON {table} {}", quote(&table.derived(index.suffix)), index.definition)
-    };
     // A concurrent build waits for older transactions, but no write waits for it.
     client.batch_execute("SET statement_timeout = 0; SET lock_timeout = 0").await?;
     let targets = Sql::new(table.name()).index_targets;
@@ -115,11 +141,11 @@ async fn build_index(table: &Table, client: &Client, index: &Index) -> Result<()
             None => {}
         }
         tracing::info!(%table, addition = index.addition, "building an index");
-        client.batch_execute(&format!("CREATE INDEX CONCURRENTLY {}", on(&table))).await?;
+        client.batch_execute(&format!("CREATE INDEX CONCURRENTLY {}", index.on(&table))).await?;
     }
     if validity(client, table.name(), index).await? != Some(true) {
         // The index of a partitioned table adopts those of its partitions. Writes wait while it requests its lock.
-        let sql = format!("SET lock_timeout = '1s'; CREATE INDEX {}", on(table.name()));
+        let sql = format!("SET lock_timeout = '1s'; CREATE INDEX {}", index.on(table.name()));
         client.batch_execute(&sql).await?;
     }
     Ok(())

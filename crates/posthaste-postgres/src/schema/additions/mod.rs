@@ -9,6 +9,7 @@ use posthaste::internal::schema::check_addition;
 use posthaste::{Addition, Admin, Error, ErrorKind};
 
 use self::indexes::INDEXES;
+pub(crate) use self::indexes::index_sql;
 use super::lock::MigrationLock;
 use crate::table::Table;
 
