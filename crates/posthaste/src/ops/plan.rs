@@ -1,11 +1,13 @@
 //! A repair's fixed list of messages, applied in batches.
 
 mod confirmation;
+mod overtaken;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::ops::Range;
 
+use self::overtaken::Overtaken;
 use super::filter::Filter;
 use super::repair::Repair;
 use super::scanner::{Limits, Reader};
@@ -48,6 +50,8 @@ pub struct Plan {
     skipped: Vec<Skipped>,
     in_flight: u64,
     still_blocked: u64,
+    /// For each table, the keys that a redrive would publish out of order.
+    overtaken: Vec<Overtaken>,
     /// The tables that the repair leaves out although they have matching messages.
     omitted: Vec<Table>,
     suggested_index: Option<&'static str>,
@@ -86,6 +90,9 @@ impl Plan {
             )));
         }
         let mut plan = Self::select(included, limits, repair, progress).await?;
+        for (overtaken, table) in plan.overtaken.iter_mut().zip(&plan.tables) {
+            Box::pin(overtaken.search(table, limits)).await;
+        }
 
         let filter = Filter { destination: None, ..repair.filter.clone() };
         let any = Repair { filter, limit: Some(1), ..repair.clone() };
@@ -114,6 +121,7 @@ impl Plan {
             skipped: Vec::new(),
             in_flight: 0,
             still_blocked: 0,
+            overtaken: tables.iter().map(|_| Overtaken::default()).collect(),
             omitted: Vec::new(),
             suggested_index: None,
             revisions: Vec::new(),
@@ -133,6 +141,9 @@ impl Plan {
                 while !scanner.is_finished && *left > 0 {
                     let entries = scanner.step_for(repair, *left).await?;
                     *left -= entries.len();
+                    if plan.action == Action::Redrive {
+                        entries.iter().for_each(|entry| plan.overtaken[index].add(entry));
+                    }
                     entries.into_iter().try_for_each(|entry| plan.add(entry, &mut blocked))?;
                     progress(plan.total());
                 }
@@ -255,6 +266,8 @@ impl Plan {
                 "{count} will stay blocked by an earlier message of the same key; see `posthaste explain`"
             ));
         }
+        warnings
+            .extend(self.overtaken.iter().zip(&self.tables).filter_map(|(keys, table)| keys.warning(table)));
         warnings.extend(self.omitted.iter().map(|table| match table.destination() {
             None => "matching messages that are in no branch are left out, because they belong to no single destination".to_owned(),
             Some(name) => format!("matching messages in the branch of {name} are left out, because {UNUSED}"),
