@@ -27,8 +27,9 @@ mod values;
 mod visibility;
 
 pub(crate) use self::check::diagnose;
+pub(crate) use self::dialect::{Dialect, fill};
 pub(crate) use self::mapping::Mapping;
 pub(crate) use self::plan::{Backlog, Plan};
-pub(crate) use self::session::Session;
+pub(crate) use self::session::{Name, Session};
 pub(crate) use self::switch::install;
 pub(crate) use self::undo::Undo;

@@ -4,6 +4,7 @@
 mod credentials;
 mod extras;
 mod handle;
+mod inbox;
 mod mysql;
 mod pools;
 mod postgres;
@@ -43,8 +44,14 @@ impl Target {
     /// Opens a database whose tables are up to date.
     pub(crate) async fn open(&self) -> Result<Database, Failure> {
         let database = self.connect(false)?;
+        self.check_migrated(&database).await?;
+        Ok(database)
+    }
+
+    /// Fails unless the tables of this target's database are up to date.
+    pub(crate) async fn check_migrated(&self, database: &Database) -> Result<(), Failure> {
         match database.admin.pending_migrations().await?.as_slice() {
-            [] => Ok(database),
+            [] => Ok(()),
             [only] if only.name == RESTORE_MIGRATION => Err(missing_rows(&self.table).into()),
             pending => Err(not_migrated(&self.table, pending).into()),
         }

@@ -4,14 +4,14 @@ use posthaste::dialect::{MySqlTable, literal, quote};
 use posthaste::internal::sql::without_comments;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(crate) enum Dialect {
     Postgres,
     MySql,
     Sqlite,
 }
 
 /// The named values of a template. A line is omitted if it refers to a value that is `None`.
-pub(super) type Values = Vec<(&'static str, Option<String>)>;
+pub(crate) type Values = Vec<(&'static str, Option<String>)>;
 
 /// The text of `NAME.sql` in a dialect's folder.
 macro_rules! sql {
@@ -31,7 +31,7 @@ impl Dialect {
     }
 
     /// A string literal. On MySQL it relies on the `sql_mode` of [`settings`](Self::settings).
-    pub(super) fn literal(self, text: &str) -> String {
+    pub(crate) fn literal(self, text: &str) -> String {
         match self {
             Self::Postgres => literal(text),
             Self::MySql => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
@@ -76,7 +76,7 @@ impl Dialect {
     }
 
     /// Limits a `SELECT` to five seconds. MySQL and MariaDB each ignore the other's comment.
-    pub(super) fn time_limited(self, select: &str) -> String {
+    pub(crate) fn time_limited(self, select: &str) -> String {
         match self {
             Self::Postgres => format!("SET LOCAL jit = off; SET LOCAL statement_timeout = '5s'; {select}"),
             Self::MySql => select.replacen(
@@ -102,7 +102,7 @@ pub(super) fn owned(statements: &[&str]) -> Vec<String> {
 }
 
 /// Splits a template at its empty lines, and replaces each `{name}`. Replacements are not scanned again.
-pub(super) fn fill(template: &str, values: &Values) -> Vec<String> {
+pub(crate) fn fill(template: &str, values: &Values) -> Vec<String> {
     let statement = |template: &str| {
         let lines: Vec<_> =
             without_comments(template).lines().filter_map(|line| fill_line(line, values)).collect();

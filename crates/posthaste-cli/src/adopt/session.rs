@@ -19,16 +19,16 @@ const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A table, and its schema or database. The schema is empty on SQLite.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Name {
-    pub(super) schema: String,
-    pub(super) table: String,
+pub(crate) struct Name {
+    pub(crate) schema: String,
+    pub(crate) table: String,
 }
 
 /// A row. NULL is an empty string.
-pub(super) type Row = Vec<String>;
+pub(crate) type Row = Vec<String>;
 
 /// A failed statement.
-pub(super) struct Fault {
+pub(crate) struct Fault {
     /// PostgreSQL's SQLSTATE, MySQL's error number, or the name of SQLite's error code.
     pub(super) code: String,
     failure: Box<Failure>,
@@ -43,7 +43,7 @@ enum Link {
 /// A connection to the database of an outbox. The outbox need not exist.
 pub(crate) struct Session {
     link: Link,
-    pub(super) dialect: Dialect,
+    pub(crate) dialect: Dialect,
     /// The schemas in which an unqualified name is looked up. The first has the outbox.
     path: Vec<String>,
 }
@@ -101,7 +101,7 @@ impl Session {
     }
 
     /// The outbox, or its side table with this suffix.
-    pub(super) fn own(&self, suffix: &str) -> Name {
+    pub(crate) fn own(&self, suffix: &str) -> Name {
         let table = match &self.link {
             Link::Postgres(_, outbox) => outbox.derived(suffix),
             Link::MySql(_, outbox) => outbox.derived(suffix),
@@ -117,7 +117,7 @@ impl Session {
     }
 
     /// The tables that a name can refer to, in order of preference.
-    pub(super) fn candidates(&self, name: &str) -> Result<Vec<Name>, Failure> {
+    pub(crate) fn candidates(&self, name: &str) -> Result<Vec<Name>, Failure> {
         let in_schema = |schema: &String| {
             Ok(match self.dialect {
                 Dialect::Postgres => {
@@ -161,7 +161,7 @@ impl Session {
         }
     }
 
-    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Row>, Fault> {
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Row>, Fault> {
         let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         match &mut self.link {
             Link::Postgres(client, _) => {
@@ -194,7 +194,7 @@ impl Session {
     }
 
     /// The number in the first column of the first row.
-    pub(super) async fn count(&mut self, sql: &str) -> Result<u64, Fault> {
+    pub(crate) async fn count(&mut self, sql: &str) -> Result<u64, Fault> {
         Ok(self.query(sql).await?.first().and_then(|row| row[0].parse().ok()).unwrap_or_default())
     }
 }
@@ -214,7 +214,7 @@ async fn limited<T, E: Into<Fault>>(call: impl Future<Output = Result<T, E>>) ->
 }
 
 impl Name {
-    pub(super) fn qualified(&self, dialect: Dialect) -> String {
+    pub(crate) fn qualified(&self, dialect: Dialect) -> String {
         let table = dialect.quote(&self.table);
         if self.schema.is_empty() { table } else { format!("{}.{table}", dialect.quote(&self.schema)) }
     }
@@ -241,7 +241,7 @@ impl Fault {
         ["57014", "3024", "1969"].contains(&self.code.as_str())
     }
 
-    pub(super) fn is_denied(&self) -> bool {
+    pub(crate) fn is_denied(&self) -> bool {
         ["42501", "1044", "1142", "1143", "1227", "1370"].contains(&self.code.as_str())
     }
 }

@@ -1,15 +1,16 @@
-//! `posthaste cleanup`: delete old messages periodically, without a relay.
+//! `posthaste cleanup`: delete old messages and inbox entries periodically, without a relay.
 
 use std::time::Duration;
 
-use posthaste::{Cleaner, CleanerReport};
-use serde_json::json;
+use posthaste::internal::maintenance::{BATCH_DELAY, BATCH_ROWS};
+use posthaste::{Cleaner, CleanerReport, Error, ErrorKind};
+use serde_json::{Value, json};
 
 use super::CommandFuture;
 use super::periodic::{Pass, Schedule, Stopped};
 use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
-use crate::database::{Extras, Target};
+use crate::database::{Database, Extras, Target};
 use crate::durations;
 use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
@@ -23,14 +24,22 @@ const DEFAULT_LIMIT: usize = 10_000;
 pub(crate) struct Args {
     /// How long to keep published messages, and dead letters with --include-dead (units: s, m, h, d)
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
-    retention: Duration,
+    retention: Option<Duration>,
+
+    /// How long to keep inbox entries: a duration or `forever`. Beside an outbox, they stay unless you give this option.
+    ///
+    /// The default, the variable and the file's value apply only to a database from `posthaste migrate --inbox-only`.
+    /// --limit does not apply to inbox entries.
+    #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_INBOX")]
+    #[arg(default_value = "30d", value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
+    keep_inbox: durations::OrForever,
 
     /// Maximum number of messages to delete per run and outbox; 0 uses the default
     #[arg(long, value_name = "N", default_value_t = DEFAULT_LIMIT)]
     limit: usize,
 
     /// Also delete dead messages
-    #[arg(long)]
+    #[arg(long, requires = "retention")]
     include_dead: bool,
 
     #[command(flatten)]
@@ -58,11 +67,13 @@ With --json, each line has these fields. A run that cannot start has only error 
   limit_reached   whether the run deleted --limit messages
   expired_remain  whether the limit left expired messages in the table
   postponed       whether another cleanup was running
+  inbox_entries   the number of deleted inbox entries, if the run cleans the inbox
   error           the reason for a failure, or null
   outbox          the outbox's name, if there are many
 
 Examples:
   posthaste cleanup --retention 168h
+  posthaste cleanup --keep-inbox 30d --once
   posthaste cleanup --retention 30d --include-dead --limit 100000 --once
   posthaste cleanup --retention 7d --check-every 10m --lock-name shop:cleanup";
 
@@ -76,48 +87,123 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     Box::pin(async move {
         args.logs.start();
         let work = async |outbox: &Outbox, stopped: &Stopped, pass: &mut Pass| {
-            clean(&outbox.target, &args, stopped, pass).await
+            clean(&outbox.target, &args, config, stopped, pass).await
         };
         args.schedule.run(outboxes, config, work).await
     })
 }
 
-async fn cleaner(target: &Target, args: &Args) -> Result<Cleaner, Failure> {
-    // On MySQL, the user may lack the privileges to check the schema version.
-    let mut database = target.open_unchecked()?;
-    if !matches!(database.extras, Some(Extras::MySql(_))) {
-        if args.lock_name.is_some() {
-            return Err(
-                Failure::bad_input("--lock-name is for MySQL").hint("omit it; this database needs no lock")
-            );
-        }
-        drop(database);
-        database = target.open().await?;
+/// Runs one pass. Returns `false` if it was postponed because another cleanup was running.
+async fn clean(
+    target: &Target,
+    args: &Args,
+    config: &Configuration,
+    stopped: &Stopped,
+    pass: &mut Pass,
+) -> Result<bool, Failure> {
+    let database = target.open_unchecked()?;
+    let is_mysql = matches!(database.extras, Some(Extras::MySql(_)));
+    if args.lock_name.is_some() && !is_mysql {
+        return Err(
+            Failure::bad_input("--lock-name is for MySQL").hint("omit it; this database needs no lock")
+        );
     }
-    let cleaner = Cleaner::from_parts(database.store, database.admin, args.retention)
+
+    let has_only_inbox = database.has_only_inbox().await?;
+    let cleans_inbox = has_only_inbox || config.sources.is_on_command_line("keep_inbox");
+    if args.retention.is_none() && !cleans_inbox {
+        return Err(Failure::bad_input("--retention is required")
+            .hint("to delete only inbox entries, give --keep-inbox"));
+    }
+
+    let mut result = Ok(true);
+    if let Some(retention) = args.retention.filter(|_| !has_only_inbox) {
+        // On MySQL, the user may lack the privileges to check the schema version.
+        if !is_mysql {
+            target.check_migrated(&database).await?;
+        }
+        result = clean_messages(&cleaner(&database, args, retention), args, stopped, pass).await;
+    } else {
+        pass.fields = fields(&CleanerReport::default(), args);
+    }
+
+    if let Some(period) = args.keep_inbox.0.filter(|_| cleans_inbox) {
+        let cleaned = clean_inbox(&database, period, args, stopped, pass).await;
+        result = result.and_then(|is_done| cleaned.map(|()| is_done));
+    }
+    result
+}
+
+async fn clean_inbox(
+    database: &Database,
+    period: Duration,
+    args: &Args,
+    stopped: &Stopped,
+    pass: &mut Pass,
+) -> Result<(), Failure> {
+    let mut deleted = 0;
+    while !stopped.initialized() {
+        let batch = database.inbox.delete_expired(period, BATCH_ROWS).await.map_err(inbox_failure)?;
+        deleted += batch;
+        pass.fields["inbox_entries"] = json!(deleted);
+        // A batch can be short because rows are locked.
+        if batch == 0 {
+            break;
+        }
+        tokio::time::sleep(BATCH_DELAY).await;
+    }
+
+    if deleted > 0 || args.schedule.once {
+        let entries = if deleted == 1 { "entry" } else { "entries" };
+        pass.lines.push(format!("deleted {deleted} inbox {entries} older than {}", durations::human(period)));
+    }
+    Ok(())
+}
+
+/// The store's own error would ask for the privileges of a relay.
+fn inbox_failure(error: Error) -> Failure {
+    if error.kind() != ErrorKind::PermissionDenied {
+        return error.into();
+    }
+    Failure::failed("cleaning the inbox: the database refused this user").hint(
+        "check its credentials, and apply the grants from `posthaste migrate --print --grant cleaner=NAME`",
+    )
+}
+
+fn cleaner(database: &Database, args: &Args, retention: Duration) -> Cleaner {
+    let cleaner = Cleaner::from_parts(database.store.clone(), database.admin.clone(), retention)
         .include_dead(args.include_dead)
         .limit(args.limit());
-    Ok(match &args.lock_name {
+    match &args.lock_name {
         Some(name) => cleaner.lock_name(name),
         None => cleaner,
+    }
+}
+
+fn fields(report: &CleanerReport, args: &Args) -> Value {
+    let deleted = report.processed + report.dead;
+    json!({
+        "deleted": deleted,
+        "dead": report.dead,
+        "locked": report.locked,
+        "limit_reached": deleted >= args.limit() as u64,
+        "expired_remain": report.has_more,
+        "postponed": report.yielded,
     })
 }
 
-/// Runs one pass. Returns `false` if it was postponed because another cleanup was running.
-async fn clean(target: &Target, args: &Args, stopped: &Stopped, pass: &mut Pass) -> Result<bool, Failure> {
+async fn clean_messages(
+    cleaner: &Cleaner,
+    args: &Args,
+    stopped: &Stopped,
+    pass: &mut Pass,
+) -> Result<bool, Failure> {
     let is_once = args.schedule.once;
-    let (CleanerReport { processed, dead, locked, yielded, has_more, .. }, error) =
-        cleaner(target, args).await?.run_pass(async { *stopped.wait().await }).await?;
+    let (report, error) = cleaner.run_pass(async { *stopped.wait().await }).await?;
+    pass.fields = fields(&report, args);
 
+    let CleanerReport { processed, dead, locked, yielded, has_more, .. } = report;
     let deleted = processed + dead;
-    pass.fields = json!({
-        "deleted": deleted,
-        "dead": dead,
-        "locked": locked,
-        "limit_reached": deleted >= args.limit() as u64,
-        "expired_remain": has_more,
-        "postponed": yielded,
-    });
     if deleted > 0 || (is_once && error.is_none() && !yielded) {
         pass.lines.push(format!("deleted {} ({dead} dead)", messages(deleted)));
     }

@@ -2,6 +2,7 @@
 
 mod branches;
 mod findings;
+mod inbox;
 mod overview;
 
 use std::time::Duration;
@@ -82,6 +83,13 @@ pub(crate) fn run<'a>(
             outboxes.is_many() && batch.is_ok() && outcomes.clone().all(|it| it.result.is_ok());
         destinations.extend(config.route_warnings(&names, are_complete));
         destinations.extend(Retries::new(&args.settings, config).warnings());
+
+        let is_inbox = |(_, findings): &(_, Vec<Finding>)| findings.iter().any(|it| it.check == inbox::CHECK);
+        if batch.is_ok() && outcomes.clone().all(|it| it.result.as_ref().is_ok_and(is_inbox)) {
+            // A consumer's database has no relay.
+            destinations.clear();
+        }
+
         let report = Report::new(batch, destinations, config);
         let printed = if outboxes.is_many() {
             report.print(args.json, config)
@@ -100,16 +108,28 @@ async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Co
     match target.open_unchecked() {
         Ok(database) => {
             let mut findings = database.diagnostics.diagnose(&options).await;
-            if !findings.iter().any(|it| it.check == "connection" && it.severity == Severity::Error) {
-                findings.extend(crate::adopt::diagnose(target).await);
-                findings.extend(branches::diagnose(outbox, &database, plan, &args.settings, config).await);
+            if has_error(&findings, "connection") {
+                return findings;
             }
+
+            // A relay's configuration needs an outbox.
+            let may_be_consumer = has_error(&findings, "schema") && !config.has_destination();
+            if may_be_consumer && database.has_only_inbox().await.unwrap_or_default() {
+                return inbox::diagnose(findings, target, args.settings.keep_inbox()).await;
+            }
+
+            findings.extend(crate::adopt::diagnose(target).await);
+            findings.extend(branches::diagnose(outbox, &database, plan, &args.settings, config).await);
             findings
         }
         Err(failure) => {
             vec![Finding::error("connection", failure.text(), failure.hint_or("correct the database URL"))]
         }
     }
+}
+
+fn has_error(findings: &[Finding], check: &str) -> bool {
+    findings.iter().any(|finding| finding.check == check && finding.severity == Severity::Error)
 }
 
 async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> Vec<Finding> {
@@ -139,7 +159,7 @@ fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result
     for Finding { check, fix, .. } in &mut findings {
         let Some(fix) = fix else { continue };
         // These fixes delete messages or build an index, so they must not run on the default outbox by accident.
-        let changes_outbox = ["retention", "search_indexes"].contains(check);
+        let changes_outbox = ["retention", "search_indexes", inbox::CHECK].contains(check);
         // A relay with `--to` would ignore the destinations in the file.
         let needs_file = *check == "relays" && file_has_destination;
         if changes_outbox || needs_file {

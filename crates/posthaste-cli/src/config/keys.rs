@@ -89,7 +89,12 @@ impl Key {
         if self.is_for_migrate() {
             return vec![&["migrate"]];
         }
-        vec![&["relay"], &["doctor"], &["config", "check"], &["config", "route"]]
+        let mut commands: Vec<&[&str]> =
+            vec![&["relay"], &["doctor"], &["config", "check"], &["config", "route"]];
+        if self.name == "keep_inbox" {
+            commands.push(&["cleanup"]);
+        }
+        commands
     }
 
     /// The key's option, among the global options and those of its command.

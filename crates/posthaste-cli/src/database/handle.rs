@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use posthaste::fan_out::{Branches, Tables};
+use posthaste::internal::schema::{INBOX, OUTBOX};
 use posthaste::{
     Admin, Diagnose, DueRecords, Error, ErrorKind, Keys, Lane, ReadRequest, RelayId, Scan, Store,
 };
 
 use super::extras::Extras;
+use super::inbox::InboxRetention;
 use super::producer::Producer;
 use crate::failure::{Failure, warn};
 
@@ -21,12 +23,13 @@ pub(crate) struct Database {
     /// The checks of `posthaste doctor`.
     pub(crate) diagnostics: Arc<dyn Diagnose>,
     pub(crate) producer: Arc<dyn Producer>,
+    pub(crate) inbox: Arc<dyn InboxRetention>,
     /// `None` for SQLite.
     pub(crate) extras: Option<Extras>,
 }
 
 impl Database {
-    pub(super) fn new<S: Store + Admin + Diagnose + Producer + 'static>(
+    pub(super) fn new<S: Store + Admin + Diagnose + Producer + InboxRetention + 'static>(
         store: Arc<S>,
         extras: Option<Extras>,
     ) -> Self {
@@ -36,6 +39,7 @@ impl Database {
             branches,
             diagnostics: store.clone(),
             producer: store.clone(),
+            inbox: store.clone(),
             store,
             extras,
         }
@@ -44,6 +48,16 @@ impl Database {
     /// The tables that make up the outbox.
     pub(crate) fn tables(&self) -> &Tables {
         self.branches.tables()
+    }
+
+    /// Whether the database was made with `migrate --inbox-only`. It is `false` if this user cannot find out.
+    pub(crate) async fn has_only_inbox(&self) -> Result<bool, Error> {
+        let pending = match self.branches.outbox().pending_migrations().await {
+            Err(error) if error.kind() == ErrorKind::Unavailable => return Err(error),
+            result => result.unwrap_or_default(),
+        };
+        let is_pending = |version| pending.iter().any(|migration| migration.version == version);
+        Ok(is_pending(OUTBOX) && !is_pending(INBOX))
     }
 
     /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.

@@ -34,6 +34,7 @@ pub(crate) const ROLES: Roles = Roles(&[
     (Operator, Both, Table("lane"), &["UPDATE (revision, token)"]),
     (Operator, Both, Table("destination"), &["UPDATE (paused_at)"]),
     (Cleaner, Both, Table(""), &["SELECT", "DELETE"]),
+    (Cleaner, Both, Table("inbox"), &["SELECT", "DELETE"]),
     (Cleaner, Both, Table("destination"), &["SELECT"]),
     (Partitioner, Outbox, Schema, &["LOCK TABLES"]),
     (Partitioner, Outbox, Table(""), &["SELECT", "ALTER", "CREATE", "INSERT", "DROP"]),

@@ -24,7 +24,7 @@ pub(crate) async fn statements(
     for (role, grantee) in &request.grantees {
         let (user, host) = account::parse(grantee)?;
         let grantee = account::quote(&user, host.as_deref());
-        for (object, privileges) in ROLES.needs(*role, table.is_branch) {
+        for (object, privileges) in ROLES.requested(request, *role, table.is_branch) {
             let name = match object {
                 Object::Schema => whole_database(table, &user, host.as_deref(), request.is_online).await?,
                 Object::Table(suffix) => qualified(table, suffix),

@@ -46,6 +46,7 @@ pub(crate) const ROLES: Roles = Roles(&[
     // Locking a row needs UPDATE on any one column.
     (Cleaner, Both, Table(""), &["SELECT", "UPDATE (last_error)", "DELETE"]),
     (Cleaner, Both, Table("lane"), &["SELECT", "UPDATE (revision)"]),
+    (Cleaner, Both, Table("inbox"), &["SELECT", "UPDATE (seen_at)", "DELETE"]),
     (Cleaner, Both, Table("destination"), &["SELECT"]),
     (Cleaner, Both, Table("wake"), &["SELECT"]),
     (Cleaner, Both, Table("migrations"), &["SELECT"]),

@@ -30,7 +30,7 @@ pub(crate) async fn statements(
     let mut statements = Vec::new();
     for (role, grantee) in &request.grantees {
         let grantee = quoted_role(grantee)?;
-        for (object, privileges) in ROLES.needs(*role, is_branch_table(&table.derived(""))) {
+        for (object, privileges) in ROLES.requested(request, *role, is_branch_table(&table.derived(""))) {
             if object == Object::Routine("enqueue") && !request.includes_enqueue {
                 continue;
             }

@@ -14,9 +14,9 @@ use crate::store::{RelayId, UpkeepReport, UpkeepRequest};
 
 pub(crate) const DEFAULT_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// The rows of each kind that one batch of a cleanup deletes, by default.
-pub(crate) const BATCH_ROWS: usize = 1_000;
+pub const BATCH_ROWS: usize = 1_000;
 /// The pause between two batches while work remains.
-pub(crate) const BATCH_DELAY: Duration = Duration::from_millis(50);
+pub const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// The rows that a relay may examine in each cleanup, on average, besides [`EXAMINED_PER_DELETED`].
 const EXAMINED_PER_CLEANUP: usize = 50_000;
 const EXAMINED_PER_DELETED: usize = 20;

@@ -57,10 +57,10 @@ struct Script {
 impl Grants<'_> {
     /// Prints one script for all outboxes, or nothing if one of them fails.
     pub(super) async fn print(&self, outboxes: &Outboxes, config: &Configuration) -> Result<(), Failure> {
-        let needs_outbox =
-            self.grantees.iter().any(|(role, _)| !matches!(role, Role::Migrator | Role::Consumer));
-        if needs_outbox && outboxes.target().settings.schema.inbox_only {
-            return Err(Failure::bad_input("with --inbox-only, the roles are migrator and consumer"));
+        if self.needs_outbox() && outboxes.target().settings.schema.inbox_only {
+            return Err(Failure::bad_input(
+                "with --inbox-only, the roles are migrator, consumer and cleaner",
+            ));
         }
 
         let work = async |outbox: &Outbox| self.script(outbox, outboxes, config).await;
@@ -82,6 +82,10 @@ impl Grants<'_> {
         Ok(print_script(&lines.join(if self.is_portable { "\n\n" } else { "\n" }))?)
     }
 
+    fn needs_outbox(&self) -> bool {
+        self.grantees.iter().any(|(role, _)| !matches!(role, Role::Migrator | Role::Consumer | Role::Cleaner))
+    }
+
     /// Builds the grants on one outbox. Returns `None` for SQLite, which has no users.
     async fn script(
         &self,
@@ -100,13 +104,18 @@ impl Grants<'_> {
         let branches = self.branches.wanted(&outbox.name, config)?.names;
 
         let server = locate(extras).await;
+        let has_only_inbox = server.is_some() && !self.needs_outbox() && database.has_only_inbox().await?;
         let mut request = GrantRequest {
             grantees: self.grantees.to_vec(),
             branches,
             is_online: server.is_some(),
             includes_enqueue: self.includes_enqueue,
+            is_inbox_only: has_only_inbox || outbox.target.settings.schema.inbox_only,
         };
-        if request.is_online {
+        if request.is_inbox_only {
+            request.branches.clear();
+        }
+        if request.is_online && !has_only_inbox {
             if !is_unmigrated(&database, &outbox.target).await? {
                 add_existing_branches(&database, &mut request.branches).await?;
             } else if outboxes.named().iter().any(|named| named.name == outbox.name) {

@@ -421,6 +421,11 @@ impl RelayArgs {
         self.failures.retain_is_set.then_some(self.failures.retain)
     }
 
+    /// How long inbox entries are kept, unless that is forever.
+    pub(crate) fn keep_inbox(&self) -> Option<Duration> {
+        self.failures.keep_inbox.0
+    }
+
     /// The settings that affect database connections.
     pub(crate) fn database_settings(&self) -> Settings {
         Settings { listen: self.listen.clone(), lease: Some(self.limits.lease), ..Settings::default() }

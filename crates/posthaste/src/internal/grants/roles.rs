@@ -17,7 +17,7 @@ pub enum Role {
     Viewer,
     /// A viewer who also repairs messages and pauses destinations.
     Operator,
-    /// Deletes expired messages.
+    /// Deletes expired messages and inbox entries.
     Cleaner,
     /// Creates and drops partitions.
     Partitioner,
@@ -79,6 +79,17 @@ impl Roles {
         rows.map(|&(.., object, privileges)| (object, privileges)).collect()
     }
 
+    /// What a role needs for one message table, or for an inbox that has no outbox.
+    pub fn requested(self, request: &GrantRequest, role: Role, is_branch: bool) -> Vec<(Object, Privileges)> {
+        let mut needs = self.needs(role, is_branch);
+        if request.is_inbox_only && role != Role::Migrator {
+            needs.retain(|(object, _)| matches!(object, Object::Schema | Object::Table("inbox")));
+            // The history tells `cleanup` and `doctor` that there is no outbox.
+            needs.push((Object::Table("migrations"), &["SELECT"]));
+        }
+        needs
+    }
+
     /// The suffix of every table, with the privileges that a relay needs on it.
     pub fn relay_tables(self, is_branch: bool) -> Vec<(&'static str, Privileges)> {
         let on_table = |(object, privileges)| match object {
@@ -100,6 +111,8 @@ pub struct GrantRequest {
     pub is_online: bool,
     /// Whether to cover the enqueue routine.
     pub includes_enqueue: bool,
+    /// Whether there is an inbox and no outbox.
+    pub is_inbox_only: bool,
 }
 
 /// Splits text that starts with `quote` into the unquoted name and the rest. Returns `None` without a closing quote.
