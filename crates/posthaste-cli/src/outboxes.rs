@@ -15,6 +15,7 @@ pub(crate) mod parent;
 pub(crate) mod select;
 mod server;
 mod set;
+pub(crate) mod unserved;
 
 pub(crate) use self::location::confirm_same_server;
 pub(crate) use self::outbox::Outbox;

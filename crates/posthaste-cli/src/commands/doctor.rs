@@ -5,6 +5,7 @@ mod findings;
 mod inbox;
 mod overview;
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
@@ -18,7 +19,7 @@ use crate::config::Configuration;
 use crate::durations;
 use crate::failure::Failure;
 use crate::outboxes::batch::{self, Missing};
-use crate::outboxes::{Outbox, Outboxes};
+use crate::outboxes::{Outbox, Outboxes, unserved};
 use crate::output::Output;
 use crate::scope;
 
@@ -64,8 +65,12 @@ pub(crate) fn run<'a>(
             outboxes.check()?;
         }
         let plan = Plan::new(&args.settings, config);
+        let reached = RefCell::new(Vec::new());
         let work = async |outbox @ Outbox { name, target }: &Outbox| {
             let mut findings = database(outbox, args, plan.as_ref().ok(), config).await;
+            if !has_error(&findings, "connection") {
+                reached.borrow_mut().push(target.clone());
+            }
             if let Ok(plan) = &plan {
                 let unrouted = plan.check_route(name).err();
                 findings.extend(
@@ -89,6 +94,7 @@ pub(crate) fn run<'a>(
             // A consumer's database has no relay.
             destinations.clear();
         }
+        destinations.extend(unserved::check(&reached.take()).await);
 
         let report = Report::new(batch, destinations, config);
         let printed = if outboxes.is_many() {

@@ -3,8 +3,10 @@
 mod overview;
 mod snapshot;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use posthaste::dialect::checks::to_warning;
 use posthaste::ops::{DeliveryState, DestinationReading, Health, Problem, ProblemKind};
 use posthaste::{DestinationInfo, RelayInfo};
 use posthaste_connect::redact;
@@ -13,8 +15,9 @@ use self::snapshot::{Snapshot, Status, count, lag, unrouted};
 use super::CommandFuture;
 use crate::config::Configuration;
 use crate::durations::human;
+use crate::failure::warn;
 use crate::outboxes::batch::{self, Missing};
-use crate::outboxes::{Outbox, Outboxes};
+use crate::outboxes::{Outbox, Outboxes, unserved};
 use crate::output::{Output, Style, Table};
 use crate::scope;
 
@@ -86,8 +89,17 @@ pub(crate) fn run<'a>(
     config: &'a Configuration,
 ) -> CommandFuture<'a> {
     Box::pin(async move {
-        let work = async |outbox: &Outbox| Snapshot::load(&outbox.target, args.exact).await;
+        let reached = RefCell::new(Vec::new());
+        let work = async |outbox: &Outbox| {
+            let snapshot = Snapshot::load(&outbox.target, args.exact).await?;
+            reached.borrow_mut().push(outbox.target.clone());
+            Ok(snapshot)
+        };
         let batch = batch::run(outboxes, config, Missing::Report, work).await?;
+        for finding in unserved::check(&reached.take()).await {
+            warn(&to_warning(finding));
+        }
+
         if outboxes.is_many() {
             return overview::print(&batch, args.json, config);
         }

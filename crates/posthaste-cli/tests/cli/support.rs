@@ -21,6 +21,9 @@ use tokio::time::Instant;
 use crate::mysql_server::{Kind, TestDatabase};
 use crate::server::Schema;
 
+/// Keeps `status` and `doctor` from reading the outboxes of other tests.
+pub(crate) const SHARED_DATABASE: &str = "POSTHASTE_TEST_SHARED_DATABASE";
+
 thread_local! {
     static FANS_OUT: Cell<bool> = const { Cell::new(false) };
 }
@@ -278,7 +281,7 @@ pub(crate) fn bare_command(arguments: &[&str]) -> Command {
 pub(crate) fn isolated_command(program: impl AsRef<std::ffi::OsStr>, arguments: &[&str]) -> Command {
     let kept = std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "TMPDIR");
     let mut command = Command::new(program);
-    command.args(arguments).env_clear().envs(kept);
+    command.args(arguments).env_clear().envs(kept).env(SHARED_DATABASE, "1");
     command
 }
 
