@@ -19,6 +19,10 @@ pub type Configure = fn(Spec<'_>) -> Result<Box<dyn Config>, Error>;
 /// The keys of [`TlsOptions::take_from`](crate::TlsOptions::take_from).
 pub const TLS: &[Setting] = &[("ca_file", Type::Text), ("cert_file", Type::Text), ("key_file", Type::Text)];
 
+/// The keys that choose how a broker's certificate is verified.
+#[doc(hidden)]
+pub const TLS_VERIFICATION: &[Setting] = &[("verify", Type::Text), ("server_name_indication", Type::Text)];
+
 /// The keys of [`CloudEvents::take_from`](crate::CloudEvents::take_from).
 pub const CLOUD_EVENTS: &[Setting] = &[("cloudevents", Type::Bool), ("cloudevents_source", Type::Text)];
 

@@ -13,8 +13,17 @@ pub const URL: &str = "url";
 pub const SERVER: &str = "server";
 
 /// The settings for logins and TLS whose names suggest neither a secret nor a file.
-const LOGIN_SETTINGS: [&str; 7] =
-    ["user", "access_key_id", "client_cert", "client_key", "tls", "tls_first", "handshake_first"];
+const LOGIN_SETTINGS: [&str; 9] = [
+    "user",
+    "access_key_id",
+    "client_cert",
+    "client_key",
+    "tls",
+    "tls_first",
+    "handshake_first",
+    "verify",
+    "server_name_indication",
+];
 
 /// The parts of an address, without secrets. A part that a setting determines has the name of that setting.
 pub type Address = Vec<(&'static str, String)>;

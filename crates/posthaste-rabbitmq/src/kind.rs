@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
-use posthaste_connect::kind::{Config, Kind, Setting, Spec, Type, diagnose_and_close};
+use posthaste_connect::kind::{Config, Kind, Setting, Spec, TLS_VERIFICATION, Type, diagnose_and_close};
 use posthaste_connect::preview::{Preview, SERVER};
 use posthaste_connect::{Parameters, SetSome};
 
@@ -16,7 +16,7 @@ pub const KIND: Kind =
     Kind::new("RabbitMQ", &["amqp", "amqps"], "amqp://host/vhost?exchange=events", configure)
         .with_preview(preview)
         .system("rabbitmq")
-        .settings(&[SETTINGS]);
+        .settings(&[SETTINGS, TLS_VERIFICATION]);
 
 const SETTINGS: &[Setting] = &[
     ("exchange", Type::Text),
@@ -60,7 +60,7 @@ fn apply(options: RabbitOptions, mut settings: Parameters) -> Result<RabbitOptio
     let [exchange, routing_key, properties, content_type, message_id] =
         ["exchange", "routing_key", "header_properties", "default_content_type", "message_id"]
             .map(|name| settings.take_all(name).pop());
-    let options = options
+    let mut options = options
         .set_some(exchange, RabbitOptions::exchange)
         .set_some(routing_key, RabbitOptions::routing_key)
         .set_some(
@@ -77,6 +77,11 @@ fn apply(options: RabbitOptions, mut settings: Parameters) -> Result<RabbitOptio
         .set_some(settings.take_duration("heartbeat")?, RabbitOptions::heartbeat)
         .set_some(settings.take_duration("connect_timeout")?, RabbitOptions::connect_timeout)
         .set_some(settings.take("ca_file"), RabbitOptions::ca_file);
+    for (name, _) in TLS_VERIFICATION {
+        if let Some(value) = settings.take(name) {
+            options.transport.set(name, &value)?;
+        }
+    }
     settings.deny_unknown("docs/rabbitmq.md")?;
     Ok(options)
 }

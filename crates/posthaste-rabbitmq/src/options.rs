@@ -73,7 +73,7 @@ pub struct RabbitOptions {
     header_properties: Vec<HeaderProperty>,
     typed_headers: bool,
     overrides: Overrides,
-    transport: Transport,
+    pub(crate) transport: Transport,
 }
 
 impl RabbitOptions {

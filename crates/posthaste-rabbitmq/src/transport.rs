@@ -31,12 +31,10 @@ impl Transport {
             "certfile" => self.tls.cert_file = Some(value.into()),
             "keyfile" => self.tls.key_file = Some(value.into()),
             "verify" => {
-                self.verify_peer = choose(name, value, &[("verify_peer", true), ("verify_none", false)])?;
-                self.tls.verification =
-                    if self.verify_peer { Verification::Full } else { Verification::None };
+                self.tls.set_verify(value)?;
+                self.verify_peer = self.tls.verification == Verification::Full;
             }
-            "server_name_indication" if value == "disable" => self.tls.disable_sni = true,
-            "server_name_indication" => self.tls.server_name = Some(value.to_owned()),
+            "server_name_indication" => self.tls.set_server_name_indication(value)?,
             // A TLS client always requires the server's certificate.
             "fail_if_no_peer_cert" => choose(name, value, &[("true", ()), ("false", ())])?,
             "auth_mechanism" => {

@@ -63,7 +63,13 @@ impl Connection {
             let socket = tls.connector().connect(tls.server_name(&options.host.name)?, socket).await?;
             Self::log_in(socket, options).await
         };
-        connect.await.map_err(|error| format!("cannot connect to Redis at {address}: {}", describe(&error)))
+        connect.await.map_err(|error| {
+            let cause = describe(&error);
+            let is_wrong_name = cause.contains("not valid for name") || cause.contains("NotValidForName");
+            let hint =
+                if is_wrong_name { "; set server_name_indication to the certificate's name" } else { "" };
+            format!("cannot connect to Redis at {address}: {cause}{hint}")
+        })
     }
 
     async fn log_in(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use posthaste::{Error, Finding, Publisher};
 use posthaste_connect::Endpoint;
-use posthaste_connect::kind::{BATCHES, Config, Kind, Setting, Spec, TLS, Type};
+use posthaste_connect::kind::{BATCHES, Config, Kind, Setting, Spec, TLS, TLS_VERIFICATION, Type};
 use posthaste_connect::preview::{Preview, SERVER, remove_credentials};
 
 use crate::entry::Entry;
@@ -14,7 +14,7 @@ use crate::{RedisOptions, RedisPublisher};
 /// The keys, URL schemes and trace attributes of this destination.
 pub const KIND: Kind = Kind::new("Redis", &["redis", "rediss"], "redis://host?stream=events", configure)
     .with_preview(preview)
-    .settings(&[SETTINGS, BATCHES, TLS]);
+    .settings(&[SETTINGS, BATCHES, TLS, TLS_VERIFICATION]);
 
 const SETTINGS: &[Setting] = &[
     ("stream", Type::Text),

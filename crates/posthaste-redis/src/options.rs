@@ -100,7 +100,7 @@ impl RedisOptions {
         };
         let options = defaults
             .set_some(parameters.take_integer("db")?, Self::database)
-            .try_set_some(TlsOptions::take_from(&mut parameters, uses_tls)?, Self::tls)?
+            .try_set_some(TlsOptions::take_with_verification(&mut parameters, uses_tls)?, Self::tls)?
             .set_some(parameters.take_bool("create_stream")?, Self::create_stream)
             .set_some(parameters.take_integer("maxlen")?, Self::maxlen)
             .set_some(parameters.take_bool("maxlen_approximate")?, Self::maxlen_approximate)

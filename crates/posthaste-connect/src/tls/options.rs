@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use posthaste::Error;
-use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 use super::files;
-use crate::{Parameters, invalid};
+use crate::{Parameters, choose, invalid};
 
 /// How much of the server's certificate is verified.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -78,6 +78,48 @@ impl TlsOptions {
             ..Self::default()
         };
         Ok(uses_tls.then_some(options))
+    }
+
+    /// As [`take_from`](Self::take_from), and also takes `verify` and `server_name_indication`.
+    #[doc(hidden)]
+    pub fn take_with_verification(
+        parameters: &mut Parameters,
+        uses_tls: bool,
+    ) -> Result<Option<Self>, Error> {
+        let mut options = Self::take_from(parameters, uses_tls)?;
+        let needs_tls = |name: &str| invalid(format!("{name} is set, but the URL does not enable TLS"));
+
+        if let Some(value) = parameters.take("verify") {
+            options.as_mut().ok_or_else(|| needs_tls("verify"))?.set_verify(&value)?;
+        }
+        if let Some(value) = parameters.take("server_name_indication") {
+            let options = options.as_mut().ok_or_else(|| needs_tls("server_name_indication"))?;
+            options.set_server_name_indication(&value)?;
+        }
+        Ok(options)
+    }
+
+    /// Applies a broker's `verify` setting.
+    #[doc(hidden)]
+    pub fn set_verify(&mut self, value: &str) -> Result<(), Error> {
+        let choices = [("verify_peer", Verification::Full), ("verify_none", Verification::None)];
+        self.verification = choose("verify", value, &choices)?;
+        Ok(())
+    }
+
+    /// Applies a broker's `server_name_indication` setting.
+    #[doc(hidden)]
+    pub fn set_server_name_indication(&mut self, value: &str) -> Result<(), Error> {
+        if value == "disable" {
+            self.disable_sni = true;
+        } else if ServerName::try_from(value).is_ok() {
+            self.server_name = Some(value.to_owned());
+        } else {
+            return Err(invalid(
+                "server_name_indication must be a host name without a port or wildcard, or disable",
+            ));
+        }
+        Ok(())
     }
 
     /// Loads the trusted roots, for a driver that builds its own TLS configuration.

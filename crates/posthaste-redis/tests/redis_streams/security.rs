@@ -57,3 +57,30 @@ async fn tls_verifies_both_sides() {
     assert_fails(&connect("127.0.0.1", "ca", ""), record("r"), Unavailable, "cannot connect").await;
     assert_eq!(server.arrived().await.len(), 1);
 }
+
+#[tokio::test]
+async fn a_certificate_for_another_name_needs_an_explicit_choice() {
+    let port = reserve_port();
+    let server = Server::new(&format!(
+        "--tls-port {port} --tls-cert-file server.crt --tls-key-file server.key --tls-auth-clients no"
+    ));
+    create_certificates(server.process.directory());
+    server.process.start().await;
+    let connect = |query: &str| {
+        let query = query.replace("DIR", &server.process.directory().to_string_lossy());
+        publisher(&format!("rediss://localhost:{port}?stream=events&{query}"))
+    };
+
+    for query in ["cacertfile=DIR/ca.crt&server_name_indication=127.0.0.1", "verify=verify_none"] {
+        connect(query).publish(record("r").into()).await.unwrap();
+    }
+    for (query, text) in [
+        ("ca_file=DIR/ca.crt&verify=verify_peer", "set server_name_indication"),
+        ("ca_file=DIR/ca.crt&server_name_indication=disable", "certificate"),
+        ("ca_file=DIR/ca.crt&server_name_indication=other.test", "certificate"),
+        ("ca_file=DIR/other-ca.crt&server_name_indication=127.0.0.1", "certificate"),
+    ] {
+        assert_fails(&connect(query), record("r"), Unavailable, text).await;
+    }
+    assert_eq!(server.arrived().await.len(), 2);
+}
