@@ -9,6 +9,7 @@ use posthaste::{Error, FailureClass, PublishError};
 use tokio::time::Instant;
 
 use crate::connection_string::{MAX_BYTES, decode};
+use crate::pasted::unquote;
 use crate::url::{split_port, split_scheme};
 use crate::{ConnectionString, Engine, Parameters, invalid, is_tls_error};
 
@@ -25,7 +26,7 @@ pub fn parse_url(url: &str, settings: Parameters) -> Result<(String, String, Par
         if url.len() > MAX_BYTES {
             return Err(invalid("it is longer than 64 KiB"));
         }
-        let (scheme, rest) = split_scheme(url.trim()).ok_or_else(|| invalid("expected scheme://name"))?;
+        let (scheme, rest) = split_scheme(unquote(url)).ok_or_else(|| invalid("expected scheme://name"))?;
         let (resource, query) = rest.split_once('?').unwrap_or((rest, ""));
         if resource.contains('@') {
             return Err(invalid("this destination takes no user name or password in its URL"));
@@ -45,7 +46,7 @@ pub fn parse_url(url: &str, settings: Parameters) -> Result<(String, String, Par
 /// # Errors
 /// It is neither an HTTP URL nor `host:port`. The error begins with `name`.
 pub fn parse_endpoint(name: &str, text: &str) -> Result<String, Error> {
-    let text = text.trim();
+    let text = unquote(text);
     let (scheme, rest) = split_scheme(text).map_or((None, text), |(scheme, rest)| (Some(scheme), rest));
     let rest = rest.trim_end_matches('/');
     let (address, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));

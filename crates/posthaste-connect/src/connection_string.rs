@@ -3,8 +3,9 @@
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use posthaste::Error;
 
+use crate::pasted::{check_database, unquote};
 use crate::url::{Parts, go_address_start, split_port, split_scheme};
-use crate::{Parameters, invalid, keywords};
+use crate::{Parameters, invalid, keywords, url_list};
 
 pub(crate) const MAX_BYTES: usize = 64 * 1024;
 
@@ -21,7 +22,7 @@ pub enum Engine {
 impl Engine {
     /// Recognizes a URL by its scheme, a libpq `keyword=value` string, or a DSN of Go's MySQL driver.
     pub fn detect(text: &str) -> Option<Self> {
-        let text = text.trim_start();
+        let text = unquote(text);
         if let Some((scheme, _)) = split_scheme(text) {
             let scheme = scheme.to_ascii_lowercase();
             return match scheme.trim_start_matches("jdbc:").split('+').next()? {
@@ -79,7 +80,7 @@ pub struct ConnectionString {
 }
 
 impl ConnectionString {
-    /// Parses a connection string of at most 64 KiB.
+    /// Parses a connection string of at most 64 KiB. Quotes and whitespace around it are ignored.
     ///
     /// # Errors
     /// It is malformed, too long, or not for `engine`.
@@ -87,19 +88,31 @@ impl ConnectionString {
         if text.len() > MAX_BYTES {
             return Err(invalid("it is longer than 64 KiB"));
         }
+        let text = unquote(text);
+        check_database(text)?;
         if Engine::detect(text) != Some(engine) {
             return Err(invalid(match engine {
                 Engine::Postgres => "expected a URL such as postgres://user@host/database",
                 Engine::MySql => "expected a URL such as mysql://user@host/database",
             }));
         }
-        let text = text.trim();
+        if url_list::split(text).len() > 1 {
+            return Err(invalid("it lists several URLs; write one URL"));
+        }
+
         let (scheme, rest) = split_scheme(text).unwrap_or(("", text));
         if scheme.is_empty() && engine == Engine::Postgres {
-            return Ok(Self { parameters: parse_keywords(text)?, ..Self::default() });
+            return Ok(Self { parameters: keywords::parse(text)?, ..Self::default() });
         }
         let is_go = scheme.is_empty();
         let parts = Parts::split(rest);
+        // The server would repeat such a database name in its error.
+        if parts.path.to_ascii_lowercase().contains(";password=") {
+            return Err(invalid(
+                "its parameters follow a semicolon; begin them with ? and separate them with &",
+            ));
+        }
+
         let mut parsed = Self { is_jdbc: scheme.contains(':'), ..Self::default() };
         let credentials = parts.credentials.unwrap_or_default();
         // Go's driver takes credentials literally.
@@ -140,6 +153,11 @@ impl ConnectionString {
             Some(("tcp" | "tcp4" | "tcp6", host)) => host,
             _ => address,
         };
+        if hosts.contains([';', ' ']) {
+            return Err(invalid(
+                "its host has a semicolon or a space; only commas can separate several hosts",
+            ));
+        }
         for host in hosts.split_terminator(',') {
             let (name, port) = split_port(host).ok_or_else(|| invalid("its host or port is invalid"))?;
             self.hosts.push(Host { name: decode(name)?, port });
@@ -180,6 +198,7 @@ pub(crate) fn decode(text: &str) -> Result<String, Error> {
 
 /// Returns a URL or Go DSN with its path replaced by another database name.
 pub fn with_database(url: &str, database: &str) -> String {
+    let url = unquote(url);
     let Parts { path, query, .. } = Parts::split(split_scheme(url).map_or(url, |(_, rest)| rest));
     let server = &url[..url.len() - path.len() - query.len()];
     format!("{server}/{}{query}", utf8_percent_encode(database, NON_ALPHANUMERIC))
@@ -187,6 +206,7 @@ pub fn with_database(url: &str, database: &str) -> String {
 
 /// Returns a URL or Go DSN with its hosts replaced by `host:port`.
 pub fn with_address(url: &str, new: &str) -> String {
+    let url = unquote(url);
     let rest = split_scheme(url).map(|(_, rest)| rest);
     let Parts { address, path, query, .. } = Parts::split(rest.unwrap_or(url));
     let head = &url[..url.len() - address.len() - path.len() - query.len()];
@@ -195,19 +215,6 @@ pub fn with_address(url: &str, new: &str) -> String {
     } else {
         format!("{head}tcp({new}){path}{query}")
     }
-}
-
-fn parse_keywords(mut text: &str) -> Result<Parameters, Error> {
-    let mut parameters = Parameters::default();
-    while !text.trim_start().is_empty() {
-        let (name, rest) = keywords::split_keyword(text)
-            .ok_or_else(|| invalid("expected keyword=value; put a value with spaces in single quotes"))?;
-        let (value, rest) =
-            keywords::split_value(rest).ok_or_else(|| invalid("a single quote is not closed"))?;
-        parameters.push(name, value);
-        text = rest;
-    }
-    Ok(parameters)
 }
 
 #[cfg(test)]

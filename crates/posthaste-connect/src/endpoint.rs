@@ -3,8 +3,9 @@
 use posthaste::Error;
 
 use crate::connection_string::{MAX_BYTES, decode};
+use crate::pasted::{check_destination, unquote};
 use crate::url::{Parts, split_scheme};
-use crate::{ConnectionString, Engine, Host, Parameters, invalid};
+use crate::{ConnectionString, Engine, Host, Parameters, invalid, url_list};
 
 /// A decoded URL of the form `scheme://user:password@host:port,host:port/path?name=value`. It has no `Debug`, because
 /// it holds the password.
@@ -22,12 +23,13 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Parses a URL of at most 64 KiB. `settings` override its parameters.
+    /// Parses a URL of at most 64 KiB. `settings` override its parameters. Quotes and whitespace around it are ignored.
+    /// A list of URLs that differ only in their hosts counts as one URL.
     ///
     /// # Errors
     /// It is malformed, too long, or has no host.
     pub fn parse(url: &str, settings: Parameters) -> Result<Self, Error> {
-        Self::split(url.trim(), settings)
+        Self::split(unquote(url), settings)
             .map_err(|error| invalid(format!("invalid destination URL: {error}")))
     }
 
@@ -35,7 +37,10 @@ impl Endpoint {
         if url.len() > MAX_BYTES {
             return Err(invalid("it is longer than 64 KiB"));
         }
-        let (scheme, rest) = split_scheme(url).ok_or_else(|| invalid("expected scheme://host"))?;
+        check_destination(url)?;
+        let url = url_list::merge(url)?;
+
+        let (scheme, rest) = split_scheme(&url).ok_or_else(|| invalid("expected scheme://host"))?;
         let parts = Parts::split(rest);
         let mut parsed = ConnectionString::default();
         parsed.read_credentials(parts.credentials.unwrap_or_default(), decode)?;

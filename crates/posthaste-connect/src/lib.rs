@@ -4,7 +4,7 @@
 //! **Audience:** store authors and publisher authors. Applications use [`ReloadingPublisher`].
 //!
 //! This crate knows syntax and certificates. Each store or destination decides what its parameters mean. No error
-//! quotes a connection string, or any value from one other than a file name.
+//! quotes a connection string, or any value from one other than the name of a file, host, user or database.
 
 #[doc(hidden)]
 pub mod cloud;
@@ -28,6 +28,8 @@ pub mod metadata;
 mod overrides;
 mod parameters;
 #[doc(hidden)]
+pub mod pasted;
+#[doc(hidden)]
 pub mod pool;
 #[doc(hidden)]
 pub mod preview;
@@ -41,6 +43,7 @@ mod text_file;
 mod tls;
 mod unroutable;
 mod url;
+mod url_list;
 
 pub use cloud_events::CloudEvents;
 #[doc(hidden)]
@@ -71,6 +74,8 @@ pub use text_file::read_text_file;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};
 pub use unroutable::UnroutablePolicy;
 pub use url::escape_credentials;
+#[doc(hidden)]
+pub use url_list::has_several_hosts;
 
 /// An error of kind [`InvalidInput`](posthaste::ErrorKind::InvalidInput).
 pub fn invalid(text: impl Into<String>) -> posthaste::Error {

@@ -10,6 +10,7 @@ use posthaste::Error;
 
 use self::bypass::Bypass;
 pub use self::server::ProxyServer;
+use crate::pasted::unquote;
 use crate::url::{split_port, split_scheme};
 use crate::{Parameters, invalid};
 
@@ -73,7 +74,7 @@ impl Proxy {
                     .map_err(|cause| format!("invalid proxy in {name}: {cause}")),
             )
         };
-        let bypass = first_set(BYPASS_VARIABLES, &read).map(|(_, list)| Bypass::parse(&list));
+        let bypass = first_set(BYPASS_VARIABLES, &read).map(|(_, list)| Bypass::parse(unquote(&list)));
         Self {
             http: server(HTTP_VARIABLES),
             https: server(HTTPS_VARIABLES),
@@ -132,7 +133,7 @@ impl FromStr for Proxy {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        match &*text.trim().to_ascii_lowercase() {
+        match &*unquote(text).to_ascii_lowercase() {
             "env" => Self::from_env(),
             "none" | "direct" => Ok(Self::none()),
             word if !word.contains(':') => {
@@ -152,7 +153,7 @@ fn first_set(
     names: [&'static str; 2],
     read: impl Fn(&str) -> Option<String>,
 ) -> Option<(&'static str, String)> {
-    names.into_iter().find_map(|name| Some((name, read(name).filter(|value| !value.trim().is_empty())?)))
+    names.into_iter().find_map(|name| Some((name, read(name).filter(|value| !unquote(value).is_empty())?)))
 }
 
 #[cfg(test)]

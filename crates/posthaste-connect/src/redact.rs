@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::keywords::split_value;
-use crate::url::{contains_address, go_address_start, query_start, split_port};
+use crate::url::{contains_address, go_address_start, query_start, split_port, split_scheme};
 
 const HTTP_SCHEMES: &str = "http https";
 /// Schemes in which a user name without a password is a token.
@@ -22,7 +22,8 @@ pub fn redact(text: &str) -> String {
 /// its query values and any path segment that looks like a token.
 pub fn redact_url(url: &str) -> String {
     const MIN_TOKEN_BYTES: usize = 16;
-    let url = redact(url);
+    // A password can continue on the next line.
+    let url = if url.contains('\n') { redact(&redact_line(url)) } else { redact(url) };
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| has_suffix(scheme, HTTP_SCHEMES))
     else {
         return url;
@@ -89,7 +90,9 @@ fn in_urls(line: &str) -> Vec<Range<usize>> {
     let password = |range: Range<usize>| {
         let url = &line[range.clone()];
         let (head, query) = url.split_at(query_start(url));
-        let end = if contains_address(query) || !head.contains('/') { url } else { head }.rfind('@')?;
+        let continues =
+            contains_address(query) || !head.contains('/') || is_url_list(&line[..range.start], query);
+        let end = if continues { url } else { head }.rfind('@')?;
         let scheme = &line[..range.start - "://".len()];
         let user = url[..end].split(':').next()?;
         if has_suffix(scheme, HTTP_SCHEMES) {
@@ -107,6 +110,12 @@ fn in_urls(line: &str) -> Vec<Range<usize>> {
         Some(range.start + start..range.start + end)
     };
     urls.into_iter().filter_map(password).collect()
+}
+
+/// Whether a query is followed by another URL with a login. `prefix` ends with the first URL's `scheme://`.
+fn is_url_list(prefix: &str, query: &str) -> bool {
+    let mut entries = query.split([',', ';', '\n', '\t']).skip(1).filter_map(split_scheme);
+    entries.any(|(scheme, rest)| has_suffix(prefix, &format!("{scheme}://")) && rest.contains('@'))
 }
 
 /// `user:password@tcp(host)/database` and `user:password@/database`.
@@ -128,19 +137,36 @@ fn in_parameters(line: &str, known: &[Range<usize>]) -> Vec<Range<usize>> {
             continue;
         }
         let value = line[at + 1..].trim_start();
-        let rest = if query < at && !value.starts_with('\'') {
+        let is_known = || known.iter().any(|secret| secret.contains(&at));
+        let rest = if follows_list_separator(&line[..at]) && !is_known() {
+            0
+        } else if query < at && !value.starts_with('\'') {
             // An `&` that no `name=` follows is part of the password.
             let pieces =
                 value.split('&').enumerate().take_while(|(n, piece)| *n == 0 || !piece.contains('='));
             value.len() + 1 - pieces.map(|(_, piece)| piece.len() + 1).sum::<usize>()
-        } else if known.iter().any(|secret| secret.contains(&at)) {
+        } else if is_known() {
             continue;
+        } else if may_begin_list(value) {
+            0
         } else {
             split_value(value).map_or(0, |(_, rest)| rest.len())
         };
         secrets.push(line.len() - value.len()..line.len() - rest);
     }
     secrets
+}
+
+/// Whether the name at the end of the text is in a list of .NET or ODBC settings. Their values can contain spaces and
+/// have several kinds of quotes, so the secret may extend to the end of the line.
+fn follows_list_separator(text: &str) -> bool {
+    let before_name = text.trim_end().trim_end_matches(char::is_alphanumeric);
+    before_name.trim_end().ends_with([';', ','])
+}
+
+/// Whether a value, with the rest of its line, can be the first of such a list.
+fn may_begin_list(value: &str) -> bool {
+    value.starts_with(['"', '{']) || value.split_once([';', ',']).is_some_and(|(_, rest)| rest.contains('='))
 }
 
 #[cfg(test)]

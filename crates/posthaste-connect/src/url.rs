@@ -84,7 +84,7 @@ fn after_credentials(text: &str) -> &str {
     text.rsplit_once('@').map_or(text, |(_, rest)| rest)
 }
 
-fn is_host_list(text: &str) -> bool {
+pub(crate) fn is_host_list(text: &str) -> bool {
     !text.ends_with(':') && text.split(',').all(|host| split_port(host).is_some())
 }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use lapin::uri::{AMQPAuthority, AMQPQueryString, AMQPScheme, AMQPUri, AMQPUserInfo};
 use posthaste::Error;
-use posthaste_connect::{escape_credentials, invalid};
+use posthaste_connect::pasted::unquote;
+use posthaste_connect::{escape_credentials, has_several_hosts, invalid};
 use url::{Host, Url};
 
 const EXAMPLE: &str = "amqp://user:password@host/vhost";
@@ -51,8 +52,16 @@ pub(crate) fn check_name(field: &str, name: &str) -> Result<(), Error> {
 }
 
 pub(crate) fn parse(text: &str) -> Result<Url, Error> {
+    let text = unquote(text);
+    if has_several_hosts(text) {
+        return Err(invalid(
+            "the RabbitMQ URL lists several hosts, but takes one host; name a load balancer, or a DNS name with \
+             the address of each node",
+        ));
+    }
+
     // The parser's error names the invalid component without quoting it.
-    let url = Url::parse(&escape_credentials(text.trim())).map_err(|source| {
+    let url = Url::parse(&escape_credentials(text)).map_err(|source| {
         invalid(format!("the RabbitMQ URL is invalid; expected {EXAMPLE}")).with_source(source)
     })?;
     if !["amqp", "amqps"].contains(&url.scheme()) || url.cannot_be_a_base() {

@@ -8,6 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 
 use crate::Secret;
 use crate::cloud::{is_word, network_cause};
+use crate::pasted::unquote;
 use crate::url::{split_port, split_scheme};
 
 const MAX_URL_BYTES: usize = 8 * 1024;
@@ -29,7 +30,7 @@ pub struct ProxyServer {
 impl ProxyServer {
     /// `default_port` applies without a scheme. Errors never quote the URL.
     pub(super) fn parse(url: &str, default_port: Option<u16>) -> Result<Self, String> {
-        let url = url.trim();
+        let url = unquote(url);
         if url.len() > MAX_URL_BYTES || url.contains(char::is_control) {
             return Err(
                 "the URL is longer than 8 KiB, or has a line break or another control character".into()

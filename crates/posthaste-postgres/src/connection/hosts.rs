@@ -50,6 +50,13 @@ impl Server {
             ));
         }
 
+        if !has_address && !host.starts_with('/') && host.contains([';', '=']) {
+            return Err(invalid(
+                "its host has a semicolon or an equals sign; separate keywords with spaces, or write \
+                 postgres://user@host/database",
+            ));
+        }
+
         let address = has_address.then(|| address.parse()).transpose();
         let address = address.map_err(|_| invalid("hostaddr must be an IP address"))?;
         let port =
