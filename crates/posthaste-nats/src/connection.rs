@@ -58,6 +58,9 @@ impl Connection {
             // The client builds a TLS configuration of its own if the server requires one.
             None => posthaste_connect::install_default_provider(),
         }
+        if let Some(name) = options.tls.as_ref().and_then(|tls| tls.options().server_name.as_deref()) {
+            connect = connect.tls_server_name(name);
+        }
         if options.tls_first {
             connect = connect.tls_first();
         }
@@ -76,7 +79,9 @@ impl Connection {
                 } else {
                     ""
                 };
-                Err(format!("cannot connect to NATS at {}: {error}{hint}", options.servers().join(",")))
+                // The client's advice names its own method.
+                let cause = error.to_string().replace("tls_server_name()", "server_name_indication");
+                Err(format!("cannot connect to NATS at {}: {cause}{hint}", options.servers().join(",")))
             }
         }
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use async_nats::ConnectOptions;
 use posthaste::Error;
 use posthaste_connect::files::is_recording;
+use posthaste_connect::pasted::unquote;
 use posthaste_connect::{Parameters, Secret, invalid};
 
 #[derive(Debug, Clone)]
@@ -28,7 +29,7 @@ impl Credentials {
         };
         let others = [
             parameters.take_secret("token")?.map(Self::Token),
-            parameters.take_secret("nkey")?.map(Self::Nkey),
+            parameters.take_secret("nkey")?.map(|seed| Self::Nkey(unquote(seed.expose()).into())),
             parameters.take("credentials_file").map(|path| Self::from_file(path.as_ref())).transpose()?,
         ];
         let mut configured = others.into_iter().flatten().chain(login);

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use posthaste::{Error, Publisher};
 use posthaste_connect::Endpoint;
-use posthaste_connect::kind::{CLOUD_EVENTS, Config, Kind, Setting, Spec, TLS, Type};
+use posthaste_connect::kind::{CLOUD_EVENTS, Config, Kind, Setting, Spec, TLS, TLS_VERIFICATION, Type};
 use posthaste_connect::preview::{Preview, SERVER, remove_credentials};
 
-use crate::options::merge_urls;
 use crate::{NatsOptions, NatsPublisher, message};
 
 /// The keys, URL schemes and trace attributes of this destination.
 pub const KIND: Kind =
     Kind::new("NATS", &["nats", "tls", "nats+tls"], "nats://host?subject=events", configure)
         .with_preview(preview)
-        .settings(&[SETTINGS, TLS, CLOUD_EVENTS]);
+        .settings(&[SETTINGS, TLS, TLS_VERIFICATION, CLOUD_EVENTS]);
 
 const SETTINGS: &[Setting] = &[
     ("subject", Type::Text),
@@ -35,7 +34,7 @@ fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
 }
 
 fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
-    let mut endpoint = Endpoint::parse(&merge_urls(spec.url), spec.settings)?;
+    let mut endpoint = Endpoint::parse(spec.url, spec.settings)?;
     remove_credentials(&mut endpoint.parameters);
     // A preview does not connect, and TLS would load the system's certificates.
     endpoint.scheme = "nats".into();

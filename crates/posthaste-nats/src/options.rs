@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
+use posthaste_connect::kind::TLS_VERIFICATION;
 use posthaste_connect::{
     CloudEvents, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
 };
@@ -52,7 +53,7 @@ impl NatsOptions {
     /// # Errors
     /// As [`from_url`](Self::from_url).
     pub fn from_settings(url: &str, settings: Parameters) -> Result<Self, Error> {
-        Self::from_endpoint(Endpoint::parse(&merge_urls(url), settings)?)
+        Self::from_endpoint(Endpoint::parse(url, settings)?)
     }
 
     pub(crate) fn from_endpoint(endpoint: Endpoint) -> Result<Self, Error> {
@@ -68,9 +69,13 @@ impl NatsOptions {
         parameters.alias("js_domain", "domain");
         parameters.alias("handshake_first", "tls_first");
         let tls_first = parameters.take_bool("tls_first")?.unwrap_or(false);
+        let has_verification = TLS_VERIFICATION
+            .iter()
+            .filter_map(|(name, _)| parameters.get(name))
+            .any(|value| !value.is_empty());
+        let has_tls_setting = has_verification || parameters.get("ca_file").is_some();
         let uses_tls =
-            parameters.take_bool("tls")?.unwrap_or(tls_first || parameters.get("ca_file").is_some())
-                || scheme != "nats";
+            parameters.take_bool("tls")?.unwrap_or(tls_first || has_tls_setting) || scheme != "nats";
         if tls_first && !uses_tls {
             return Err(invalid("tls_first conflicts with tls=false"));
         }
@@ -88,7 +93,7 @@ impl NatsOptions {
             publish_timeout: Duration::from_secs(8),
         };
         let options = defaults
-            .try_set_some(TlsOptions::take_from(&mut parameters, uses_tls)?, Self::tls)?
+            .try_set_some(TlsOptions::take_with_verification(&mut parameters, uses_tls)?, Self::tls)?
             .try_set_some(parameters.take("domain"), Self::domain)?
             .try_set_some(parameters.take("inbox_prefix"), Self::inbox_prefix)?;
         parameters.deny_unknown("docs/nats.md")?;
@@ -126,11 +131,8 @@ impl NatsOptions {
     /// Uses TLS, with these roots and this client certificate.
     ///
     /// # Errors
-    /// A file is unreadable or invalid, or a server name is set, which the client does not support.
+    /// A file is unreadable or invalid.
     pub fn tls(self, tls: TlsOptions) -> Result<Self, Error> {
-        if tls.server_name.is_some() {
-            return Err(invalid("NATS does not support a TLS server name other than the URL's host"));
-        }
         Ok(Self { tls: Some(Tls::new(tls)?), ..self })
     }
 
@@ -212,15 +214,4 @@ impl NatsOptions {
         let leaves_time = |timeout: &Duration| self.hosts.len() == 1 || *timeout < self.publish_timeout;
         self.connect_timeout.filter(leaves_time).unwrap_or(self.publish_timeout / 2)
     }
-}
-
-/// Turns `nats://login@a,nats://login@b`, as other NATS tools take it, into `nats://login@a,b`.
-pub(crate) fn merge_urls(list: &str) -> String {
-    let Some((scheme, _)) = list.split_once("://") else { return list.to_owned() };
-    let separator = format!(",{scheme}://");
-    match list.split_once(&separator).and_then(|(first, _)| first.rsplit_once('@')) {
-        Some((start, _)) => list.replace(&format!(",{start}@"), ","),
-        None => list.to_owned(),
-    }
-    .replace(&separator, ",")
 }

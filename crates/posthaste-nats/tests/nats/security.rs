@@ -113,12 +113,19 @@ async fn tls_verifies_both_sides() {
     assert_fails(&publisher(&url), record("to a server without TLS"), Unavailable, "cannot connect").await;
 
     server.configure("tls { cert_file: server.crt, key_file: server.key, ca_file: ca.crt, verify: true, timeout: 100 }").await;
-    for url in [url.clone(), url.replace("tls://", "nats://")] {
+    let other_name = url.replace("127.0.0.1", "localhost");
+    for url in [
+        url.clone(),
+        url.replace("tls://", "nats://"),
+        format!("{other_name}&server_name_indication=127.0.0.1"),
+        format!("{other_name}&verify=verify_none"),
+    ] {
         publisher(&url).publish(record("r").into()).await.unwrap();
     }
     for url in [
         url.replace("/ca.crt", "/other-ca.crt"),
-        url.replace("127.0.0.1", "localhost"),
+        other_name,
+        format!("{url}&server_name_indication=other.test"),
         server.url("subject=events"),
         anonymous,
     ] {
