@@ -28,6 +28,7 @@ mod oauth;
 mod options;
 mod publisher;
 mod signature;
+mod signing_keys;
 mod target;
 mod transport;
 

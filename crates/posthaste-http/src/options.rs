@@ -74,7 +74,7 @@ impl HttpOptions {
         }
         let literal = settings.take("literal_headers").unwrap_or_default();
         options = options.literal_headers(literal.split_terminator(',').map(str::trim));
-        if let Some(token) = settings.take_secret("token")? {
+        if let Some(token) = take_token(&mut settings)? {
             options = options.bearer_token(token);
         }
         options.oauth = OAuthOptions::take_from(&mut settings)?;
@@ -235,6 +235,18 @@ impl HttpOptions {
         }
         Ok(())
     }
+}
+
+/// Takes the bearer token, without the trailing whitespace that a header cannot carry.
+fn take_token(settings: &mut Parameters) -> Result<Option<Secret>, Error> {
+    let Some(token) = settings.take_secret("token")? else { return Ok(None) };
+    let token = Secret::from(token.expose().trim_end());
+    if token.expose().contains(['\r', '\n']) {
+        return Err(invalid(
+            "token has a line break, which an authorization header cannot carry; write it on one line",
+        ));
+    }
+    Ok(Some(token))
 }
 
 /// Reads lines of the form `Name: value`. Blank lines and `#` comments are skipped.

@@ -4,10 +4,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use posthaste::{Error, PublishError, Record};
+use posthaste_connect::pasted::unquote;
 use posthaste_connect::{Secret, TargetNames, Template, invalid, is_secret_name, redact_url};
 use reqwest::Url;
 
-use crate::signature::SECRET_PREFIX;
+use crate::signing_keys::SECRET_PREFIX;
 
 const MAX_URL_BYTES: usize = 8 * 1024;
 /// Everything but the unreserved characters of RFC 3986.
@@ -27,7 +28,7 @@ impl Target {
     /// Errors never quote the URL, which may be a secret.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let error = |cause: &str| invalid(format!("invalid webhook URL: {cause}"));
-        let text = text.trim();
+        let text = unquote(text);
         if text.len() > MAX_URL_BYTES || text.contains(|c: char| c.is_control() || c == '\\' || c == '#') {
             return Err(error("it must be at most 8 KiB, with #, \\ and control characters percent-encoded"));
         }
@@ -46,8 +47,13 @@ impl Target {
                 "placeholders are allowed only in the path and query, not in the host, port or credentials",
             ));
         }
-        let mut url =
-            Url::parse(&format!("{scheme}://{authority}")).map_err(|cause| error(&cause.to_string()))?;
+        if authority.rsplit('@').next().is_some_and(|hosts| hosts.contains([',', ';'])) {
+            return Err(error("it lists several hosts; name one host, or define a destination for each"));
+        }
+        let hint =
+            if rest.contains('@') { "; percent-encode special characters in the password" } else { "" };
+        let mut url = Url::parse(&format!("{scheme}://{authority}"))
+            .map_err(|cause| error(&format!("{cause}{hint}")))?;
         let authorization = (!url.username().is_empty() || url.password().is_some()).then(|| {
             let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
             format!("Basic {}", STANDARD.encode(percent_decode_str(&credentials).collect::<Vec<_>>())).into()

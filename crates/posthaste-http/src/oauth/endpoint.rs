@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{Clock, Error, SystemClock};
 use posthaste_connect::credentials::{Grant, Refusal};
+use posthaste_connect::pasted::unquote;
 use posthaste_connect::{Proxy, Secret, TlsOptions, invalid, without_bom};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Response, Url};
@@ -147,7 +148,7 @@ impl TokenEndpoint {
 }
 
 fn parse_url(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = Url::parse(unquote(text)).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or("it must be an http:// or https:// URL")?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err("it has credentials; use oauth_client_id and oauth_client_secret".to_owned());

@@ -9,6 +9,7 @@ mod receiver;
 mod reference;
 mod requests;
 mod responses;
+mod secrets;
 mod tls;
 
 use std::sync::Arc;
