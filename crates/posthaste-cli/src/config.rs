@@ -26,6 +26,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Command};
+use posthaste_connect::pasted::unquote;
 
 use self::file::{Entry, File};
 use self::routing::Routing;
@@ -78,6 +79,7 @@ fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Failu
     let mut texts = values
         .filter_map(|text| text.into_string().ok())
         .chain(entries.iter().map(|entry| entry.value.text()));
-    let missing = texts.find_map(|text| missing_feature(text.split_once("://")?.0.rsplit('=').next()?));
+    let missing =
+        texts.find_map(|text| missing_feature(unquote(&text).split_once("://")?.0.rsplit('=').next()?));
     missing.unwrap_or(failure)
 }

@@ -2,12 +2,15 @@
 
 mod null;
 mod reloading;
+mod secret_warnings;
 mod stdout;
 
 pub(crate) use posthaste_connect::kind::{Config, Kind, Setting, Spec, Type};
+use posthaste_connect::pasted::{check_destination, unquote};
 
 pub(crate) use self::null::Null;
 pub(crate) use self::reloading::reloading;
+pub(crate) use self::secret_warnings::with_secret_warnings;
 pub(crate) use self::stdout::{KIND as STDOUT, TERMINATION as STDOUT_TERMINATION};
 use crate::failure::Failure;
 
@@ -33,7 +36,14 @@ optional_kinds! {
 
 /// Finds the kind of `to`. Errors name `origin` instead of quoting the value, which may contain a secret.
 pub(crate) fn find_kind(to: &str, origin: &str) -> Result<&'static Kind, Failure> {
-    let scheme = to.trim().split(':').next().unwrap_or_default().to_ascii_lowercase();
+    let to = unquote(to);
+    let refusal = |problem: &str| {
+        let examples: Vec<_> = kinds().map(|kind| kind.example).collect();
+        Failure::bad_input(format!("{origin} {problem}")).hint(format!("use one of: {}", examples.join(", ")))
+    };
+    check_destination(to).map_err(|error| refusal(&format!("cannot be used: {error}")))?;
+
+    let scheme = to.split(':').next().unwrap_or_default().to_ascii_lowercase();
     let matches =
         |kind: &&Kind| kind.schemes.contains(&&*scheme) && kind.example.contains(':') == to.contains(':');
     if let Some(kind) = kinds().find(matches) {
@@ -42,9 +52,10 @@ pub(crate) fn find_kind(to: &str, origin: &str) -> Result<&'static Kind, Failure
     if let Some(failure) = missing_feature(&scheme) {
         return Err(failure.at(origin));
     }
-    let examples: Vec<_> = kinds().map(|kind| kind.example).collect();
-    Err(Failure::bad_input(format!("{origin} names no destination that the relay supports"))
-        .hint(format!("use one of: {}", examples.join(", "))))
+    if to.contains(',') && !to.contains("://") {
+        return Err(refusal("names no destination: it is a list without a URL scheme"));
+    }
+    Err(refusal("names no destination that the relay supports"))
 }
 
 pub(crate) fn is_stdout(kind: &Kind) -> bool {

@@ -8,6 +8,7 @@ use clap::{Arg, ArgMatches, Command};
 use posthaste::Finding;
 use posthaste::internal::text::is_invisible;
 use posthaste::ops::shell_quote;
+use posthaste_connect::pasted::unquote;
 use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
@@ -20,6 +21,8 @@ use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
 const SIGNIFICANT_WHEN_SET: [&str; 4] = ["to", "max_attempts", "settle_linger", "retain"];
+/// Options whose values are used without the quotes around them.
+const URL_OPTIONS: [&str; 6] = ["database_url", "listen_url", "to", "proxy", "oauth_token_url", "endpoint"];
 
 /// Follows the source of a `grace_period` that has no effect.
 const IGNORED: &str = "; ignored because max_attempts is set (set retry_period instead)";
@@ -221,6 +224,7 @@ fn format_value(option: &Arg, text: &str) -> String {
         _ if option.get_value_delimiter().is_some() => list(text),
         _ if value_type == TypeId::of::<bool>() => text.to_owned(),
         Ok(number) if value_type != TypeId::of::<String>() => number.to_string(),
+        _ if URL_OPTIONS.contains(&option.get_id().as_str()) => quoted(&redact_url(unquote(text))),
         _ => quoted(&redact_url(text)),
     }
 }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use posthaste_connect::pasted::unquote;
 use posthaste_connect::preview::Preview;
 use posthaste_connect::{Parameters, Secret};
 
@@ -41,8 +42,10 @@ impl Recipe {
         settings.iter().for_each(|(key, value)| parameters.push(key, value));
         destinations::reloading(move || {
             let url = url_file.as_deref().map_or_else(|| Ok(to.clone()), |path| read_url(path, kind))?;
-            let spec = Spec::new(url.trim(), parameters.clone(), publish_timeout);
-            (kind.configure)(spec).map_err(|error| location.iter().fold(error.into(), Failure::at))
+            let spec = Spec::new(unquote(&url), parameters.clone(), publish_timeout);
+            let config =
+                (kind.configure)(spec).map_err(|error| location.iter().fold(error.into(), Failure::at))?;
+            Ok(destinations::with_secret_warnings(config, kind, parameters.clone()))
         })
     }
 
@@ -55,7 +58,7 @@ impl Recipe {
     pub(super) fn preview(&self, outbox: &str) -> Result<Preview, Failure> {
         let own = if self.is_per_outbox() { &self.for_outbox(outbox)? } else { self };
         let parameters = own.settings.iter().map(|(key, value)| (key.as_str(), value)).collect();
-        let spec = Spec::new(self.to.trim(), parameters, self.publish_timeout);
+        let spec = Spec::new(unquote(&self.to), parameters, self.publish_timeout);
         (self.kind.preview)(spec).map_err(|error| self.location.iter().fold(error.into(), Failure::at))
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use posthaste::Migration;
+use posthaste_connect::pasted::unquote;
 
 use super::url::DatabaseUrl;
 use crate::failure::Failure;
@@ -120,7 +121,7 @@ impl SchemaArgs {
 impl ListenArgs {
     /// The URL for `LISTEN`. An empty variable counts as unset.
     pub(crate) fn url(&self) -> Option<&str> {
-        self.listen_url.as_deref().filter(|url| !url.is_empty())
+        self.listen_url.as_deref().map(unquote).filter(|url| !url.is_empty())
     }
 
     /// The file that the URL was read from.

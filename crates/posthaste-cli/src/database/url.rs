@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use posthaste_connect::pasted::{check_database, unquote};
 use posthaste_connect::{Engine, redact};
 
 use crate::failure::Failure;
@@ -19,12 +20,15 @@ pub(crate) enum DatabaseUrl {
 }
 
 impl DatabaseUrl {
-    /// Parses a URL. Errors quote only its scheme, because the rest may contain a password.
+    /// Parses a URL. Errors never quote its password.
     pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
-        let text = text.trim();
+        let text = unquote(text);
         if text.is_empty() {
             return Err(Failure::bad_input("the database URL is empty").hint(EXAMPLE));
         }
+        check_database(text)
+            .map_err(|error| Failure::bad_input(format!("the database URL cannot be used: {error}")))?;
+
         let (scheme, rest) = match text.split_once(':') {
             Some((scheme, rest)) if is_scheme(scheme) => (scheme.to_ascii_lowercase(), rest),
             _ => (String::new(), ""),

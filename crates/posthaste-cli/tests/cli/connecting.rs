@@ -3,6 +3,7 @@
 mod certificates;
 mod credentials;
 mod mysql;
+mod pasted;
 mod postgres;
 mod rabbitmq;
 
