@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    adopt, bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions,
-    pause, purge, relay, repair, show, status, tail, ui,
+    adopt, bench, cleanup, completions, config, demo, doctor, enqueue, explain, init, list, migrate,
+    partitions, pause, purge, relay, repair, show, status, tail, ui,
 };
 use crate::config::{Configuration, Sources};
 use crate::database::{Credentials, ListenArgs, Pools, Settings, Target};
@@ -30,10 +30,11 @@ pub(crate) struct Cli {
 const EXAMPLES: &str = "\
 Examples:
   posthaste demo
-  export POSTHASTE_DATABASE_URL=sqlite:outbox.db
+  posthaste init --database-url sqlite:outbox.db --to http://localhost:8080/events
+  export POSTHASTE_CONFIG=posthaste.toml
   posthaste migrate
   posthaste enqueue --event-type order.created --payload hello
-  posthaste relay --to http://localhost:8080/events";
+  posthaste relay";
 
 const DETAILS: &str = "\
 Terms:
@@ -133,7 +134,7 @@ impl Command {
     /// Which of several outboxes the command works on.
     pub(crate) fn reach(&self) -> Reach {
         match self {
-            Self::Demo(_) | Self::Bench(_) | Self::Completions(_) => Reach::OwnTables,
+            Self::Demo(_) | Self::Init(_) | Self::Bench(_) | Self::Completions(_) => Reach::OwnTables,
             Self::Migrate(args) if args.prints() => Reach::One,
             Self::Adopt(_) | Self::Enqueue(_) => Reach::One,
             Self::Config(args) if args.is_offline() => Reach::OwnTables,
@@ -192,6 +193,8 @@ impl Cli {
 pub(crate) enum Command {
     /// Verify delivery in a temporary database, with injected failures
     Demo(demo::Args),
+    /// Write posthaste.toml with the recommended settings
+    Init(init::Args),
     /// Create or upgrade the tables
     Migrate(migrate::Args),
     /// Forward the rows of an existing outbox table into this outbox

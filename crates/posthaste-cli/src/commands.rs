@@ -10,6 +10,7 @@ pub(crate) mod doctor;
 pub(crate) mod enqueue;
 pub(crate) mod explain;
 mod filter;
+pub(crate) mod init;
 pub(crate) mod list;
 mod message;
 pub(crate) mod migrate;

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use posthaste_connect::pasted::unquote;
 
@@ -34,7 +35,7 @@ use crate::destinations::missing_feature;
 use crate::failure::{ExitError, Failure};
 
 pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
-pub(crate) use self::effective::Configuration;
+pub(crate) use self::effective::{Configuration, quoted};
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::outboxes::outbox_key;
 pub(crate) use self::preview::Delivery;
@@ -53,7 +54,7 @@ pub(crate) fn parse(
     let mut entries = Vec::new();
     let mut in_file = BTreeMap::new();
     let mut configured = None;
-    if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
+    if let Some(path) = file_to_read(&matches)? {
         let file = File::read(path)?;
         entries = file.entries()?;
         let values = defaults::check(&file, &entries, command)
@@ -69,6 +70,18 @@ pub(crate) fn parse(
     variables::check(command, &matches, &config.routing, &config.outbox_names).map_err(invalid)?;
     config.routing.unnamed.iter_mut().for_each(|unnamed| unnamed.follow_url_file(&config.sources));
     Ok((matches, config))
+}
+
+/// The file of `--config`. `init` reads none, because its variable may name the file that does not exist yet.
+fn file_to_read(matches: &ArgMatches) -> Result<Option<&PathBuf>, Failure> {
+    if matches.subcommand_name() != Some("init") {
+        return Ok(matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()));
+    }
+    if matches.value_source("config") == Some(ValueSource::CommandLine) {
+        return Err(Failure::bad_input("init takes no --config")
+            .hint("it writes posthaste.toml in the current directory"));
+    }
+    Ok(None)
 }
 
 /// Replaces a failure with the error about a missing Cargo feature, if a configured URL needs one. A build without the

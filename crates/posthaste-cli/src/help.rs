@@ -6,7 +6,7 @@ use clap::{Arg, Command};
 
 /// The headings of the top-level help, and the commands under each.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Set up", &["migrate", "adopt", "config", "doctor"]),
+    ("Set up", &["init", "migrate", "adopt", "config", "doctor"]),
     ("Publish", &["enqueue", "relay", "pause", "resume"]),
     ("Inspect", &["status", "list", "show", "tail", "explain", "ui"]),
     ("Repair", &["retry", "cancel", "redrive", "discard", "replay"]),

@@ -129,6 +129,7 @@ async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration)
     let repair = |action, args| commands::repair::run(outboxes, action, args, config);
     match command {
         Command::Demo(args) => commands::demo::run(args).await,
+        Command::Init(args) => commands::init::run(target, &args, config),
         Command::Migrate(args) => commands::migrate::run(outboxes, &args, config).await,
         Command::Adopt(args) => commands::adopt::run(target, &args).await,
         Command::Enqueue(args) => commands::enqueue::run(target, args).await,

@@ -243,7 +243,7 @@ fn quoted_key(name: &str) -> String {
 }
 
 /// Formats a TOML string.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for character in text.chars() {
         match character {

@@ -30,12 +30,13 @@ const STAGES: [(&str, Stage); 11] = [
 ];
 
 /// The commands that need no stage, each with the reason.
-const EXEMPT: [(&str, &str); 5] = [
+const EXEMPT: [(&str, &str); 6] = [
     ("adopt", "it needs the owner of the user's table; the tests in `adopt` forward through branches"),
     ("bench", "it uses tables of its own"),
     ("completions", "it takes no outbox"),
     ("demo", "it uses a database of its own"),
     ("help", "it takes no outbox"),
+    ("init", "it does not connect; the tests in `init` use its file"),
 ];
 
 /// Every command of the binary.

@@ -1,0 +1,192 @@
+//! `posthaste init`: write a configuration with the recommended settings.
+
+mod files;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use posthaste_connect::files::is_stream;
+use posthaste_connect::pasted::unquote;
+use posthaste_connect::redact_url;
+
+use self::files::{CONFIG, Secrets};
+use crate::config::{Configuration, Destination, quoted};
+use crate::database::{DatabaseUrl, Target};
+use crate::failure::Failure;
+use crate::output::Output;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// The URL of the webhook or broker; see docs/destinations.md
+    #[arg(long, env = "POSTHASTE_TO", hide_env_values = true, value_name = "URL")]
+    to: String,
+}
+
+const EXAMPLES: &str = "\
+The command writes posthaste.toml in the current directory. It connects to nothing, and overwrites nothing.
+
+URLs with a password and a webhook's new signing secret go into the directory posthaste-secrets, which only you can \
+read and which git ignores. The file refers to them by their absolute paths.
+
+Examples:
+  posthaste init --database-url postgres://app@localhost/shop --to http://localhost:8080/events
+  posthaste init --database-url-file /run/secrets/database-url --to 'amqp://rabbit.internal?exchange=events'";
+
+const HEADER: &str =
+    "# `posthaste config check --config posthaste.toml` shows all settings, and what they do.";
+
+const MIGRATE: &str = r#"[migrate]
+# With these indexes, a search by key, id or time does not read the whole table.
+add = ["aggregate-index", "idempotency-key-index", "time-index"]"#;
+
+const BINARY_LAYOUT: &str = r#"
+# MySQL's JSON layout rounds numbers, and cannot be converted later.
+payload = "binary""#;
+
+const RELAY: &str = r#"[relay]
+# Retry a failing message for about a day, so that it outlasts a bad deployment. Outages are retried without a limit.
+retry_period = "24h"
+# Wait at most this long between attempts, so that delivery resumes soon after a fix.
+retry_cap = "5m"
+# After a dead letter, the later messages of its key wait, so that they stay in order.
+on_dead = "park""#;
+
+const DESTINATION: &str = "\
+# The name lets you add a second destination later, and roll that back. Do not change it.
+[destinations.main]";
+
+/// The variables that would override the file's URLs, or conflict with them.
+const URL_VARIABLES: [&str; 4] =
+    ["POSTHASTE_DATABASE_URL", "POSTHASTE_DATABASE_URL_FILE", "POSTHASTE_TO", "POSTHASTE_TO_FILE"];
+
+/// The relay's default, against which the destination's settings are validated.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Result<(), Failure> {
+    if config.sources.is_on_command_line("outbox") {
+        return Err(Failure::bad_input("init takes no --outbox").hint("name the table with --table"));
+    }
+    target.check()?;
+    let database = DatabaseUrl::parse(target.require_url()?)?;
+    let recipe = Destination::unnamed().recipe(&args.to, PUBLISH_TIMEOUT)?;
+    let is_webhook = recipe.kind.schemes.contains(&"http");
+    recipe.configure()?;
+
+    let mut secrets = Secrets::default();
+    let signing_secret = is_webhook.then(new_signing_secret).transpose()?;
+    let secret_file = signing_secret.map(|secret| secrets.add("webhook-secret", &secret));
+    let layout = if matches!(database, DatabaseUrl::MySql(_)) { BINARY_LAYOUT } else { "" };
+    let sections = [
+        HEADER,
+        &database_section(target, &database, config, &mut secrets)?,
+        &format!("{MIGRATE}{layout}"),
+        RELAY,
+        &destination_section(unquote(&args.to), secret_file.as_deref(), &mut secrets)?,
+    ];
+
+    files::write(&(sections.join("\n\n") + "\n"), &secrets)?;
+    Ok(print_next_steps(&secrets, secret_file)?)
+}
+
+fn database_section(
+    target: &Target,
+    url: &DatabaseUrl,
+    config: &Configuration,
+    secrets: &mut Secrets,
+) -> Result<String, Failure> {
+    let file = target.credentials.url_file.as_deref().filter(|path| !is_stream(path));
+    let location = match (file, url) {
+        (Some(path), _) => path_setting("url_file", path)?,
+        (None, DatabaseUrl::Sqlite(path)) => setting("url", &format!("sqlite:{}", absolute(path)?)),
+        (None, DatabaseUrl::Postgres(url) | DatabaseUrl::MySql(url)) => {
+            url_setting("url", url, "database-url", secrets)?
+        }
+    };
+
+    let mut lines = vec!["[database]".to_owned(), location];
+    for (key, option) in [
+        ("password_command", "database_password_command"),
+        ("table", "table"),
+        ("outboxes", "outboxes"),
+        ("max_connections", "max_connections"),
+    ] {
+        let value = config.sources.get(option).filter(|_| config.sources.is_set(option));
+        lines.extend(value.map(|value| setting(key, &value.text)));
+    }
+    Ok(lines.join("\n"))
+}
+
+fn destination_section(
+    url: &str,
+    secret_file: Option<&Path>,
+    secrets: &mut Secrets,
+) -> Result<String, Failure> {
+    let mut lines = vec![DESTINATION.to_owned(), url_setting("to", url, "destination-url", secrets)?];
+    if let Some(path) = secret_file {
+        lines.push(
+            "# Requests are signed with this secret, so that the receiver can reject forged ones.".to_owned(),
+        );
+        lines.push(path_setting("secret_file", path)?);
+    }
+    Ok(lines.join("\n"))
+}
+
+/// The setting of a URL. If that may contain a credential, the setting refers to a secret file instead.
+fn url_setting(key: &str, url: &str, file: &str, secrets: &mut Secrets) -> Result<String, Failure> {
+    if url.contains('\n') {
+        return Err(Failure::bad_input("a URL has more than one line"));
+    }
+    if redact_url(url) == url {
+        return Ok(setting(key, url));
+    }
+    let line = path_setting(&format!("{key}_file"), &secrets.add(file, url))?;
+    Ok(format!("# The URL may contain a credential, so it has a file of its own.\n{line}"))
+}
+
+fn path_setting(key: &str, path: &Path) -> Result<String, Failure> {
+    Ok(setting(key, &absolute(path)?))
+}
+
+fn setting(key: &str, value: &str) -> String {
+    format!("{key} = {}", quoted(value))
+}
+
+/// A relative path would name another file when a command runs in another directory.
+fn absolute(path: &Path) -> Result<String, Failure> {
+    let unusable =
+        |reason: &str| Failure::failed(format!("the path of {} cannot be used: {reason}", path.display()));
+    let absolute = std::path::absolute(path).map_err(|error| unusable(&error.to_string()))?;
+    absolute.to_str().map(str::to_owned).ok_or_else(|| unusable("it is not UTF-8"))
+}
+
+/// A secret in the format of Standard Webhooks.
+fn new_signing_secret() -> Result<String, Failure> {
+    let mut key = [0; 32];
+    getrandom::fill(&mut key)
+        .map_err(|error| Failure::failed(format!("cannot generate a secret: {error}")))?;
+    Ok(format!("whsec_{}", BASE64_STANDARD.encode(key)))
+}
+
+fn print_next_steps(secrets: &Secrets, secret_file: Option<PathBuf>) -> std::io::Result<()> {
+    let mut output = Output::new();
+    for path in [Path::new(CONFIG)].into_iter().chain(secrets.paths()) {
+        output.line(format_args!("wrote {}", path.display()))?;
+    }
+    if let Some(path) = secret_file {
+        output.line(format_args!(
+            "\nGive the secret in {} to the receiver, to verify signatures.",
+            path.display()
+        ))?;
+    }
+
+    output.line("\nNext, create the tables and start a relay:")?;
+    for name in URL_VARIABLES.into_iter().filter(|name| std::env::var_os(name).is_some()) {
+        output.line(format_args!("  unset {name}"))?;
+    }
+    for command in ["migrate", "relay"] {
+        output.line(format_args!("  posthaste {command} --config {CONFIG}"))?;
+    }
+    output.finish()
+}
