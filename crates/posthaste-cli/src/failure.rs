@@ -140,7 +140,9 @@ pub(crate) fn warn(text: &str) {
 
 /// Makes a message that may quote input safe to print: one short line without passwords or control characters.
 pub(crate) fn sanitize(text: &str) -> String {
-    let line = printable(&redact(text).split_whitespace().collect::<Vec<_>>().join(" "));
+    // Redaction reads one line at a time, and a pasted password can contain a line break.
+    let joined = redact(text).split_whitespace().collect::<Vec<_>>().join(" ");
+    let line = printable(&redact(&joined));
     if line.len() <= MAX_MESSAGE_BYTES {
         return line;
     }

@@ -155,7 +155,7 @@ fn stray_characters_in_a_secret_are_removed_or_reported_once() {
             match expected {
                 Some(text) => assert_eq!(result.stderr.matches(text).count(), 1, "{variable}: {result:?}"),
                 None => {
-                    assert!(result.code == 0 && !result.stderr.contains(" has "), "{variable}: {result:?}")
+                    assert!(result.code == 0 && !result.stderr.contains(" has "), "{variable}: {result:?}");
                 }
             }
         }
