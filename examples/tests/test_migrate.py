@@ -47,6 +47,25 @@ def test_printed_sql_installs_the_routine(db):
     assert_enqueues(db)
 
 
+@on(*SERVERS, "sqlite")
+def test_printed_sql_installs_what_the_file_from_init_names(db, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    db.cli("init", "--to", "null")
+    script = db.cli("migrate", "--print", "--config", "posthaste.toml").stdout
+    if db.dialect == "sqlite":
+        with db.autocommit() as connection:
+            connection.connection.executescript(script)
+    elif db.dialect == "postgres":
+        db.sql(script)
+    else:
+        tables, procedure, indexes = re.fullmatch(r"(.*)DELIMITER //\n(.*) //\nDELIMITER ;\n(.*)", script, re.DOTALL).groups()
+        db.sql(*filter(str.strip, (tables + indexes).split(";")), procedure)
+
+    db.cli("migrate", "--check", "--add", "aggregate-index,idempotency-key-index,time-index")
+    db.cli("enqueue", "--event-type", "e", "--payload", "not JSON")
+    assert [payload_of(message) for message in db.drain().values()] == [b"not JSON"]
+
+
 @on(*SERVERS)
 def test_a_partitioned_table_with_a_long_qualified_name(db):
     schema = "Not in search_path" if db.dialect == "postgres" else db.url.database

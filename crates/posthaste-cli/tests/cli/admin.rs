@@ -216,3 +216,21 @@ fn purge_deletes_old_settled_messages() {
     assert_eq!(fixture.ok(&["purge", "--older-than", "7d", "--include-dead"]), "purged 1 message (1 dead)\n");
     assert_eq!((&fixture.status()["ready"], &fixture.status()["waiting"]), (&json!(1), &json!(1)));
 }
+
+pub(crate) fn a_redrive_preview_names_keys_that_have_gone_on(fixture: &Fixture) {
+    for (event_type, key) in [("bad", "order/1"), ("e", "order/1"), ("e", "order/2"), ("bad", "order/2")] {
+        fixture.enqueue_one(&["--event-type", event_type, "--aggregate", key]);
+    }
+    fixture.dead_letter_bad_messages();
+    let preview = |filter| format!("{:?}", fixture.run(&["redrive", filter, "--dry-run"]));
+
+    for addition in ["time-index", "aggregate-index"] {
+        fixture.ok(&["migrate", "--add", addition]);
+        let all = preview("--all");
+        assert!(
+            all.contains("later messages of 1 key have been published, such as those of order/1"),
+            "{all}"
+        );
+        assert!(!preview("--aggregate=order/2").contains("later messages"));
+    }
+}

@@ -109,13 +109,16 @@ impl Pair {
         assert_eq!(field(&adopted, "event_type"), ["moved", "pending 🦀", "new"]);
         assert_eq!(field(&adopted, "payload_base64"), ["AP8nXA0KGjs="; 3]);
 
-        // No relay is running, and other tests leave transactions open on the shared server.
+        // No relay is running or configured, and other tests leave transactions open on the shared server.
         let doctor = self.shell(db, &format!("{} --json", commands("After a restore")[0])).succeeded();
         let report: Value = serde_json::from_str(&doctor).unwrap();
         for finding in report["findings"].as_array().unwrap() {
             let is_healthy = finding["severity"] == "ok" || finding["severity"] == "info";
             assert!(
-                is_healthy || ["relays", "transactions", "vacuum"].iter().any(|it| finding["check"] == *it),
+                is_healthy
+                    || ["relays", "retries", "transactions", "vacuum"]
+                        .iter()
+                        .any(|it| finding["check"] == *it),
                 "{finding}"
             );
         }

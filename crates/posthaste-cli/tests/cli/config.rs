@@ -1,5 +1,6 @@
 //! `posthaste.toml`, `config check`, and the precedence of file, environment and command line.
 
+mod retries;
 mod route;
 
 use std::process::Command;

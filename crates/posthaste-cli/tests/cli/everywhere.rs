@@ -48,6 +48,7 @@ on_every_database! {
     admin::show_prints_the_payload_and_the_blocker,
     admin::redrive_by_id_reports_messages_that_are_not_dead,
     admin::redrive_by_event_type_and_all,
+    admin::a_redrive_preview_names_keys_that_have_gone_on,
     admin::discard_deletes_dead_messages_only,
     enqueue::every_message_field_round_trips,
     ui::the_dashboard_shows_messages_and_logs_a_change,

@@ -1,6 +1,8 @@
 //! The printed grants of each role, and the grants that a new branch inherits.
 
+mod inbox;
 mod inherited;
+mod other_outboxes;
 mod printed;
 
 use std::cell::RefCell;
@@ -28,6 +30,9 @@ on_every_server! {
     printed::unusual_names_are_quoted,
     printed::one_script_covers_many_outboxes,
     inherited::a_new_branch_gets_what_would_be_printed,
+    inbox::an_inbox_without_an_outbox_is_checked_and_cleaned,
+    inbox::beside_an_outbox_only_the_option_cleans_the_inbox,
+    other_outboxes::only_readable_outboxes_without_a_relay_are_named,
 }
 
 /// Every role but the migrator.

@@ -29,6 +29,7 @@ mod fan_out;
 mod grants;
 mod help;
 mod http;
+mod init;
 mod invisible;
 mod lag;
 mod life;

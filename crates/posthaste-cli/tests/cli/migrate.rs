@@ -160,3 +160,13 @@ fn a_read_only_database_file_is_reported() {
     mode(&fixture.database(), 0o644);
     assert_eq!(fixture.status()["ready"], 1);
 }
+
+#[test]
+fn only_the_first_branches_come_with_a_note_about_running_relays() {
+    let fixture = Fixture::new();
+    let has_note =
+        |options: &[&str]| fixture.run(&[&["migrate"], options].concat()).stderr.contains("--to-name");
+    assert!(has_note(&["--add-branch=a,b", "--dry-run"]));
+    assert!(has_note(&["--add-branch=a,b"]));
+    assert!(!has_note(&["--add-branch=a,b,c"]));
+}

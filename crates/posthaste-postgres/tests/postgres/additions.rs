@@ -65,6 +65,8 @@ async fn an_unknown_name_a_missing_outbox_and_a_pooler_are_refused() {
     assert!(refusal("other").await.to_string().contains(INDEX));
     assert_eq!(refusal(INDEX).await.kind(), ErrorKind::NotMigrated);
     fixture.store.migrate().await.unwrap();
+    assert!(fixture.store.apply_addition(Addition::AGGREGATE_INDEX).await.unwrap(), "the table is empty");
+    fixture.schema.execute(INSERT).await;
     assert!(refusal(INDEX).await.to_string().contains("direct connection"));
 }
 

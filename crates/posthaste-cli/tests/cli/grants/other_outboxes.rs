@@ -1,0 +1,50 @@
+//! `status` and `doctor` name the unserved outboxes that their user may read.
+
+use super::Site;
+use crate::adopt::client::{Db, Engine};
+use crate::support::{SHARED_DATABASE, bare_command, run, until};
+
+const OTHERS: [&str; 4] = ["forgotten", "hidden", "postponed", "served"];
+
+/// Gives the default outbox and each of the others a message.
+fn create(db: &Db) {
+    for table in OTHERS.into_iter().chain(["outbox"]) {
+        let delay = if table == "postponed" { "--delay 1h" } else { "" };
+        db.run(&format!("migrate --table {table}")).succeeded();
+        db.run(&format!("enqueue --table {table} --event-type e --payload 1 {delay}")).succeeded();
+    }
+}
+
+fn assert_named(db: &Db, url: &str, expected: &[&str]) {
+    // No route matches the message, so it stays overdue.
+    let _relay =
+        db.fixture.start(&["relay", "--table=served", "--set=destinations.a.to=null", "--route=x=a"]);
+    until("a relay", || db.value("SELECT count(*) FROM served_relay") != "0");
+
+    for subcommand in ["status", "doctor"] {
+        let mut command = bare_command(&[subcommand, "--database-url", url]);
+        command.env_remove(SHARED_DATABASE);
+        let result = run(command, b"");
+        let output = result.stdout + &result.stderr;
+        let (_, rest) = output.split_once("overdue messages and no relay:").expect(&output);
+        let line = rest.lines().next().unwrap();
+        let named: Vec<_> = OTHERS.into_iter().filter(|table| line.contains(table)).collect();
+        assert_eq!(named, expected, "{output}");
+    }
+}
+
+pub(super) fn only_readable_outboxes_without_a_relay_are_named(site: &Site) {
+    create(&site.db);
+    let viewer = site.create_user("viewer");
+    for table in ["outbox", "forgotten", "postponed", "served"] {
+        site.apply(&site.ok(&format!("migrate --print --grant viewer={viewer} --table {table}")));
+    }
+    assert_named(&site.db, &site.url("viewer"), &["forgotten"]);
+}
+
+#[test]
+fn sqlite_names_every_outbox_without_a_relay() {
+    let db = Db::bare(Engine::Sqlite);
+    create(&db);
+    assert_named(&db, &db.fixture.url(), &["forgotten", "hidden"]);
+}
