@@ -30,7 +30,7 @@ pub(crate) struct Cli {
 const EXAMPLES: &str = "\
 Examples:
   posthaste demo
-  posthaste init --database-url sqlite:outbox.db --to http://localhost:8080/events
+  posthaste init --database-url sqlite:outbox.db --to http://localhost:8080
   export POSTHASTE_CONFIG=posthaste.toml
   posthaste migrate
   posthaste enqueue --event-type order.created --payload hello

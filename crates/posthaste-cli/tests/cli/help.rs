@@ -39,7 +39,7 @@ fn each_form_of_the_top_level_help_groups_the_commands() {
 
     let unwrapped = help_at("100", &["--help"]);
     for text in texts {
-        assert!(text.contains("\nSet up:\n  migrate      Create or upgrade the tables\n"), "{text}");
+        assert!(text.contains("\nSet up:\n  init         Write posthaste.toml"), "{text}");
         assert_eq!(listed_commands(&text), listed_commands(&unwrapped));
     }
 }

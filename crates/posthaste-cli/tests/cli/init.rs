@@ -95,8 +95,8 @@ fn secrets_are_private_and_ignored_by_git() {
 #[test]
 fn every_kind_of_url_gives_a_valid_file_without_its_password() {
     for (database, to) in [
-        ("sqlite:a \"b\".db", "redis://:s3cret@127.0.0.1:1"),
-        ("host=127.0.0.1 port=1 user=app password='s3cret x'", "nats://s3cret@127.0.0.1:1"),
+        ("sqlite:a \"b\".db", "redis://:s3cret@127.0.0.1:1?stream=events"),
+        ("host=127.0.0.1 port=1 user=app password='s3cret x'", "nats://s3cret@127.0.0.1:1?subject=events"),
         ("postgres://app@127.0.0.1:1/shop?password=s3cret", "'http://ann:s3cret@127.0.0.1:1/'"),
         ("\"mysql+pymysql://app:s3cret@127.0.0.1:1/shop\"", "amqp://ann:s3cret@127.0.0.1:1?exchange=events"),
     ] {
@@ -122,7 +122,7 @@ fn nothing_is_overwritten_or_left_half_written() {
 
     let fixture = Fixture::bare();
     init(&fixture, "oracle://127.0.0.1:1/shop", WEBHOOK).failed_with(2, &["oracle"]);
-    init(&fixture, DATABASE, "ftp://127.0.0.1:1").failed_with(2, &["ftp"]);
+    init(&fixture, DATABASE, "ftp://127.0.0.1:1").failed_with(2, &["--to"]);
     assert_eq!(count_files(&fixture), 0);
 }
 
