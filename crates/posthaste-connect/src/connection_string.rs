@@ -4,39 +4,10 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use posthaste::Error;
 
 use crate::pasted::{check_database, unquote};
-use crate::url::{Parts, go_address_start, split_port, split_scheme};
-use crate::{Parameters, invalid, keywords, url_list};
+use crate::url::{Parts, split_port, split_scheme};
+use crate::{Engine, Parameters, invalid, keywords, url_list};
 
 pub(crate) const MAX_BYTES: usize = 64 * 1024;
-
-/// The kind of server that a connection string is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Engine {
-    /// PostgreSQL.
-    Postgres,
-    /// MySQL or MariaDB.
-    MySql,
-}
-
-impl Engine {
-    /// Recognizes a URL by its scheme, a libpq `keyword=value` string, or a DSN of Go's MySQL driver.
-    pub fn detect(text: &str) -> Option<Self> {
-        let text = unquote(text);
-        if let Some((scheme, _)) = split_scheme(text) {
-            let scheme = scheme.to_ascii_lowercase();
-            return match scheme.trim_start_matches("jdbc:").split('+').next()? {
-                "postgres" | "postgresql" | "postgis" | "pgsql" | "pgx" | "pgx5" => Some(Self::Postgres),
-                "mysql" | "mariadb" | "mysql2" | "trilogy" => Some(Self::MySql),
-                _ => None,
-            };
-        }
-        if keywords::split_keyword(text).is_some() {
-            return Some(Self::Postgres);
-        }
-        (go_address_start(text).is_some() || text.contains("@/")).then_some(Self::MySql)
-    }
-}
 
 /// One entry of a host list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -18,6 +18,7 @@ mod content_type;
 pub mod credentials;
 mod encoding;
 mod endpoint;
+mod engine;
 #[doc(hidden)]
 pub mod files;
 mod grace;
@@ -34,6 +35,7 @@ pub mod pool;
 #[doc(hidden)]
 pub mod preview;
 mod proxy;
+mod quotes;
 mod redact;
 mod reload;
 mod secret;
@@ -48,11 +50,12 @@ mod url_list;
 pub use cloud_events::CloudEvents;
 #[doc(hidden)]
 pub use connection_string::with_address;
-pub use connection_string::{ConnectionString, Engine, Host, with_database};
+pub use connection_string::{ConnectionString, Host, with_database};
 pub use content_type::DefaultContentType;
 #[doc(hidden)]
 pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;
+pub use engine::Engine;
 pub use files::watch_file;
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;

@@ -4,48 +4,15 @@
 //! which server they are for, and because their TLS defaults depend on the version of the driver.
 
 mod dotnet;
+mod plain;
 mod stack_exchange;
 
 use posthaste::Error;
 
 use crate::invalid;
+use crate::quotes::QUOTES;
+pub use crate::quotes::{stray_characters, unquote};
 use crate::url::is_name;
-
-/// Opening and closing quotes, including those that word processors and chat programs produce.
-const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
-
-/// Removes the whitespace, byte order mark and matching quotes around a value that cannot begin with them, such as a URL.
-/// It is not for passwords, which can.
-pub fn unquote(text: &str) -> &str {
-    let mut text = text.trim_matches(is_padding);
-    while let Some(inner) = inside_quotes(text) {
-        text = inner.trim_matches(is_padding);
-    }
-    text
-}
-
-/// Describes the characters that an env file, `echo` or `openssl` has probably added to a password.
-pub fn stray_characters(password: &str) -> Option<&'static str> {
-    let trimmed = password.trim_matches(is_padding);
-    if inside_quotes(trimmed).is_some() {
-        Some("quotes around it")
-    } else if password.contains(['\r', '\n']) {
-        Some("a line break")
-    } else if trimmed != password {
-        Some("whitespace or a byte order mark around it")
-    } else {
-        None
-    }
-}
-
-fn inside_quotes(text: &str) -> Option<&str> {
-    QUOTES.iter().find_map(|(open, close)| text.strip_prefix(*open)?.strip_suffix(*close))
-}
-
-/// Whitespace, a byte order mark or a zero-width space.
-fn is_padding(character: char) -> bool {
-    character.is_whitespace() || matches!(character, '\u{feff}' | '\u{200b}')
-}
 
 /// Checks an [unquoted](unquote) database URL for text that is recognizably something else.
 ///
@@ -94,11 +61,4 @@ fn check_surroundings(text: &str) -> Result<(), Error> {
 fn is_url_variable(name: &str) -> bool {
     let name = name.trim_start_matches("export ").trim().to_ascii_uppercase();
     is_name(&name) && ["URL", "URI", "_DSN", "_TO"].iter().any(|suffix| name.ends_with(suffix))
-}
-
-/// Whether an error may repeat a host, user or database name. Other characters suggest that the text was split wrongly, so
-/// the value could include a password.
-fn is_plain(value: &str) -> bool {
-    let is_allowed = |c: char| c.is_alphanumeric() || "-._".contains(c);
-    (1..=253).contains(&value.len()) && value.chars().all(is_allowed)
 }

@@ -1,6 +1,6 @@
 //! Recognizes the `Name=value;Name=value` strings of .NET, ODBC and PHP's PDO.
 
-use super::is_plain;
+use super::plain::is_plain;
 use crate::{Engine, Parameters, choose, keywords};
 
 pub(super) const REFUSAL: &str =

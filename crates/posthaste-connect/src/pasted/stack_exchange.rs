@@ -1,6 +1,6 @@
 //! Recognizes the `host:port,name=value` strings of the .NET client `StackExchange.Redis`.
 
-use super::is_plain;
+use super::plain::is_plain;
 use crate::Parameters;
 use crate::url::{split_port, split_scheme};
 
