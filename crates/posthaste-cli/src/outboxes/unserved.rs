@@ -36,9 +36,9 @@ pub(crate) async fn check(examined: &[Target]) -> Vec<Finding> {
 
     let deadline = Instant::now() + TIME_LIMIT;
     let searches = stream::iter(databases.values()).map(async |targets| {
-        let mut found = Vec::new();
+        let mut found = BTreeSet::new();
         _ = timeout_at(deadline, search(targets, &mut found)).await;
-        warning(&found)
+        warning(&Vec::from_iter(found))
     });
     let warnings: Vec<_> = searches.buffered(CONCURRENT_DATABASES).collect().await;
     warnings.into_iter().flatten().collect()
@@ -53,12 +53,12 @@ fn warning(names: &[String]) -> Option<Finding> {
     Some(Finding::warning(
         "other_outboxes",
         format!("{subject} overdue messages and no relay: {}", name_list(names, MAX_LISTED)),
-        "check which table your producers write to, and serve it with --table or --outboxes",
+        "check which table your producers write to, and inspect the other outbox with --table",
     ))
 }
 
 /// Adds the unserved outboxes in the database of these targets to `found`.
-async fn search(targets: &[&Target], found: &mut Vec<String>) -> Option<()> {
+async fn search(targets: &[&Target], found: &mut BTreeSet<String>) -> Option<()> {
     // The session of an unqualified table reveals the default schema.
     let first = targets.iter().min_by_key(|target| target.table.contains('.'))?;
     let mut session = Session::open(first).await.ok()?;
@@ -79,7 +79,7 @@ async fn search(targets: &[&Target], found: &mut Vec<String>) -> Option<()> {
         let all: Vec<_> = chunk.iter().collect();
         let idle = matching(&mut session, &all, include_str!("unserved/has_no_relay.sql")).await;
         let overdue = matching(&mut session, &idle, include_str!("unserved/has_overdue.sql")).await;
-        found.extend(overdue.iter().map(|outbox| outbox.table.to_string()));
+        found.extend(overdue.iter().map(|other| outbox_of(&other.table, &others).to_string()));
     }
     Some(())
 }
@@ -122,9 +122,19 @@ fn relay_table(outbox: &Name, dialect: Dialect) -> Option<Name> {
 
 /// Whether a table is one of the examined outboxes, or a branch of one.
 fn is_examined(name: &Name, examined: &BTreeSet<Name>) -> bool {
-    let is_parent =
-        |outbox: &Name| outbox.schema == name.schema && Parent::is_candidate(&outbox.table, &name.table);
-    examined.contains(name) || (is_branch_table(&name.table) && examined.iter().any(is_parent))
+    examined.contains(name) || examined.iter().any(|outbox| is_branch_of(name, outbox))
+}
+
+/// The outbox of a branch, or else the table itself. Only the outbox's relays know where a branch's messages go.
+fn outbox_of<'a>(name: &'a Name, others: &'a [Other]) -> &'a Name {
+    others.iter().map(|other| &other.table).rfind(|outbox| is_branch_of(name, outbox)).unwrap_or(name)
+}
+
+fn is_branch_of(name: &Name, outbox: &Name) -> bool {
+    is_branch_table(&name.table)
+        && !is_branch_table(&outbox.table)
+        && outbox.schema == name.schema
+        && Parent::is_candidate(&outbox.table, &name.table)
 }
 
 /// The outboxes that meet a condition. One that is locked or closed to this user does not hide the others.

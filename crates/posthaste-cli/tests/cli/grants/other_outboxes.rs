@@ -30,6 +30,7 @@ fn assert_named(db: &Db, url: &str, expected: &[&str]) {
         let line = rest.lines().next().unwrap();
         let named: Vec<_> = OTHERS.into_iter().filter(|table| line.contains(table)).collect();
         assert_eq!(named, expected, "{output}");
+        assert!(!line.contains("branch"), "{output}");
     }
 }
 
@@ -46,5 +47,7 @@ pub(super) fn only_readable_outboxes_without_a_relay_are_named(site: &Site) {
 fn sqlite_names_every_outbox_without_a_relay() {
     let db = Db::bare(Engine::Sqlite);
     create(&db);
-    assert_named(&db, &db.fixture.url(), &["forgotten", "hidden"]);
+    db.run("migrate --table postponed --add-branch a").succeeded();
+    db.sql("INSERT INTO postponed_to_a__branch (event_type) VALUES ('e')");
+    assert_named(&db, &db.fixture.url(), &["forgotten", "hidden", "postponed"]);
 }
