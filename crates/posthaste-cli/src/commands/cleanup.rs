@@ -14,6 +14,7 @@ use crate::database::{Database, Extras, Target};
 use crate::durations;
 use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
+use crate::outboxes::batch::Missing;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::messages;
 
@@ -29,7 +30,7 @@ pub(crate) struct Args {
     /// How long to keep inbox entries: a duration or `forever`. Beside an outbox, they stay unless you give this option.
     ///
     /// The default, the variable and the file's value apply only to a database from `posthaste migrate --inbox-only`.
-    /// --limit does not apply to inbox entries.
+    /// A longer --retention replaces the default. --limit does not apply to inbox entries.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_INBOX")]
     #[arg(default_value = "30d", value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
     keep_inbox: durations::OrForever,
@@ -89,7 +90,10 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let work = async |outbox: &Outbox, stopped: &Stopped, pass: &mut Pass| {
             clean(&outbox.target, &args, config, stopped, pass).await
         };
-        args.schedule.run(outboxes, config, work).await
+        // A job for the outboxes of a pattern must not begin to clean other schemas.
+        let is_for_inboxes = args.retention.is_none() || config.sources.is_on_command_line("keep_inbox");
+        let missing = if is_for_inboxes { Missing::IncludeInbox } else { Missing::Report };
+        args.schedule.run(outboxes, config, missing, work).await
     })
 }
 
@@ -127,11 +131,17 @@ async fn clean(
         pass.fields = fields(&CleanerReport::default(), args);
     }
 
-    if let Some(period) = args.keep_inbox.0.filter(|_| cleans_inbox) {
+    if let Some(period) = inbox_period(args, config).filter(|_| cleans_inbox) {
         let cleaned = clean_inbox(&database, period, args, stopped, pass).await;
         result = result.and_then(|is_done| cleaned.map(|()| is_done));
     }
     result
+}
+
+/// How long inbox entries stay. The default never deletes them sooner than `--retention` suggests.
+fn inbox_period(args: &Args, config: &Configuration) -> Option<Duration> {
+    let period = args.keep_inbox.0;
+    if config.sources.is_set("keep_inbox") { period } else { period.max(args.retention) }
 }
 
 async fn clean_inbox(

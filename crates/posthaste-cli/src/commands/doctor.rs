@@ -80,8 +80,9 @@ pub(crate) fn run<'a>(
             }
             Ok((target.table.clone(), findings))
         };
+        let missing = if config.has_destination() { Missing::Report } else { Missing::IncludeInbox };
         let (batch, mut destinations) =
-            tokio::join!(batch::run(&outboxes, config, Missing::Report, work), destinations(&plan, config));
+            tokio::join!(batch::run(&outboxes, config, missing, work), destinations(&plan, config));
         let outcomes = batch.iter().flat_map(|batch| &batch.outcomes);
         let names: Vec<_> = outcomes.clone().map(|outcome| outcome.name.clone()).collect();
         let are_complete =
@@ -118,10 +119,15 @@ async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Co
                 return findings;
             }
 
-            // A relay's configuration needs an outbox.
-            let may_be_consumer = has_error(&findings, "schema") && !config.has_destination();
-            if may_be_consumer && database.has_only_inbox().await.unwrap_or_default() {
-                return inbox::diagnose(findings, target, args.settings.keep_inbox()).await;
+            if has_error(&findings, "schema") && database.has_only_inbox().await.unwrap_or_default() {
+                if !config.has_destination() {
+                    return inbox::diagnose(findings, target, args.settings.keep_inbox()).await;
+                }
+                findings.push(Finding::info(
+                    "schema",
+                    "the database has only an inbox, but the configured destination needs an outbox",
+                    "to check a consumer's database, give no destination",
+                ));
             }
 
             findings.extend(crate::adopt::diagnose(target).await);

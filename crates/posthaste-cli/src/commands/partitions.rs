@@ -14,6 +14,7 @@ use crate::database::{PartitionRequest, Period, Target};
 use crate::durations::{self, OrForever};
 use crate::failure::{Failure, diagnostic, warn};
 use crate::logging::LogArgs;
+use crate::outboxes::batch::Missing;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::messages;
 
@@ -101,7 +102,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
                 () = stopped.wait() => Ok(true),
             }
         };
-        args.schedule.run(outboxes, config, work).await
+        args.schedule.run(outboxes, config, Missing::Report, work).await
     })
 }
 

@@ -56,6 +56,7 @@ impl Schedule {
         &self,
         outboxes: &Outboxes,
         config: &Configuration,
+        missing: Missing,
         work: impl AsyncFn(&Outbox, &Stopped, &mut Pass) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
         let mut requests = StopRequests::listen()?;
@@ -82,7 +83,7 @@ impl Schedule {
         let runs = async {
             let mut is_first = true;
             loop {
-                let is_done = match batch::run(outboxes, config, Missing::Report, &work)
+                let is_done = match batch::run(outboxes, config, missing, &work)
                     .await
                     .map(|it| it.finish(config))
                 {

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
+use super::discovery::Matches;
 use super::outbox::{Outbox, url};
 use super::set::{Outboxes, check_count};
 use crate::config::Configuration;
@@ -41,6 +43,8 @@ pub(crate) struct Batch<T> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Missing {
     Include,
+    /// Include it if it has an inbox, and otherwise report it.
+    IncludeInbox,
     Report,
 }
 
@@ -84,6 +88,9 @@ pub(crate) async fn run<T>(
             matches.unusable.append(&mut matches.impossible);
             check_count(outboxes.named.len() + matches.existing.len())?;
         }
+        if missing == Missing::IncludeInbox {
+            include_inboxes(&mut matches, per_database).await;
+        }
         Ok::<_, Failure>((join_all(matches.existing.iter().map(&run_one)).await, matches))
     };
     let (mut outcomes, discovered) = tokio::join!(join_all(outboxes.named.iter().map(&run_one)), discovered);
@@ -111,6 +118,18 @@ pub(crate) async fn run<T>(
     }
     print_diagnostics(&outcomes, config);
     Ok(Batch { is_many: true, outcomes, missing })
+}
+
+/// Treats the matching schemas that have only an inbox as existing outboxes.
+async fn include_inboxes(matches: &mut Matches, concurrency: usize) {
+    let checks = stream::iter(std::mem::take(&mut matches.missing)).map(async |outbox| {
+        let Ok(database) = outbox.target.open_unchecked() else { return (outbox, false) };
+        (outbox, database.has_only_inbox().await.unwrap_or_default())
+    });
+    for (outbox, has_inbox) in checks.buffered(concurrency).collect::<Vec<_>>().await {
+        let list = if has_inbox { &mut matches.existing } else { &mut matches.missing };
+        list.push(outbox);
+    }
 }
 
 fn no_match(outboxes: &Outboxes, missing: &[String], config: &Configuration) -> Failure {

@@ -27,10 +27,15 @@ pub(super) fn an_inbox_without_an_outbox_is_checked_and_cleaned(site: &Site) {
     assert!(site.run_as("cleaner", "doctor").succeeded().contains(NOT_CLEANED));
 
     assert_eq!(clean(site, "--keep-inbox forever"), "3");
+    assert_eq!(clean(site, "--retention 365d"), "3");
     assert_eq!(clean(site, ""), "2");
     assert_eq!(clean(site, "--retention 1h"), "2");
     assert_eq!(clean(site, "--keep-inbox 5d"), "1");
     assert!(!site.run_as("cleaner", "doctor").succeeded().contains(NOT_CLEANED));
+
+    let pattern = format!("--outboxes {}*.outbox", site.schema);
+    site.run_as("cleaner", &format!("doctor {pattern}")).succeeded();
+    assert_eq!(clean(site, &format!("--keep-inbox 1h --all-outboxes {pattern}")), "0");
 
     site.run_as("consumer", "cleanup --once").failed_with(1, &["--grant cleaner="]);
     assert_eq!(site.db.run("doctor --to null").code, 1, "a relay needs an outbox");
