@@ -8,7 +8,7 @@ mod script;
 
 use posthaste::fan_out::is_branch_table;
 use posthaste::internal::grants::Role;
-use posthaste::{Addition, Admin};
+use posthaste::{Addition, Admin, ErrorKind};
 
 use self::branches::{BranchArgs, Wanted};
 use self::configured::Configured;
@@ -215,6 +215,10 @@ async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Res
         // One script drops all tables, so that a refusal covers them all.
         if args.uninstall {
             return Ok(());
+        }
+        // Without a connection, any branch may be the first.
+        if !destinations.is_empty() && args.add.is_empty() {
+            diagnostic("note", branches::FIRST_BRANCHES);
         }
         for name in &destinations {
             // Tools split a portable script at empty lines.
@@ -443,6 +447,7 @@ async fn report_additions(database: &Database, missing: &[String], was_current: 
         match database.admin.apply_addition(name).await {
             Ok(_) if was_current => diagnostic("note", installed),
             Ok(_) => {}
+            Err(error) if error.kind() == ErrorKind::NotMigrated => warn(&error.to_string()),
             Err(error) => warn(&format!("{error}. The tables are ready; {impact}")),
         }
     }

@@ -167,6 +167,7 @@ fn only_the_first_branches_come_with_a_note_about_running_relays() {
     let has_note =
         |options: &[&str]| fixture.run(&[&["migrate"], options].concat()).stderr.contains("--to-name");
     assert!(has_note(&["--add-branch=a,b", "--dry-run"]));
+    assert!(has_note(&["--add-branch=a,b", "--print"]));
     assert!(has_note(&["--add-branch=a,b"]));
     assert!(!has_note(&["--add-branch=a,b,c"]));
 }

@@ -10,7 +10,7 @@ use crate::config::{Configuration, check_destination_name, parse_routes};
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic};
 
-const FIRST_BRANCHES: &str = "if relays with --to are running, first restart them with --to-name NAME, where NAME is \
+pub(super) const FIRST_BRANCHES: &str = "if relays with --to are running, first restart them with --to-name NAME, where NAME is \
     their destination's name in the new routes; otherwise a mistake in the new configuration can stop delivery, even \
     after a rollback (see docs/fan-out.md)";
 

@@ -103,7 +103,7 @@ impl Grants<'_> {
         let Some(extras) = &database.extras else { return Ok(None) };
         let branches = self.branches.wanted(&outbox.name, config)?.names;
 
-        let server = locate(extras).await;
+        let server = locate(extras, self.grantees.iter().any(|(role, _)| *role != Role::Migrator)).await;
         let has_only_inbox = server.is_some() && !self.needs_outbox() && database.has_only_inbox().await?;
         let mut request = GrantRequest {
             grantees: self.grantees.to_vec(),
@@ -164,13 +164,13 @@ impl Grants<'_> {
     }
 }
 
-/// Identifies the server, or warns that it cannot be reached.
-async fn locate(extras: &Extras) -> Option<String> {
+/// Identifies the server, or warns that it cannot be reached if the grants depend on its branches.
+async fn locate(extras: &Extras, needs_branches: bool) -> Option<String> {
     let located = match extras {
         Extras::Postgres(store) => store.locate().await,
         Extras::MySql(store) => store.locate().await,
     };
-    if let Err(error) = &located {
+    if needs_branches && let Err(error) = &located {
         warn(&format!("the database cannot be read, so {BRANCHES_UNKNOWN}: {error}"));
     }
     located.ok().map(|(server, _)| server)

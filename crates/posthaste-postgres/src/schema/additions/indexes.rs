@@ -71,7 +71,8 @@ pub(super) async fn is_applied(table: &Table, index: &Index) -> Result<bool, Err
 pub(super) async fn apply(table: &Table, index: &Index) -> Result<bool, Error> {
     let added = tokio::time::timeout(BUILD_TIMEOUT, add_index(table, index)).await;
     let operation = format!("adding {}", index.addition);
-    let grants = format!("ownership of {}", table.name());
+    let grants =
+        format!("ownership of {} and of any partitions (`posthaste doctor` checks those)", table.name());
     added.unwrap_or(Err(Failure::TimedOut)).map_err(|failure| failure.into_error(&operation, &grants))
 }
 
