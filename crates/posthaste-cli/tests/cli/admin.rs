@@ -233,4 +233,8 @@ pub(crate) fn a_redrive_preview_names_keys_that_have_gone_on(fixture: &Fixture) 
         );
         assert!(!preview("--aggregate=order/2").contains("later messages"));
     }
+
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/2"]);
+    crate::support::through_branches(|| assert_eq!(fixture.drain().len(), 1));
+    assert!(preview("--aggregate=order/2").contains("later messages of 1 key"));
 }

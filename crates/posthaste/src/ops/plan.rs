@@ -91,7 +91,7 @@ impl Plan {
         }
         let mut plan = Self::select(included, limits, repair, progress).await?;
         for (overtaken, table) in plan.overtaken.iter_mut().zip(&plan.tables) {
-            Box::pin(overtaken.search(table, limits)).await;
+            Box::pin(overtaken.search(table, &plan.tables, limits)).await;
         }
 
         let filter = Filter { destination: None, ..repair.filter.clone() };

@@ -24,7 +24,7 @@ const TIME_MARGIN: Duration = Duration::from_hours(1);
 #[derive(Default)]
 pub(super) struct Overtaken {
     /// The first dead letter of each key that is not known to be overtaken.
-    first: HashMap<Key, Position>,
+    first: HashMap<Key, (Position, SystemTime)>,
     earliest: Option<SystemTime>,
     /// Whether a dead letter has let its key go on.
     has_skipped: bool,
@@ -45,22 +45,28 @@ impl Overtaken {
             return;
         }
 
-        let first = self.first.entry(dead.aggregate()).or_insert(dead.order());
-        *first = dead.order().min(*first);
+        let place = (dead.order(), dead.info.enqueued_at);
+        let first = self.first.entry(dead.aggregate()).or_insert(place);
+        *first = place.min(*first);
         let earliest = self.earliest.get_or_insert(dead.info.enqueued_at);
         *earliest = dead.info.enqueued_at.min(*earliest);
     }
 
-    /// Looks for the published successors of the dead letters.
-    pub(super) async fn search(&mut self, table: &Table, limits: Limits) {
-        let reader = Reader::of(table, Limits { time: TIME_LIMIT, ..limits });
-        let is_complete = self.scan(reader).await.unwrap_or(false);
-        self.is_incomplete |= !is_complete;
+    /// Looks for the published successors of the dead letters in `own`. Those of the outbox may be in any of the `tables`.
+    pub(super) async fn search(&mut self, own: &Table, tables: &[Table], limits: Limits) {
+        for table in tables {
+            let is_own = table.destination() == own.destination();
+            if is_own || own.destination().is_none() {
+                let reader = Reader::of(table, Limits { time: TIME_LIMIT, ..limits });
+                let is_complete = self.scan(reader, is_own).await.unwrap_or(false);
+                self.is_incomplete |= !is_complete;
+            }
+        }
         self.first = HashMap::new();
     }
 
     /// Returns `false` if the time limit ended the search.
-    async fn scan(&mut self, reader: Reader<'_>) -> Result<bool, Error> {
+    async fn scan(&mut self, reader: Reader<'_>, is_own: bool) -> Result<bool, Error> {
         for filter in self.filters(reader).await? {
             let mut scanner = reader.scan(&filter).await?;
             scanner.request.descending = true;
@@ -72,7 +78,7 @@ impl Overtaken {
                 if !scanner.can_continue() {
                     return Ok(false);
                 }
-                scanner.step().await?.iter().for_each(|(_, published)| self.observe(published));
+                scanner.step().await?.iter().for_each(|(_, published)| self.observe(published, is_own));
             }
         }
         Ok(true)
@@ -92,9 +98,12 @@ impl Overtaken {
         Ok(vec![Filter { since, ..published }])
     }
 
-    fn observe(&mut self, published: &Entry) {
+    fn observe(&mut self, published: &Entry, is_own: bool) {
         let key = published.aggregate();
-        if self.first.get(&key).is_some_and(|dead| *dead < published.order()) {
+        let Some(&(position, time)) = self.first.get(&key) else { return };
+        // The positions of different tables cannot be compared.
+        let is_later = if is_own { position < published.order() } else { time < published.info.enqueued_at };
+        if is_later {
             self.first.remove(&key);
             self.count += 1;
             self.example.get_or_insert(key);
