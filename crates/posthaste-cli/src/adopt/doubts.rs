@@ -37,32 +37,37 @@ fn missing_key(source: &Name, table: &Table, columns: &Columns, dialect: Dialect
                    other; name the column that identifies the entity, or pass --key-column '' if order does not matter";
     let headers = columns.headers.as_ref().or_else(|| table.column("headers"));
     let holder = headers.or(columns.payload.as_ref());
-    let Some(definition) = holder.map(|column| derived_key(column, dialect)) else {
-        return problem.to_owned();
-    };
+    let Some(holder) = holder else { return problem.to_owned() };
 
+    let parser =
+        Name { schema: source.schema.clone(), table: "ordering_key_json".to_owned() }.qualified(dialect);
+    let needs_parser = dialect == Dialect::Postgres && holder.kind != Kind::Json;
+    let preparation = if needs_parser { create_parser(&parser, holder) } else { String::new() };
     format!(
         "{problem}. If the key is in JSON, pass --key-column ordering_key after you have run this with its name in \
-         place of KEY (see docs/migrating.md): ALTER TABLE {} ADD COLUMN ordering_key {definition}",
-        source.qualified(dialect)
+         place of KEY (see docs/migrating.md): {preparation}ALTER TABLE {} ADD COLUMN ordering_key {}",
+        source.qualified(dialect),
+        derived_key(holder, dialect, &parser)
+    )
+}
+
+/// Creates a function that parses a column as JSON. Before PostgreSQL 16, only a function can guard that cast.
+fn create_parser(name: &str, column: &Column) -> String {
+    let (argument, text) =
+        if column.kind == Kind::Binary { ("bytea", "convert_from($1, 'UTF8')") } else { ("text", "$1") };
+    format!(
+        "CREATE OR REPLACE FUNCTION {name}({argument}) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE AS \
+         $$BEGIN RETURN {text}::jsonb; EXCEPTION WHEN others THEN RETURN NULL; END$$; "
     )
 }
 
 /// The definition of a generated column with the member `KEY` of a JSON object. A value that is not JSON gives NULL, so
 /// it fails no INSERT.
-fn derived_key(column: &Column, dialect: Dialect) -> String {
+fn derived_key(column: &Column, dialect: Dialect, parser: &str) -> String {
     let name = dialect.quote(&column.name);
     match (dialect, column.kind) {
         (Dialect::Postgres, Kind::Json) => format!("text GENERATED ALWAYS AS ({name} ->> 'KEY') STORED"),
-        // Before PostgreSQL 16, a cast to JSON cannot be guarded.
-        (Dialect::Postgres, kind) => {
-            let text = if kind == Kind::Binary {
-                format!("encode({name}, 'escape')")
-            } else {
-                format!("{name}::text")
-            };
-            format!(r#"text GENERATED ALWAYS AS (substring({text} FROM '"KEY" *: *"?([^",}}]+)')) STORED"#)
-        }
+        (Dialect::Postgres, _) => format!("text GENERATED ALWAYS AS ({parser}({name}) ->> 'KEY') STORED"),
         (Dialect::MySql, _) => {
             let text = format!("CONVERT({name} USING utf8mb4)");
             let member = format!(r#"NULLIF(JSON_UNQUOTE(JSON_EXTRACT({text}, '$."KEY"')), 'null')"#);

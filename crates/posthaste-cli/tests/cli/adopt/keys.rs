@@ -24,10 +24,10 @@ pub(super) fn a_missing_key_is_reported_with_a_statement_that_derives_one(db: &D
 
         assert_eq!(adopt("--dry-run --key-column="), None);
         let warning = adopt("--dry-run").unwrap();
-        db.sql(&warning[warning.find("ALTER TABLE").unwrap()..].replace("KEY", "entity-id"));
+        db.sql(&warning.split_once("migrating.md): ").unwrap().1.replace("KEY", "entity-id"));
         assert_eq!(adopt("--key-column ordering_key"), None);
 
-        insert("b", r#"{"other":1,"entity-id":8}"#);
+        insert("b", r#"{"other": {"entity-id": 9}, "entity-id": 8 }"#);
         insert("c", unusual);
         let published = db.fixture.drain_by_event_type();
         assert_eq!(published.len(), 3);
