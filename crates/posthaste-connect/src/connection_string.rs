@@ -5,7 +5,7 @@ use posthaste::Error;
 
 use crate::pasted::{check_database, unquote};
 use crate::url::{Parts, split_port, split_scheme};
-use crate::{Engine, Parameters, invalid, keywords, url_list};
+use crate::{Engine, Parameters, invalid, url_list};
 
 pub(crate) const MAX_BYTES: usize = 64 * 1024;
 
@@ -73,7 +73,7 @@ impl ConnectionString {
 
         let (scheme, rest) = split_scheme(text).unwrap_or(("", text));
         if scheme.is_empty() && engine == Engine::Postgres {
-            return Ok(Self { parameters: keywords::parse(text)?, ..Self::default() });
+            return Ok(Self { parameters: Parameters::from_keywords(text)?, ..Self::default() });
         }
         let is_go = scheme.is_empty();
         let parts = Parts::split(rest);

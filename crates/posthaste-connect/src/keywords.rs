@@ -1,21 +1,6 @@
 //! The syntax of libpq's `keyword=value` connection strings.
 
-use posthaste::Error;
-
 use crate::url::is_name;
-use crate::{Parameters, invalid};
-
-pub(crate) fn parse(mut text: &str) -> Result<Parameters, Error> {
-    let mut parameters = Parameters::default();
-    while !text.trim_start().is_empty() {
-        let (name, rest) = split_keyword(text)
-            .ok_or_else(|| invalid("expected keyword=value; put a value with spaces in single quotes"))?;
-        let (value, rest) = split_value(rest).ok_or_else(|| invalid("a single quote is not closed"))?;
-        parameters.push(name, value);
-        text = rest;
-    }
-    Ok(parameters)
-}
 
 /// Splits off the first keyword and its `=`.
 pub(crate) fn split_keyword(text: &str) -> Option<(&str, &str)> {

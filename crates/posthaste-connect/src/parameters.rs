@@ -6,6 +6,7 @@ use std::time::Duration;
 use posthaste::internal::text::parse_duration;
 use posthaste::{Error, MAX_DELAY};
 
+use crate::keywords::{split_keyword, split_value};
 use crate::url::{contains_address, is_name};
 use crate::{Secret, invalid, is_secret_name};
 
@@ -18,6 +19,19 @@ use crate::{Secret, invalid, is_secret_name};
 pub struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
+    /// Parses libpq's `keyword=value` syntax.
+    pub(crate) fn from_keywords(mut text: &str) -> Result<Self, Error> {
+        let mut parameters = Self::default();
+        while !text.trim_start().is_empty() {
+            let (name, rest) = split_keyword(text)
+                .ok_or_else(|| invalid("expected keyword=value; put a value with spaces in single quotes"))?;
+            let (value, rest) = split_value(rest).ok_or_else(|| invalid("a single quote is not closed"))?;
+            parameters.push(name, value);
+            text = rest;
+        }
+        Ok(parameters)
+    }
+
     /// Adds a parameter, overriding earlier ones of that name.
     pub fn push(&mut self, name: &str, value: impl Into<String>) {
         self.0.push((name.to_owned(), value.into()));

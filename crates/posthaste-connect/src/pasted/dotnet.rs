@@ -129,7 +129,7 @@ fn has_foreign_name(parameters: &Parameters) -> bool {
 
 /// Whether the text is a libpq string whose semicolons are parts of its values.
 fn is_libpq(text: &str) -> bool {
-    let Ok(parameters) = keywords::parse(text) else { return false };
+    let Ok(parameters) = Parameters::from_keywords(text) else { return false };
     let Some((first_name, rest)) = keywords::split_keyword(text) else { return false };
     if has_foreign_name(&parameters) {
         return false;
