@@ -64,10 +64,9 @@ SET @posthaste_on_table = (SELECT CONVERT(COALESCE(GROUP_CONCAT(DISTINCT PRIVILE
 SET @posthaste_sees_tables = @posthaste_on_database NOT IN ('', 'TRIGGER')
     OR NOT (FIND_IN_SET('DROP', @posthaste_on_table) OR FIND_IN_SET('ALTER', @posthaste_on_table));
 
-SET @posthaste_sees_triggers = (SELECT IF(COUNT(*) > 0, COUNT(ACTION_STATEMENT) = COUNT(*),
-        FIND_IN_SET('TRIGGER', @posthaste_on_database) OR FIND_IN_SET('TRIGGER', @posthaste_on_table)
-        OR VERSION() REGEXP '^(10[.]11|1[1-9])[.].*MariaDB')
-    FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = DATABASE() AND EVENT_OBJECT_TABLE = 'outbox');
+SET @posthaste_sees_triggers = (SELECT COUNT(ACTION_STATEMENT) = COUNT(*)
+        AND (FIND_IN_SET('TRIGGER', @posthaste_on_database) OR VERSION() REGEXP '^(10[.]11|1[1-9])[.].*MariaDB')
+    FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = DATABASE());
 
 SET @posthaste_claims = NULL, @posthaste_records = NULL, @posthaste_branches = NULL, @posthaste_objects = NULL,
     @posthaste_undelivered = NULL, @posthaste_change = NULL, @posthaste_drop_branches = NULL,

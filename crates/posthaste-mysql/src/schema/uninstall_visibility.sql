@@ -31,7 +31,6 @@ SET @posthaste_sees_tables = @posthaste_on_database NOT IN ('', 'TRIGGER')
     OR NOT (FIND_IN_SET('DROP', @posthaste_on_table) OR FIND_IN_SET('ALTER', @posthaste_on_table));
 
 -- Without the TRIGGER privilege, MySQL lists no trigger. MariaDB 10.11 lists it without its body.
-SET @posthaste_sees_triggers = (SELECT IF(COUNT(*) > 0, COUNT(ACTION_STATEMENT) = COUNT(*),
-        FIND_IN_SET('TRIGGER', @posthaste_on_database) OR FIND_IN_SET('TRIGGER', @posthaste_on_table)
-        OR VERSION() REGEXP '^(10[.]11|1[1-9])[.].*MariaDB')
-    FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = {database} AND EVENT_OBJECT_TABLE = {name:outbox});
+SET @posthaste_sees_triggers = (SELECT COUNT(ACTION_STATEMENT) = COUNT(*)
+        AND (FIND_IN_SET('TRIGGER', @posthaste_on_database) OR VERSION() REGEXP '^(10[.]11|1[1-9])[.].*MariaDB')
+    FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = {database});

@@ -273,6 +273,13 @@ fn a_user_who_cannot_see_everything_changes_nothing_on_mysql_and_mariadb() {
         assert_eq!(errors_as_user(&fixture, &format!("SET @posthaste_triggers_checked = 1;\n{script}")), "");
         assert_eq!(snapshot(&fixture), original, "{kind:?}");
         fixture.ok(&migrate);
+
+        database.sql("CREATE TRIGGER {}.t AFTER INSERT ON {}.orders FOR EACH ROW INSERT INTO outbox (parked) VALUES (0)");
+        database.sql("GRANT TRIGGER ON {}.outbox TO {}");
+        assert_refused("Grant TRIGGER");
+        database.sql("REVOKE TRIGGER ON {}.outbox FROM {}");
+        database.sql("DROP TRIGGER {}.t");
+
         database
             .sql("CREATE TRIGGER {}.t BEFORE INSERT ON {}.outbox FOR EACH ROW SET NEW.content_type = 'a/b'");
         assert_refused("Grant TRIGGER");
