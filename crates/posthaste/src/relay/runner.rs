@@ -123,7 +123,7 @@ fn warn_about_short_retries(parts: &[Arc<Shared>]) {
     let skipping = parts.iter().filter(|part| part.config.settings.on_dead == DeadPolicy::Skip);
     let mut destinations = skipping.flat_map(|part| &part.config.destinations);
     if let Some(finding) = destinations.find_map(|it| it.retries.default.posthaste_check_period()) {
-        WARNING.call_once(|| tracing::warn!("{}", to_warning(finding)));
+        WARNING.call_once(|| tracing::warn!(parent: None, "{}", to_warning(finding)));
     }
 }
 
