@@ -34,6 +34,7 @@ fn destinations_are_set_by_file_environment_and_command_line() {
     command.env("POSTHASTE_DESTINATION_NONE_RATE_LIMIT", "100");
     let printed = run(command, b"").succeeded();
     let (_, destinations) = printed.split_once("\n[destinations.out]\n").unwrap();
+    let (destinations, _explanation) = destinations.split_once("\n# ").unwrap();
     assert_eq!(
         destinations,
         "to = \"stdout\"  # file\nmax_in_flight = 8  # environment\n\n[destinations.none]\nto = \"null\"  # file\n\
@@ -44,6 +45,7 @@ fn destinations_are_set_by_file_environment_and_command_line() {
     let routes = ["--route", "a.*@shop=out", "--route", "*=none"];
     let printed = fixture.ok(&[&["config", "check", "--config", &file][..], &routes].concat());
     let (_, printed) = printed.split_once("[[routes]]").unwrap();
+    let (printed, _explanation) = printed.split_once("\n# ").unwrap();
     assert_eq!(
         printed,
         "\nevent_type = \"a.*\"\naggregate_type = \"shop\"\nto = \"out\"\n\n[[routes]]\nevent_type = \"*\"\nto = \"none\"\n"

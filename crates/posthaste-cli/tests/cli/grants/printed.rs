@@ -138,7 +138,8 @@ fn the_documentation_lists_the_printed_grants() {
         let site = Site::new(engine);
         for role in ROLES.into_iter().chain(["migrator"]) {
             let printed = print_offline(&site, "app.outbox", &format!("{role}={role}"));
-            assert!(printed.stderr.contains("warning: the database cannot be read"), "{printed:?}");
+            let warns = printed.stderr.contains("warning: the database cannot be read");
+            assert_eq!(warns, role != "migrator", "{printed:?}");
             let grantees = if role == "operator" { vec![role, "viewer"] } else { vec![role] };
             assert_eq!(
                 privileges(&printed.succeeded(), &grantees),
