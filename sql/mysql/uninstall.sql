@@ -31,10 +31,10 @@ SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') U
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
 SET @posthaste_producer = CONCAT(
-    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT('outbox' USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
-    '[[:space:]]*[(]([^)]*[[:space:],])?(', REPLACE(@posthaste_added, ',', '|'), ')[[:space:],)]|',
-    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT('outbox_enqueue' USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
-    '[[:space:]]*[(]');
+    '[^a-z0-9_]', CHAR(92 USING utf8mb4), 'Q', CONVERT('outbox' USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[^!-~]*[(]([^)]*[^a-z0-9_]|)(', REPLACE(@posthaste_added, ',', '|'), ')[^a-z0-9_]|',
+    '[^a-z0-9_]', CHAR(92 USING utf8mb4), 'Q', CONVERT('outbox_enqueue' USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[^!-~]*[(]');
 
 SET @posthaste_on_database = NULL, @posthaste_on_table = NULL, @posthaste_sees_tables = NULL, @posthaste_sees_triggers = NULL;
 
@@ -46,7 +46,7 @@ SET @posthaste_grantees = CONVERT(CONCAT_WS(',',
 SET @posthaste_on_database = (
     WITH matching AS (
         SELECT GRANTEE AS grantee, PRIVILEGE_TYPE AS privilege, RANK() OVER (PARTITION BY GRANTEE ORDER BY
-            LOCATE('%', TABLE_SCHEMA) = 0 DESC, LOCATE('%', TABLE_SCHEMA) DESC, CHAR_LENGTH(TABLE_SCHEMA) DESC) AS precedence
+            LOCATE(CHAR(37), TABLE_SCHEMA) = 0 DESC, LOCATE(CHAR(37), TABLE_SCHEMA) DESC, CHAR_LENGTH(TABLE_SCHEMA) DESC) AS precedence
         FROM information_schema.SCHEMA_PRIVILEGES
         WHERE CONVERT(DATABASE() USING utf8mb4) COLLATE utf8mb4_bin
             LIKE REPLACE(REPLACE(CONVERT(TABLE_SCHEMA USING utf8mb4), '!', '!!'), CHAR(92 USING utf8mb4), '!') ESCAPE '!'

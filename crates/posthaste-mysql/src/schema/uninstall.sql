@@ -33,12 +33,12 @@ SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') U
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
 -- A trigger of any table can be a producer. This matches an INSERT that names an added column, and a call of the procedure.
--- The characters with the code 92 quote the names.
+-- The characters with the code 92 quote the names. [^!-~] is whitespace, spelled so that no driver sees a placeholder.
 SET @posthaste_producer = CONCAT(
-    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT({name:outbox} USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
-    '[[:space:]]*[(]([^)]*[[:space:],])?(', REPLACE(@posthaste_added, ',', '|'), ')[[:space:],)]|',
-    '[[:space:].]', CHAR(92 USING utf8mb4), 'Q', CONVERT({name:outbox_enqueue} USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
-    '[[:space:]]*[(]');
+    '[^a-z0-9_]', CHAR(92 USING utf8mb4), 'Q', CONVERT({name:outbox} USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[^!-~]*[(]([^)]*[^a-z0-9_]|)(', REPLACE(@posthaste_added, ',', '|'), ')[^a-z0-9_]|',
+    '[^a-z0-9_]', CHAR(92 USING utf8mb4), 'Q', CONVERT({name:outbox_enqueue} USING utf8mb4), CHAR(92 USING utf8mb4), 'E',
+    '[^!-~]*[(]');
 
 {check_visibility}
 {find_branches}

@@ -7,11 +7,11 @@ SET @posthaste_grantees = CONVERT(CONCAT_WS(',',
         '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), ''''),
     REPLACE(CURRENT_ROLE(), '`', '''')) USING utf8mb4) COLLATE utf8mb4_bin;
 
--- Of an account's patterns that match the database, only one applies. An exact name precedes the others.
+-- Of an account's patterns that match the database, only one applies. A name without the wildcard CHAR(37) comes first.
 SET @posthaste_on_database = (
     WITH matching AS (
         SELECT GRANTEE AS grantee, PRIVILEGE_TYPE AS privilege, RANK() OVER (PARTITION BY GRANTEE ORDER BY
-            LOCATE('%', TABLE_SCHEMA) = 0 DESC, LOCATE('%', TABLE_SCHEMA) DESC, CHAR_LENGTH(TABLE_SCHEMA) DESC) AS precedence
+            LOCATE(CHAR(37), TABLE_SCHEMA) = 0 DESC, LOCATE(CHAR(37), TABLE_SCHEMA) DESC, CHAR_LENGTH(TABLE_SCHEMA) DESC) AS precedence
         FROM information_schema.SCHEMA_PRIVILEGES
         WHERE CONVERT({database} USING utf8mb4) COLLATE utf8mb4_bin
             LIKE REPLACE(REPLACE(CONVERT(TABLE_SCHEMA USING utf8mb4), '!', '!!'), CHAR(92 USING utf8mb4), '!') ESCAPE '!'
