@@ -19,7 +19,7 @@ fn warnings(log: &str) -> usize {
 /// Publishes one message, and returns the log, which must show no secret.
 fn publish_one(fixture: &Fixture, endpoint: &str, variables: &[(&str, &str)]) -> String {
     fixture.enqueue_one(&["--event-type=e"]);
-    let mut command = drain(fixture, endpoint, &["--to=null"]);
+    let mut command = drain(fixture, endpoint, &["--to=null", "--retry-period=1h"]);
     command.envs(variables.iter().copied());
     let result = run(command, b"");
     assert!(result.code == 0 && !result.stderr.contains("s3cret"), "{result:?}");
