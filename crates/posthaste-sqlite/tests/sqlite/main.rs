@@ -1,6 +1,7 @@
 //! The conformance suite, and the behaviour that is specific to SQLite.
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod client_cases;
 mod conformance;
 mod enqueue;
 mod files;
