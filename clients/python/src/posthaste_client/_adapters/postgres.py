@@ -1,0 +1,87 @@
+"""Adapters for psycopg 3, psycopg2 and asyncpg."""
+
+from typing import Any
+
+from .._script import Dialect, Result, Statement
+from .base import autocommit_error, read_cursor, text_rows, with_placeholders
+
+# libpq's PQTRANS_INTRANS and PQTRANS_INERROR
+_OPEN_STATES = (2, 3)
+
+
+def is_transactional(connection: Any) -> bool:
+    """Whether the next statement on a DB-API connection joins or starts a transaction."""
+    if not connection.autocommit:
+        return True
+    # In psycopg's pipeline mode, the server may not have answered BEGIN yet.
+    if getattr(connection, "_num_transactions", 0):
+        return True
+    return getattr(getattr(connection, "info", None), "transaction_status", None) in _OPEN_STATES
+
+
+class _BasePsycopg:
+    dialect: Dialect = "postgres"
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+
+    def join_transaction(self) -> None:
+        if not is_transactional(self._connection):
+            raise autocommit_error("use connection.transaction(), or turn autocommit off")
+
+    def _cursor(self) -> Any:
+        return self._connection.cursor(row_factory=lambda cursor: tuple)
+
+    def _sql(self, statement: Statement) -> str:
+        is_raw = self._connection.cursor_factory.__name__.endswith("RawCursor")
+        return with_placeholders(statement.sql, "numeric_dollar" if is_raw else "format")
+
+    @staticmethod
+    def _returns_rows(statement: Statement) -> bool:
+        """In pipeline mode, the cursor does not know this before the rows are fetched."""
+        return statement.sql.lstrip().startswith("SELECT") or statement.sql.endswith("RETURNING 1")
+
+
+class Psycopg(_BasePsycopg):
+    def execute(self, statement: Statement) -> Result:
+        with self._cursor() as cursor:
+            cursor.execute(self._sql(statement), statement.values or None)
+            return Result(text_rows(cursor.fetchall()) if self._returns_rows(statement) else [])
+
+
+class AsyncPsycopg(_BasePsycopg):
+    async def execute(self, statement: Statement) -> Result:
+        async with self._cursor() as cursor:
+            await cursor.execute(self._sql(statement), statement.values or None)
+            return Result(text_rows(await cursor.fetchall()) if self._returns_rows(statement) else [])
+
+
+class Psycopg2:
+    dialect: Dialect = "postgres"
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+
+    def join_transaction(self) -> None:
+        if not is_transactional(self._connection):
+            raise autocommit_error("turn autocommit off")
+
+    def execute(self, statement: Statement) -> Result:
+        with self._connection.cursor() as cursor:
+            cursor.execute(with_placeholders(statement.sql, "format"), statement.values or None)
+            return read_cursor(cursor, self.dialect)
+
+
+class Asyncpg:
+    dialect: Dialect = "postgres"
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+
+    def join_transaction(self) -> None:
+        if not self._connection.is_in_transaction():
+            raise autocommit_error("use `async with connection.transaction()`")
+
+    async def execute(self, statement: Statement) -> Result:
+        rows = await self._connection.fetch(with_placeholders(statement.sql, "numeric_dollar"), *statement.values)
+        return Result(text_rows(rows))

@@ -1,0 +1,103 @@
+"""Runs Celery's own `apply_async`, and records the message instead of publishing it.
+
+Routes, the task's defaults, signals and an overridden `apply_async` therefore apply as usual. Nothing connects to the
+broker or the result backend, and neither the app nor the task is changed.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass
+from datetime import timedelta
+from types import SimpleNamespace
+from typing import Any
+
+from celery import Celery, Task, current_app
+from celery.canvas import Signature
+
+from .._errors import InvalidMessage
+from .options import check_app, check_options, take_delay
+
+
+@dataclass(frozen=True)
+class Publication:
+    body: object
+    arguments: dict[str, Any]
+    """The keyword arguments of Kombu's `Producer.publish`."""
+    delay: timedelta | None
+
+
+def record(
+    task: object, args: Sequence[object] | None, kwargs: Mapping[str, object] | None, options: dict[str, Any]
+) -> Publication:
+    signature = _as_signature(task)
+    merged = options
+    if isinstance(task, Signature):
+        if not isinstance(args or (), (list, tuple)):
+            raise TypeError("task args must be a list or tuple")
+        given = {name: value for name, value in options.items() if value is not None}
+        args, kwargs, merged = signature._merge(args, kwargs, given)
+    check_options(merged)
+
+    app = signature.app
+    check_app(app)
+    recorder = _Recorder(app)
+
+    registered = app.tasks.get(signature.task)
+    if registered is None:
+        recorder.send_task(signature.task, args, kwargs, **merged)
+    else:
+        recorder.bind(registered).apply_async(args, kwargs, **merged)
+
+    if len(recorder.publications) != 1:
+        raise InvalidMessage(f"apply_async of {signature.task} sent {len(recorder.publications)} messages, not one")
+    return recorder.publications[0]
+
+
+def _as_signature(task: object) -> Any:
+    if isinstance(task, str):
+        return current_app.signature(task)
+    if isinstance(task, Task):
+        return task.signature()
+    if not isinstance(task, Signature):
+        raise TypeError(f"the task must be a Celery task, a signature or a name, not {type(task).__name__}")
+    if task.subtask_type:
+        raise InvalidMessage(f"a {task.subtask_type} cannot be enqueued; use link, or enqueue a task that starts it")
+    return task
+
+
+class _Overlay:
+    """A view of an object in which some attributes are replaced."""
+
+    def __init__(self, target: object, **replaced: object) -> None:
+        self._target = target
+        vars(self).update(replaced)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._target, name)
+
+
+class _Recorder:
+    def __init__(self, app: Any) -> None:
+        self.publications: list[Publication] = []
+        self._app = _Overlay(
+            app,
+            conf=_Overlay(app.conf, task_always_eager=False, task_send_sent_event=False),
+            backend=SimpleNamespace(on_task_call=lambda producer, task_id: None),
+            send_task=self.send_task,
+        )
+
+    def bind(self, task: Any) -> Any:
+        """Returns a copy of the task that sends through this recorder. `copy.copy` would return the task itself."""
+        bound = object.__new__(type(task))
+        vars(bound).update(vars(task), _get_app=lambda: self._app)
+        return bound
+
+    def send_task(self, name: str, args: object = None, kwargs: object = None, **options: Any) -> Any:
+        delay = take_delay(options)
+
+        def publish(body: object, **arguments: Any) -> None:
+            self.publications.append(Publication(body, arguments, delay))
+
+        connection = SimpleNamespace(_reraise_as_library_errors=nullcontext)
+        options["producer"] = SimpleNamespace(publish=publish, connection=connection)
+        return Celery.send_task(self._app, name, args, kwargs, **options)

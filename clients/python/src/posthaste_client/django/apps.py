@@ -1,0 +1,6 @@
+from django.apps import AppConfig
+
+
+class PosthasteConfig(AppConfig):
+    name = "posthaste_client.django"
+    label = "posthaste"

@@ -1,0 +1,9 @@
+import pytest
+from support import new_database
+
+
+@pytest.fixture
+def db(request):
+    """An empty database. It is on SQLite unless the test names others."""
+    with new_database(getattr(request, "param", "sqlite")) as database:
+        yield database

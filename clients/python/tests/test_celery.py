@@ -1,0 +1,214 @@
+"""Tasks through the real relay, RabbitMQ and a worker."""
+
+import asyncio
+import os
+import queue
+import uuid
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+
+import kombu
+import pytest
+from celery import Celery, Task, group
+from celery.contrib.testing.worker import start_worker
+from sqlalchemy import NullPool
+from sqlalchemy.ext.asyncio import create_async_engine
+from support import KINDS, on
+
+from posthaste_client import DuplicateKey, InvalidMessage, Outbox
+from posthaste_client.celery import enqueue_task, enqueue_task_async
+
+BROKER = os.environ["POSTHASTE_TEST_RABBITMQ"]
+DESTINATION = f"{BROKER}?typed_headers=true&header_properties=correlation_id,priority,reply_to"
+
+
+@pytest.fixture
+def app():
+    """An app whose broker does not answer."""
+    with Celery(broker="amqp://127.0.0.1:1") as app:
+        yield app
+
+
+@pytest.fixture
+def task(app):
+    @app.task(name="add", shared=False)
+    def add(a=0, b=0):
+        return a + b
+
+    return add
+
+
+@pytest.fixture
+def connection(db):
+    db.migrate()
+    with db.engine.connect() as connection:
+        yield connection
+
+
+@pytest.fixture
+def broker_queue(app):
+    name = f"posthaste_test_{uuid.uuid4().hex}"
+    app.conf.update(broker_url=BROKER, task_default_queue=name)
+    with kombu.Connection(BROKER) as broker:
+        declared = app.amqp.queues[name](broker.channel())
+        declared.declare()
+        yield declared
+        declared.delete()
+        declared.exchange.delete()
+
+
+@on(*KINDS)
+def test_the_broker_gets_what_apply_async_sends(db, connection, task, broker_queue):
+    call = ["café", Decimal("1.10")], {}
+    options = {
+        "task_id": "task-1",
+        "link": task.s(1),
+        "link_error": [task.s(2)],
+        "priority": 7,
+        "headers": {"tenant": "acme", "nested": {"flags": [True, None, 1.5]}},
+        "expires": datetime.now(timezone.utc) + timedelta(days=1),
+        "time_limit": 60,
+        "soft_time_limit": 30,
+        "shadow": "sum",
+        "ignore_result": True,
+        "reply_to": "replies",
+    }
+    task.app.conf.broker_transport_options = {"confirm_publish": True}
+    task.apply_async(*call, **options)
+    direct = broker_queue.get(no_ack=True)
+
+    assert enqueue_task(connection, task, *call, **options) == "task-1"
+    connection.commit()
+    db.drain(DESTINATION)
+    relayed = broker_queue.get(no_ack=True)
+
+    assert relayed.decode() == direct.decode()
+    assert {name: relayed.headers[name] for name in direct.headers} == direct.headers
+    for name in ["priority", "correlation_id", "reply_to", "content_type", "delivery_mode"]:
+        assert relayed.properties[name] == direct.properties[name]
+
+
+@on("postgres")
+def test_a_worker_runs_retries_and_links_committed_tasks(db, connection, app, broker_queue):
+    reports = queue.Queue()
+
+    @app.task(name="report", shared=False)
+    def report(text):
+        reports.put(text)
+
+    @app.task(name="ship", bind=True, shared=False)
+    def ship(task, order):
+        if task.request.retries == 0:
+            raise task.retry(countdown=0)
+        return "shipped " + order
+
+    enqueue_task(connection, report, ["rolled back"])
+    connection.rollback()
+    enqueue_task(connection, report, ["expired"], expires=-60)
+    enqueue_task(connection, ship, ["a\0"], link=report.s())
+    enqueue_task(connection, ship.s(None).on_error(report.si("failed")))
+    connection.commit()
+    db.drain(DESTINATION)
+
+    with start_worker(app, perform_ping_check=False, shutdown_timeout=120):
+        assert {reports.get(timeout=120) for _ in range(2)} == {"shipped a\0", "failed"}
+
+
+def test_countdown_and_eta_wait_in_the_outbox(connection, app, task):
+    app.conf.update(task_default_queue_type="quorum", task_default_exchange_type="topic")
+    hour = timedelta(hours=1)
+    eta = datetime.now(timezone(-5 * hour)) + hour
+    for options in [{"countdown": 3600}, {"eta": eta}, {"eta": eta.isoformat()}]:
+        enqueue_task(connection, task, **options)
+    enqueue_task(connection, task.s().set(countdown=3600))
+    enqueue_task(connection, task, eta=eta - 2 * hour)
+
+    *delayed, overdue = Outbox().enqueued(connection)
+    assert overdue.due_at is None
+    for message in delayed:
+        assert (message.event_type, message.aggregate, message.headers["eta"]) == ("celery", None, "null")
+        assert abs(message.due_at - eta) < hour / 2
+
+
+def test_routes_defaults_and_an_overridden_apply_async_apply(connection, app, task):
+    class TenantTask(Task):
+        def apply_async(self, *arguments, **options):
+            return super().apply_async(*arguments, headers={"tenant": "acme"}, **options)
+
+    @app.task(base=TenantTask, queue="own", priority=3, shared=False)
+    def configured():
+        pass
+
+    app.conf.task_routes = {"add": "routed", "remote.*": "remote"}
+    for each in [task, "add", "remote.task", task.s().set(queue="given"), configured]:
+        enqueue_task(connection, each)
+
+    messages = Outbox().enqueued(connection)
+    assert [message.event_type for message in messages] == ["routed", "routed", "remote", "given", "own"]
+    assert (messages[-1].headers["priority"], messages[-1].headers["tenant"]) == ("3", "acme")
+
+
+def test_nothing_runs_or_connects(connection, app, task):
+    app.conf.update(task_always_eager=True, task_send_sent_event=True, result_backend="rpc://")
+    enqueue_task(connection, task, [1, 2], idempotency_key="k")
+    with pytest.raises(DuplicateKey):
+        enqueue_task(connection, task, [1, 2], idempotency_key="k")
+
+    [message] = Outbox().enqueued(connection)
+    assert message.json()[0] == [1, 2]
+    assert task.delay(1, 2).get() == 3
+
+
+def test_options_that_cannot_be_applied_are_refused(connection, task):
+    refused = [
+        ("compression", "gzip"),
+        ("serializer", "pickle"),
+        ("exchange", "other"),
+        ("routing_key", "other"),
+        ("retry", False),
+        ("producer", object()),
+        ("delivery_mode", 1),
+        ("priority", 256),
+        ("eta", datetime(2030, 1, 1)),
+        ("countdown", "10"),
+        ("coutdown", 10),
+        ("reply_to", "amq.rabbitmq.reply-to"),
+        *(("headers", {"a": value}) for value in [2**64, float("nan"), ["\0"], b"", {1: 2}]),
+        *(("headers", {name: "1"}) for name in ["Priority", "CC"]),
+    ]
+    for name, value in refused:
+        with pytest.raises(InvalidMessage, match=name.removesuffix("s")):
+            enqueue_task(connection, task, **{name: value})
+
+    for workflow in [task.s() | task.s(), group(task.s(), task.s())]:
+        with pytest.raises(InvalidMessage, match="cannot be enqueued"):
+            enqueue_task(connection, workflow)
+    for arguments in [[1, 2, 3], "ab"]:
+        with pytest.raises(TypeError):
+            enqueue_task(connection, task, arguments)
+    assert Outbox().enqueued(connection) == []
+
+
+@pytest.mark.parametrize(
+    ("setting", "cause"),
+    [
+        ({"task_compression": "gzip"}, "compression"),
+        ({"task_serializer": "pickle"}, "serializer"),
+        ({"task_protocol": 1}, "task_protocol"),
+        ({"broker_url": "redis://127.0.0.1:1"}, "RabbitMQ"),
+        ({"task_default_exchange_type": "fanout"}, "exchange"),
+        ({"task_routes": {"add": {"exchange": "other", "routing_key": "a"}}}, "exchange"),
+    ],
+)
+def test_settings_that_cannot_be_applied_are_refused(connection, app, task, setting, cause):
+    app.conf.update(setting)
+    with pytest.raises(InvalidMessage, match=cause):
+        enqueue_task(connection, task)
+
+
+def test_an_asynchronous_transaction(db, connection, task):
+    async def enqueue():
+        async with create_async_engine(db.url_for("aiosqlite"), poolclass=NullPool).begin() as transaction:
+            return await enqueue_task_async(transaction, task)
+
+    assert asyncio.run(enqueue()) == Outbox().enqueued(connection)[0].headers["id"]

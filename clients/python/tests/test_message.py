@@ -1,0 +1,123 @@
+"""Python's own types as parts of a message."""
+
+import dataclasses
+import enum
+import pickle
+import sqlite3
+import sys
+from contextlib import closing
+from datetime import datetime, timezone
+from decimal import Decimal
+from types import MappingProxyType
+from uuid import UUID
+
+import psycopg
+import pytest
+from opentelemetry import trace
+from support import ROOT, on, run
+
+from posthaste_client import DuplicateKey, InvalidMessage, Outbox, PayloadTooLarge
+
+outbox = Outbox()
+
+
+class Kind(str, enum.Enum):
+    PAID = "order.paid"
+
+
+@dataclasses.dataclass
+class Line:
+    price: Decimal
+
+
+@pytest.fixture
+def connection():
+    with closing(sqlite3.connect(":memory:")) as connection:
+        outbox.install(connection)
+        yield connection
+
+
+def stored(connection, *arguments, **options):
+    outbox.enqueue(connection, *arguments, **options)
+    return outbox.enqueued(connection)[-1]
+
+
+@pytest.mark.parametrize(
+    ("payload", "text"),
+    [
+        (Line(Decimal("12345678901234567.890")), '{"price":"12345678901234567.890"}'),
+        ([datetime(2026, 1, 2, 3, 4, 5, 6, timezone.utc)], '["2026-01-02T03:04:05.000006+00:00"]'),
+        ({UUID(int=1): Kind.PAID}, '{"00000000-0000-0000-0000-000000000001":"order.paid"}'),
+        (MappingProxyType({7: (0.1, 10**30)}), '{"7":[0.1,1000000000000000000000000000000]}'),
+        (memoryview(b"abc")[1:], "bc"),
+    ],
+)
+def test_values_keep_their_precision(connection, payload, text):
+    assert stored(connection, "e", payload).text() == text
+
+
+def cyclic():
+    items = []
+    items.append(items)
+    return items
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ({"payload": {"a": float("nan")}}, "nan"),
+        ({"payload": [Decimal("Infinity")]}, "Infinity"),
+        ({"payload": {1: "a", "1": "b"}}, "same text"),
+        ({"payload": {None: 1}}, "key of type NoneType"),
+        ({"payload": {"a": {1}}}, "type set"),
+        ({"payload": [b"a"]}, "type bytes"),
+        ({"payload": cyclic()}, "contains itself"),
+        ({"payload": ["\ud800"]}, "surrogate"),
+        ({"payload": "[" * 100_000, "content_type": "application/json"}, "JSON"),
+        ({"aggregate": ("order", None)}, "flush or save"),
+        ({"aggregate": ("order", 7.0)}, "not float"),
+        ({"aggregate": ("order", True)}, "not bool"),
+        ({"aggregate": "o7"}, "a type and an id"),
+        ({"headers": {"a": None}}, "must be a string"),
+        ({"headers": {"a": "\ud800"}}, "surrogate"),
+        ({"delay": 30}, "timedelta"),
+    ],
+)
+def test_values_that_would_change_are_refused(connection, options, cause):
+    with pytest.raises(InvalidMessage, match=cause):
+        outbox.enqueue(connection, "e", **options)
+
+
+@on("postgres")
+def test_a_string_enum_is_sent_by_value(db):
+    with psycopg.connect(db.plain_url) as connection:
+        outbox.install(connection)
+        message = stored(connection, Kind.PAID, aggregate=(Kind.PAID, Kind.PAID), headers={Kind.PAID: Kind.PAID})
+    assert {message.event_type, *message.aggregate, *message.headers, *message.headers.values()} == {"order.paid"}
+
+
+def test_the_payload_limit_can_be_changed(connection):
+    assert Outbox(max_payload_bytes=2_000_000).enqueue(connection, "e", bytes(2_000_000))
+    with pytest.raises(PayloadTooLarge):
+        Outbox(max_payload_bytes=1).enqueue(connection, "e", "é")
+
+
+def test_the_current_trace_is_added_unless_the_message_has_one(connection):
+    context = trace.SpanContext(1, 2, False, trace.TraceFlags(1), trace.TraceState([("a", "b")]))
+    headers = {"tenant": "acme"}
+    with trace.use_span(trace.NonRecordingSpan(context)):
+        traced = stored(connection, "e", headers=headers)
+        explicit = stored(connection, "e", headers={"Traceparent": "own"})
+
+    assert traced.headers == {"tenant": "acme", "traceparent": f"00-{1:032}-{2:016}-01", "tracestate": "a=b"}
+    assert explicit.headers == {"Traceparent": "own"}
+    assert stored(connection, "e", headers=headers).headers == {"tenant": "acme"}
+
+
+def test_an_error_can_cross_a_process_boundary():
+    assert pickle.loads(pickle.dumps(DuplicateKey("k"))).key == "k"
+
+
+def test_the_package_needs_only_the_standard_library():
+    program = "import posthaste_client; print(posthaste_client.Outbox())"
+    assert run(sys.executable, "-S", "-c", program, cwd=ROOT / "clients/python/src") == "Outbox('outbox')\n"

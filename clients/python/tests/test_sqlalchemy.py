@@ -1,0 +1,123 @@
+"""Sessions, whose writes reach the database late."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from sqlalchemy import String, create_engine, event
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
+from support import SERVERS, on
+
+from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox
+
+outbox = Outbox()
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Order(Base):
+    __tablename__ = "orders"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    state: Mapped[str] = mapped_column(String(20), default="new")
+
+
+@pytest.fixture(autouse=True)
+def tables(db):
+    db.migrate()
+    Base.metadata.create_all(db.engine)
+
+
+@on(*SERVERS)
+def test_the_last_of_two_concurrent_events_has_the_final_state(db):
+    numbers = range(1, 51)
+    db.sql(*(f"INSERT INTO orders VALUES ({number}, 'new')" for number in numbers))
+    barrier = threading.Barrier(2, timeout=120)
+
+    def update_all(state):
+        with db.engine.connect() as connection:
+            for number in numbers:
+                with Session(connection, autoflush=False) as session, session.begin():
+                    session.get(Order, number).state = state
+                    barrier.wait()
+                    outbox.enqueue(session, state, aggregate=("order", number))
+
+    with ThreadPoolExecutor(2) as threads:
+        list(threads.map(update_all, ["paid", "cancelled"]))
+
+    events = db.sql("SELECT aggregate_id, event_type FROM outbox ORDER BY seq")
+    assert {int(number): state for number, state in events} == dict(db.sql("SELECT id, state FROM orders"))
+
+
+@on(*SERVERS)
+def test_concurrent_deliveries_are_applied_once(db):
+    def deliver(_):
+        with Session(db.engine) as session, session.begin():
+            return Inbox().first_time(session, "invoicing", "k")
+
+    with ThreadPoolExecutor(4) as threads:
+        assert sum(threads.map(deliver, range(8))) == 1
+
+
+@on(*SERVERS)
+def test_one_statement_follows_the_pending_writes(db):
+    statements = []
+    event.listen(db.engine, "before_cursor_execute", lambda _, __, sql, *rest: statements.append(sql))
+    with Session(db.engine, autoflush=False) as session:
+        session.add(Order())
+        outbox.enqueue(session, "order.created", idempotency_key="k")
+
+    write, call = statements
+    assert write.startswith("INSERT INTO orders")
+    assert "outbox_enqueue" in call and "order.created" not in call
+
+
+def test_an_async_session_is_flushed(db):
+    async def enqueue():
+        engine = create_async_engine(db.url_for("aiosqlite"))
+        order = Order()
+        async with AsyncSession(engine, autoflush=False) as session:
+            session.add(order)
+            await AsyncOutbox().enqueue(session, "e")
+        await engine.dispose()
+        return order.id
+
+    assert asyncio.run(enqueue()) == 1
+
+
+@on("postgres", "mysql", "sqlite")
+def test_autocommit_is_refused_before_the_flush(db):
+    with Session(db.engine.execution_options(isolation_level="AUTOCOMMIT")) as session:
+        session.add(Order())
+        with pytest.raises(NoTransaction):
+            outbox.enqueue(session, "e")
+    assert db.count("orders") == 0
+
+
+def test_a_flush_listener_can_enqueue(db):
+    with Session(db.engine) as session, session.begin():
+        event.listen(session, "after_flush", lambda session, _: outbox.enqueue(session, "e"))
+        session.add(Order())
+    assert db.count("outbox") == 1
+
+
+def test_scoped_sessions_and_binds(db):
+    session = scoped_session(sessionmaker(binds={Base: db.engine}))
+    outbox.enqueue(session, "e")
+    session.commit()
+    assert db.count("outbox") == 1
+
+    for default in [None, db.engine]:
+        with pytest.raises(NoTransaction, match="several databases"):
+            outbox.enqueue(Session(default, binds={Base: db.engine, Order: create_engine("sqlite://")}), "e")
+
+
+def test_a_listener_can_send_begin(db):
+    engine = create_engine(db.url_for(), connect_args={"isolation_level": None})
+    event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
+    with engine.connect() as connection:
+        assert outbox.enqueue(connection, "e")
+    assert db.count("outbox") == 0
