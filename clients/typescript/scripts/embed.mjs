@@ -1,0 +1,25 @@
+// Brings the repository's SQL files and licences into the package. The SQL becomes a module, so that bundlers keep it.
+import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+
+const repository = new URL("../../../", import.meta.url);
+const dist = new URL("../dist/", import.meta.url);
+const generated = new URL("../src/generated/", import.meta.url);
+
+/** @param {string} server */
+function scriptsOf(server) {
+  return {
+    install: readFileSync(new URL(`sql/${server}/install.sql`, repository), "utf8"),
+    uninstall: readFileSync(new URL(`sql/${server}/uninstall.sql`, repository), "utf8"),
+  };
+}
+
+const servers = ["postgres", "mysql", "mariadb", "sqlite"];
+const scripts = Object.fromEntries(servers.map((server) => [server, scriptsOf(server)]));
+mkdirSync(generated, { recursive: true });
+writeFileSync(new URL("sql.ts", generated), `export const SCRIPTS = ${JSON.stringify(scripts, null, 2)};\n`);
+
+rmSync(dist, { recursive: true, force: true });
+mkdirSync(dist);
+for (const licence of ["LICENSE-APACHE", "LICENSE-MIT"]) {
+  copyFileSync(new URL(licence, repository), new URL(licence, dist));
+}

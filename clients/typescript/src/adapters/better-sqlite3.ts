@@ -1,0 +1,42 @@
+import type { SyncAdapter } from "../adapter.js";
+
+interface Prepared {
+  all(values: unknown[]): unknown[];
+  run(values: unknown[]): unknown;
+}
+
+export interface BetterSqlite3Database {
+  readonly inTransaction: boolean;
+  prepare(sql: string): Prepared;
+}
+
+/** Preparing the outbox's INSERT takes longer than running it. */
+const preparedQueries = new WeakMap<BetterSqlite3Database, Map<string, Prepared>>();
+
+/** Adapts a better-sqlite3 database inside `db.transaction()`. Calls on the adapter are synchronous. */
+export function fromBetterSqlite3(database: BetterSqlite3Database): SyncAdapter {
+  if (typeof database?.inTransaction !== "boolean") {
+    throw new TypeError("fromBetterSqlite3 takes a better-sqlite3 database");
+  }
+
+  return {
+    dialect: "sqlite",
+    advice: "make the call inside db.transaction(), whose function must not be async",
+    inTransaction: () => database.inTransaction,
+
+    executeSync({ sql, values, returnsRows }) {
+      if (returnsRows) return { rows: prepareOnce(database, sql).all(values) };
+      database.prepare(sql).run(values);
+      return { rows: [] };
+    },
+  };
+}
+
+function prepareOnce(database: BetterSqlite3Database, sql: string): Prepared {
+  const queries = preparedQueries.get(database) ?? new Map<string, Prepared>();
+  preparedQueries.set(database, queries);
+
+  const prepared = queries.get(sql) ?? database.prepare(sql);
+  queries.set(sql, prepared);
+  return prepared;
+}

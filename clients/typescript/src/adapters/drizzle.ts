@@ -1,0 +1,76 @@
+import {
+  type Adapter,
+  type AsyncAdapter,
+  type Dialect,
+  type Result,
+  type Statement,
+  type SyncAdapter,
+  hasMethod,
+  mysqlResult,
+  nativeSql,
+} from "../adapter.js";
+import { type BetterSqlite3Database, fromBetterSqlite3 } from "./better-sqlite3.js";
+import { type Mysql2Connection, mysql2InTransaction, pinMysql2 } from "./mysql2.js";
+import { type PgClient, pgInTransaction } from "./pg.js";
+
+export interface DrizzleTransaction {
+  readonly _: object;
+  transaction(use: never): unknown;
+}
+
+interface Drizzle extends DrizzleTransaction {
+  dialect: { escapeParam(index: number): string };
+  session: { client: unknown };
+  /** Only SQLite's drivers have it. */
+  resultKind?: "sync" | "async";
+  execute(query: object): Promise<unknown>;
+  all(query: object): Promise<unknown[]>;
+  run(query: object): Promise<unknown>;
+}
+
+/** Adapts the `tx` of Drizzle's `db.transaction()`. With better-sqlite3, calls on the adapter are synchronous. */
+export function fromDrizzle(tx: DrizzleTransaction & { all(query: never): unknown[] }): SyncAdapter;
+export function fromDrizzle(tx: DrizzleTransaction): AsyncAdapter;
+export function fromDrizzle(tx: DrizzleTransaction): Adapter {
+  const db = tx as Drizzle;
+  if (!hasMethod(db?.dialect, "escapeParam")) throw new TypeError("fromDrizzle takes a Drizzle transaction");
+  const { client } = db.session;
+  if (db.resultKind === "sync") return fromBetterSqlite3(client as BetterSqlite3Database);
+
+  const dialect = dialectOf(db);
+  return {
+    dialect,
+    advice: "pass the tx of db.transaction() before it ends",
+    inTransaction: () => driverInTransaction(client, dialect) ?? hasMethod(db, "rollback"),
+    execute: (statement) => execute(db, dialect, statement),
+    pin: (use) => pinMysql2(client as Mysql2Connection, use),
+  };
+}
+
+function dialectOf(db: Drizzle): Dialect {
+  if (db.resultKind) return "sqlite";
+  return db.dialect.escapeParam(0) === "$1" ? "postgres" : "mysql";
+}
+
+/** Drizzle does not record that a transaction has ended, but some drivers do. */
+function driverInTransaction(client: unknown, dialect: Dialect): boolean | undefined {
+  if (!hasMethod(client, "query")) return undefined;
+  return dialect === "mysql" ? mysql2InTransaction(client as Mysql2Connection) : pgInTransaction(client as PgClient);
+}
+
+async function execute(db: Drizzle, dialect: Dialect, statement: Statement): Promise<Result> {
+  // This stands in for Drizzle's `sql` template, which would need an import.
+  const query = {
+    getSQL: () => ({ toQuery: () => ({ sql: nativeSql(statement, dialect), params: statement.values }) }),
+  };
+
+  if (dialect === "sqlite") {
+    if (statement.returnsRows) return { rows: await db.all(query) };
+    await db.run(query);
+    return { rows: [] };
+  }
+
+  const result = await db.execute(query);
+  if (dialect === "mysql") return mysqlResult(statement, (result as unknown[])[0]);
+  return Array.isArray(result) ? { rows: result } : (result as Result);
+}

@@ -1,0 +1,49 @@
+import { type AsyncAdapter, dialectNamed, hasMethod, mysqlResult, nativeSql } from "../adapter.js";
+
+export interface TypeOrmTransaction {
+  query(sql: string, values?: unknown[]): Promise<unknown>;
+}
+
+interface DataSource {
+  options: { type: string };
+  createQueryRunner(): TypeOrmTransaction & { release(): Promise<void> };
+}
+
+interface EntityManager {
+  queryRunner?: { isTransactionActive: boolean; isReleased: boolean };
+  dataSource?: DataSource;
+  /** The name of `dataSource` before TypeORM 1.0. */
+  connection?: DataSource;
+}
+
+/** Adapts the `manager` of `dataSource.transaction()`, or a query runner. */
+export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
+  // A query runner, a data source and a repository each have a manager.
+  const manager = ((transaction as { manager?: unknown })?.manager ?? transaction) as EntityManager | undefined;
+  const source = manager?.dataSource ?? manager?.connection;
+  if (!source || !hasMethod(source, "createQueryRunner")) {
+    throw new TypeError("fromTypeOrm takes a TypeORM entity manager or query runner");
+  }
+  const runner = manager?.queryRunner;
+  const dialect = dialectNamed(source.options.type);
+
+  return {
+    dialect,
+    advice: "pass the manager of dataSource.transaction(), or a query runner after startTransaction()",
+    inTransaction: () => runner !== undefined && runner.isTransactionActive && !runner.isReleased,
+
+    async execute(statement) {
+      // TypeORM's driver for node-sqlite3 discards the rows of a statement that starts with INSERT.
+      const prefix = dialect === "sqlite" && statement.returnsRows ? "/* posthaste */ " : "";
+      const result = await transaction.query(prefix + nativeSql(statement, dialect), statement.values);
+
+      if (dialect === "mysql") return mysqlResult(statement, result);
+      return { rows: statement.returnsRows ? (result as unknown[]) : [] };
+    },
+
+    async pin(use) {
+      const borrowed = runner ? undefined : source.createQueryRunner();
+      return use(fromTypeOrm(borrowed ?? transaction)).finally(() => borrowed?.release());
+    },
+  };
+}

@@ -1,0 +1,105 @@
+// Serializes, parses and validates JSON payloads.
+
+import { InvalidMessage } from "./errors.js";
+import { checkWellFormed, decodeUtf8, kindOf } from "./fields.js";
+
+const MAX_DEPTH = 500;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/**
+ * Returns what `JSON.stringify` would, except that a bigint keeps its digits. Refuses a value that `JSON.stringify`
+ * would drop, or turn into `null` or `{}`. Only a property that is `undefined` is left out.
+ */
+export function serialize(payload: unknown): string {
+  return write(payload, "payload", []);
+}
+
+function write(given: unknown, key: string, parents: object[]): string {
+  const value = convert(given, key);
+  if (typeof value === "string") return JSON.stringify(checkWellFormed("payload", value));
+  if (value === null || typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value)) {
+    return String(value);
+  }
+
+  if (typeof value === "number") throw refusal(key, `is ${value}`);
+  if (typeof value !== "object" || !(Array.isArray(value) || kindOf(value) === "Object")) {
+    throw refusal(key, `has the type ${kindOf(value)}; convert it first`);
+  }
+  if (parents.includes(value)) throw refusal(key, "contains itself");
+  if (parents.length >= MAX_DEPTH) throw refusal(key, "is nested too deeply");
+
+  parents.push(value);
+  const json = Array.isArray(value) ? writeArray(value, parents) : writeObject(value, parents);
+  parents.pop();
+  return json;
+}
+
+/** Applies `toJSON`, which dates and decimal types have. */
+function convert(value: unknown, key: string): unknown {
+  const toJSON = (value as { toJSON?: unknown } | null | undefined)?.toJSON;
+  if (typeof toJSON !== "function" || ArrayBuffer.isView(value)) return value;
+
+  const converted: unknown = toJSON.call(value, key);
+  if (converted === null) throw refusal(key, "would become null, as an invalid date does");
+  return converted;
+}
+
+function writeArray(items: unknown[], parents: object[]): string {
+  // Unlike `map`, `Array.from` also visits the holes of a sparse array.
+  const written = Array.from(items, (item, index) => write(item, String(index), parents));
+  return `[${written.join(",")}]`;
+}
+
+function writeObject(object: object, parents: object[]): string {
+  const members = [];
+  for (const [name, value] of Object.entries(object)) {
+    if (value !== undefined) members.push(`${write(name, name, parents)}:${write(value, name, parents)}`);
+  }
+  return `{${members.join(",")}}`;
+}
+
+function refusal(key: string, problem: string): InvalidMessage {
+  return new InvalidMessage(`the payload cannot be serialized as JSON: the value of ${JSON.stringify(key)} ${problem}`);
+}
+
+/** Returns what `JSON.parse` would, except that an integer beyond 2^53 becomes a bigint. */
+export function parse(text: string): unknown {
+  const rounded: unknown = JSON.parse(text);
+  if (!/\d{16}/.test(text)) return rounded;
+
+  // Node.js 20 does not give a reviver the source of a number. A second parse with quoted numbers provides it.
+  const quoted = text.replace(STRING_OR_NUMBER, (token) => (token.startsWith('"') ? token : `"${token}"`));
+  return restoreIntegers(rounded, JSON.parse(quoted));
+}
+
+function restoreIntegers(value: unknown, source: unknown): unknown {
+  if (typeof value === "number") {
+    return !Number.isSafeInteger(value) && /^-?\d+$/.test(String(source)) ? BigInt(String(source)) : value;
+  }
+  if (typeof value !== "object" || value === null) return value;
+
+  const sources = source as Record<string, unknown>;
+  if (Array.isArray(value)) return value.map((item, index) => restoreIntegers(item, sources[index]));
+  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, restoreIntegers(item, sources[name])]));
+}
+
+/** Whether a content type is JSON, such as `application/json` or `application/ld+json; charset=utf-8`. */
+export function isJsonType(contentType: string): boolean {
+  return /(^|\/|[^/]\+)json$/.test(mediaType(contentType));
+}
+
+/** A content type in lower case, without its parameters. */
+export function mediaType(contentType: string): string {
+  return contentType.replace(/;.*/s, "").trim().toLowerCase();
+}
+
+/** Checks that the bytes are one JSON value in UTF-8. */
+export function validate(payload: Buffer): void {
+  try {
+    JSON.parse(decodeUtf8(payload));
+  } catch (error) {
+    // The rest of the parser's message can quote the payload.
+    const position = / at position \d+/.exec(String(error))?.[0] ?? "";
+    throw new InvalidMessage(`content type is JSON but the payload is not valid JSON${position}`);
+  }
+}
