@@ -50,7 +50,7 @@ jobs:
         env:
           DEBFULLNAME: ${{ vars.DEBFULLNAME }}
           DEBEMAIL: ${{ vars.DEBEMAIL }}
-        run: ops/release/build
+        run: ops/release/build tarball wheel ${{ runner.os == 'Linux' && 'deb' || '' }}
       - name: Install each artifact and run the demo
         run: ops/release/check target/dist
       - uses: actions/upload-artifact@v6
@@ -59,9 +59,29 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
+  # The clients are the same on every platform, so they are built once.
+  clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build
+        run: ops/release/build python-client typescript-client
+      - name: Install each package
+        run: ops/release/check target/dist
+      - uses: actions/upload-artifact@v6
+        with:
+          name: clients
+          path: target/dist
+          if-no-files-found: error
+
   draft:
     if: github.ref_type == 'tag'
-    needs: build
+    needs: [build, clients]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
