@@ -8,8 +8,8 @@ from collections.abc import Mapping
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.spec import Basic, BasicProperties
-from sqlalchemy import BigInteger, Column, Connection, LargeBinary, MetaData, String, Table, Text, create_engine, text
-from sqlalchemy.exc import IntegrityError
+from posthaste_client import Inbox
+from sqlalchemy import BigInteger, Column, Connection, LargeBinary, MetaData, String, Table, Text, create_engine
 
 MAX_BODY_BYTES = 1024 * 1024
 
@@ -40,11 +40,9 @@ def process(message_id: str, headers: Mapping[str, object], body: bytes) -> str:
     """The inbox entry, the position and the effect commit together, or not at all."""
     # An id is unique only within its outbox.
     outbox = headers.get("x-outbox-name")
-    entry = {"consumer": f"rabbitmq-example/{outbox}" if outbox else "rabbitmq-example", "id": message_id}
+    consumer = f"rabbitmq-example/{outbox}" if outbox else "rabbitmq-example"
     with engine.connect() as connection:
-        try:
-            connection.execute(text("INSERT INTO outbox_inbox (consumer, message_id) VALUES (:consumer, :id)"), entry)
-        except IntegrityError:
+        if not Inbox().first_time(connection, consumer, message_id):
             return "duplicate"
         if not advance(connection, headers):
             return "stale"

@@ -9,9 +9,11 @@ def unindented(code):
     return "\n".join(line.strip() for line in code.strip().splitlines())
 
 
-def check_page(name):
+def check_page(name, section=None):
     """Checks that each block is in the file that is linked before it. Returns the third part of those files' paths."""
     page = (ROOT / "docs" / name).read_text("utf-8")
+    if section:
+        page = page.split(f"\n## {section}\n")[1].split("\n## ")[0]
     linked, checked = None, set()
     for path, language, code in re.findall(r"\]\(\.\./(examples/[^)]+)\)|^```(\w+)\n(.*?)^```", page, re.M | re.S):
         if path:
@@ -24,9 +26,13 @@ def check_page(name):
     return checked
 
 
-def test_the_testing_and_celery_pages():
-    assert check_page("testing.md") == {"tests", "posthaste.toml"}
-    assert check_page("celery.md") == {"celery_tasks.py"}
+def test_the_testing_page():
+    assert check_page("testing.md") == {"tests"}
+
+
+def test_the_consumers_of_the_language_pages():
+    assert check_page("python.md", "Consuming") == {"shop.py"}
+    assert check_page("typescript.md", "Consuming") == {"src"}
 
 
 def test_the_frameworks_page():

@@ -17,6 +17,7 @@ BROKER = os.environ["POSTHASTE_TEST_RABBITMQ"]
 def example_consumer(db, queue):
     """Runs the consumer, and yields a function that returns its next outcome."""
     env = os.environ | {"DATABASE_URL": db.driver_url, "AMQP_URL": BROKER, "QUEUE": queue}
+    env["PYTHONPATH"] = str(ROOT / "clients/python/src")
     command = [sys.executable, ROOT / "examples/python/rabbitmq_consumer.py"]
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as consumer:
         watchdog = threading.Timer(300, consumer.kill)

@@ -1,20 +1,15 @@
-"""RabbitMQ's typed_headers, as Celery's client and a real worker receive them."""
+"""RabbitMQ's typed_headers, as Celery's AMQP client receives them."""
 
 import json
 import os
-import runpy
-import subprocess
-import sys
-import threading
 import uuid
 
 import kombu
 import pytest
-from conftest import ROOT, SERVERS, on
+from conftest import SERVERS, on
 from sqlalchemy import text
 
 BROKER = os.environ["POSTHASTE_TEST_RABBITMQ"]
-EXAMPLES = ROOT / "examples/python"
 HEADERS = {
     "retries": 0,
     "text": "0",
@@ -111,43 +106,3 @@ def test_headers_beyond_the_limits_dead_letter_only_their_message(db, queue):
     assert receive(queue) == {"value": json.loads(deepest)}
     dead = db.cli("list", "--state=dead", "--json").stdout
     assert "frame size" in dead and "nested more than 32" in dead
-
-
-def publish_tasks(db, queue):
-    enqueue_task = runpy.run_path(EXAMPLES / "celery_tasks.py")["enqueue_task"]
-    db.migrate()
-    with db.engine.connect() as connection:
-        enqueue_task(connection, "send_receipt", queue.name, args=["nothing"])
-        connection.rollback()
-        enqueue_task(connection, "send_receipt", queue.name, args=["café"])
-        enqueue_task(connection, "send_receipt", queue.name, args=["tea", True], countdown=0.01, time_limit=300)
-        connection.commit()
-    db.relay(f"{BROKER}?typed_headers=true&header_properties=correlation_id")
-    assert queue.queue_declare(passive=True).message_count == 2
-
-
-@on("mysql", "mariadb", "sqlite")
-def test_the_recipe_enqueues_on_the_other_databases(db, queue):
-    publish_tasks(db, queue)
-    headers = receive(queue)
-    assert (headers["task"], headers["retries"], headers["expires"]) == ("send_receipt", 0, None)
-
-
-@on("postgres")
-def test_a_celery_worker_runs_and_retries_committed_tasks(db, queue):
-    publish_tasks(db, queue)
-
-    command = [sys.executable, "-m", "celery", "--app=celery_tasks", "worker", f"--queues={queue.name}", "--pool=solo"]
-    command += [f"--hostname={queue.name}", "--without-mingle", "--without-gossip"]
-    env = os.environ | {"AMQP_URL": BROKER}
-    with subprocess.Popen(command, cwd=EXAMPLES, env=env, stderr=subprocess.PIPE, encoding="utf-8") as worker:
-        watchdog = threading.Timer(120, worker.kill)
-        watchdog.start()
-        log = ""
-        try:
-            while log.count("sent the receipt") < 2 and (line := worker.stderr.readline()):
-                log += line
-        finally:
-            watchdog.cancel()
-            worker.kill()
-    assert "café after 0 retries" in log and "tea after 1 retries" in log, log

@@ -12,6 +12,7 @@ var insertOrderSQL = map[string]string{
 }
 
 // CreateOrder commits an order with its event. It returns false for a repeated request, which changes nothing.
+// The request's id may be empty.
 func CreateOrder(ctx context.Context, db *sql.DB, driver, id string, payload []byte, requestID string) (bool, error) {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
@@ -21,7 +22,12 @@ func CreateOrder(ctx context.Context, db *sql.DB, driver, id string, payload []b
 	if _, err := tx.ExecContext(ctx, insertOrderSQL[driver], id); err != nil {
 		return false, err
 	}
-	err = Enqueue(ctx, tx, driver, "order.created", payload, id, requestID)
+
+	key := ""
+	if requestID != "" {
+		key = "order.created:" + requestID
+	}
+	err = Enqueue(ctx, tx, driver, "order.created", payload, id, key)
 	if errors.Is(err, ErrRepeatedKey) {
 		return false, nil
 	}

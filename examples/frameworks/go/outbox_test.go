@@ -89,4 +89,19 @@ func TestRepeatedRequest(t *testing.T) {
 	}
 }
 
+func TestOptionalKey(t *testing.T) {
+	db := open(t)
+	for id, requestID := range map[string]string{"21": "", "22": "", "23": "request-3"} {
+		created, err := CreateOrder(ctx, db, driver, id, []byte(payload), requestID)
+		check(t, err)
+		if !created {
+			t.Errorf("order %s was taken for a repeated request", id)
+		}
+	}
+
+	tx := begin(t, db)
+	check(t, Enqueue(ctx, tx, driver, "order.paid", []byte(payload), "23", "request-3"))
+	check(t, tx.Commit())
+}
+
 func TestUninstall(t *testing.T) { migrate(t, "uninstall") }

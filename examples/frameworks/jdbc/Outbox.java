@@ -19,6 +19,11 @@ final class Outbox {
     }
 
     /** Returns the message's id. Call it with auto-commit off, and roll back if it throws. */
+    static String enqueue(Connection connection, String eventType, String json, long orderId) throws SQLException {
+        return enqueue(connection, eventType, json, orderId, null);
+    }
+
+    /** The same with an idempotency key, which identifies this event. Null means none. */
     static String enqueue(Connection connection, String eventType, String json, long orderId, String key) throws SQLException {
         String verb = connection.getMetaData().getDatabaseProductName().equals("PostgreSQL") ? "SELECT" : "CALL";
         String sql = verb + " outbox_enqueue(?, ?, 'order', ?, NULL, 'application/json', ?, NULL)";

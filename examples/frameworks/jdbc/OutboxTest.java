@@ -70,6 +70,19 @@ public class OutboxTest {
     }
 
     @Test
+    public void theKeyIsOptionalAndBelongsToOneEvent() throws SQLException {
+        try (var statement = connection.createStatement()) {
+            statement.execute("CREATE TEMPORARY TABLE orders (id bigint PRIMARY KEY)");
+        }
+        assertTrue(Orders.create(connection, 11, JSON, null));
+        assertTrue(Orders.create(connection, 12, JSON, null));
+        assertTrue(Orders.create(connection, 13, JSON, "request-3"));
+        Outbox.enqueue(connection, "order.paid", JSON, 13, "request-3");
+        Outbox.enqueue(connection, "order.shipped", JSON, 13);
+        assertEquals(3, enqueued(13).size());
+    }
+
+    @Test
     public void executeUpdateFailsOnPostgres() throws SQLException {
         assumeTrue(connection.getMetaData().getDatabaseProductName().equals("PostgreSQL"));
         try (var statement = connection.prepareStatement("SELECT outbox_enqueue('order.created')")) {

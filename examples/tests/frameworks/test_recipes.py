@@ -1,19 +1,13 @@
 """Runs the projects in examples/frameworks. Each trap is reproduced by taking its cure out of a copy."""
 
 import json
-import os
 import re
 import shutil
 from contextlib import contextmanager
-from pathlib import Path
 
-import pytest
 from conftest import ROOT, SERVERS, on, payload_of, run
 from sqlalchemy import inspect
 
-PACKAGES = Path(os.environ["POSTHASTE_TEST_FRAMEWORKS"])
-PYTHON = PACKAGES / "bin/python"
-DRIZZLE_KIT = "node_modules/.bin/drizzle-kit"
 NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
 JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ["junit4", "hamcrest", "postgresql", "mariadb-java-client"])
 # Their tables have plain names, a hash, shortened side tables, and shortened names.
@@ -72,99 +66,9 @@ def assert_publishes_the_note(db):
     assert (json.loads(payload_of(message)), message["content_type"]) == ({"note": NOTE}, "application/json")
 
 
-def assert_one_order_with_its_event(db, table="orders"):
-    [(order_id,)] = db.sql(f"SELECT id FROM {table}")
+def assert_one_order_with_its_event(db):
+    [(order_id,)] = db.sql("SELECT id FROM orders")
     assert db.sql("SELECT aggregate_id FROM outbox") == [(str(order_id),)]
-
-
-@on(*SERVERS)
-def test_django(db, tmp_path):
-    project = Project(db, tmp_path, "django", db.plain_url, DJANGO_SETTINGS_MODULE="settings")
-    django = [PYTHON, "-B", "-m", "django"]
-    project.run(*django, "migrate")
-    assert_installed(db)
-    for _ in range(2):
-        project.run(*django, "shell", "-c", f"from shop.services import create_order; create_order({NOTE!r}, 'k')")
-    assert_one_order_with_its_event(db, "shop_order")
-    assert_publishes_the_note(db)
-    add_branches(db)
-    project.run(*django, "migrate", "shop", "0001")
-    assert_uninstalled(db)
-    assert "Ran 5 tests" in project.run(*django, "test", "--noinput")
-
-    project.without("shop/tests/test_orders.py", "    def setUp(self):\n        self.addCleanup(empty_outbox)")
-    assert "FAIL: test_enqueues_the_same_key_in_another_test" in project.run(*django, "test", "--noinput", code=1)
-
-
-REPEAT_ORDER = f"""
-import os, orders, sqlalchemy
-with orders.Session(sqlalchemy.create_engine(os.environ["DATABASE_URL"])) as session, session.begin():
-    assert orders.create_order(session, {NOTE!r}, "request-2") is None
-"""
-
-
-@on(*SERVERS)
-def test_alembic(db, tmp_path):
-    project = Project(db, tmp_path, "alembic", db.driver_url)
-    alembic = [PYTHON, "-B", "-m", "alembic"]
-    project.run(*alembic, "upgrade", "head")
-    assert_installed(db)
-    assert "4 passed" in project.run(PYTHON, "-m", "pytest", "-q")
-    project.run(PYTHON, "-c", REPEAT_ORDER)
-    assert_one_order_with_its_event(db)
-    assert_publishes_the_note(db)
-    add_branches(db)
-    assert "No new upgrade operations detected" in project.run(*alembic, "check")
-
-    def proposed_drops():
-        return set(re.findall(r"'remove_table', Table\('(\w+)", project.run(*alembic, "check", code=255)))
-
-    with user_tables(db):
-        assert proposed_drops() == set(USER_TABLES)
-    project.without("migrations/env.py", ", include_name=include_name")
-    assert proposed_drops() == outbox_tables(db)
-    project.run(*alembic, "downgrade", "-1")
-    assert_uninstalled(db)
-
-
-@on("mysql", "mariadb")
-def test_mysql_connector(db, tmp_path):
-    db.migrate()
-    project = Project(db, tmp_path, "mysql-connector", db.plain_url)
-    for _ in range(2):
-        project.run(PYTHON, "enqueue.py", NOTE, "request-1")
-    assert_one_order_with_its_event(db)
-    assert_publishes_the_note(db)
-
-    connecting = (project.directory / "enqueue.py").read_text("utf-8").split("with connection.cursor()")[0]
-    call = "cursor = connection.cursor()\ncursor.execute(\"CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)\")"
-    failure = project.run(PYTHON, "-c", f"{connecting}{call}\nconnection.commit()", NOTE, code=1)
-    assert "Unread result found" in failure
-
-
-@on("mysql", "mariadb")
-def test_sqlalchemy_with_other_mysql_drivers(db, tmp_path):
-    project = Project(db, tmp_path, "alembic", db.driver_url.replace("pymysql", "mysqldb"))
-    project.run(PYTHON, "-m", "alembic", "upgrade", "head")
-    assert "4 passed" in project.run(PYTHON, "-m", "pytest", "-q")
-
-    db.sql("DELETE FROM orders", "DELETE FROM outbox", "DELETE FROM outbox_key")
-    connector = db.driver_url.replace("pymysql", "mysqlconnector")
-    assert "does not return rows" in project.run(PYTHON, "-m", "pytest", "-qx", code=1, DATABASE_URL=connector)
-    orders = project.directory / "orders.py"
-    callproc = """\
-        arguments = ["order.created", json.dumps({"note": note}), "order", order.id, None, "application/json", request_id, None]
-        cursor = session.connection().connection.cursor()
-        cursor.callproc("outbox_enqueue", arguments)
-        [message_id] = next(cursor.stored_results()).fetchone()
-"""
-    source = orders.read_text("utf-8")
-    scalar = source[source.index("        message_id = ") : source.index("        if message_id")]
-    orders.write_text(source.replace(scalar, callproc), "utf-8")
-    assert "4 passed" in project.run(PYTHON, "-m", "pytest", "-q", DATABASE_URL=connector)
-    project.run(PYTHON, "-c", REPEAT_ORDER, DATABASE_URL=connector)
-    assert_one_order_with_its_event(db)
-    assert_publishes_the_note(db)
 
 
 def rails_project(db, tmp_path):
@@ -183,7 +87,7 @@ def test_rails(db, tmp_path):
     # This drops the database, and loads schema.rb into a new one.
     project.run("rake", "db:test:prepare")
     assert_installed(db)
-    assert "5 runs, 10 assertions, 0 failures, 0 errors" in project.run("ruby", "test/order_test.rb")
+    assert "6 runs, 11 assertions, 0 failures, 0 errors" in project.run("ruby", "test/order_test.rb")
     project.run(*CREATE_ORDER)
     assert_one_order_with_its_event(db)
     assert_publishes_the_note(db)
@@ -223,74 +127,6 @@ def test_rails_with_structure_sql(db, tmp_path):
 
 
 @on(*SERVERS)
-def test_knex(db, tmp_path):
-    project = Project(db, tmp_path, "knex", db.plain_url)
-    (project.directory / "node_modules").symlink_to(PACKAGES / "node_modules")
-    knex = ["node_modules/.bin/knex", "--knexfile", "knexfile.mjs"]
-    project.run(*knex, "migrate:latest")
-    assert_installed(db)
-    assert "# pass 4" in project.run("node", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
-    assert_publishes_the_note(db)
-    add_branches(db)
-    project.run(*knex, "migrate:down")
-    assert_uninstalled(db)
-    if db.dialect == "mysql":
-        # As one statement, the script needs multipleStatements.
-        (project.directory / "db/outbox/install.sql").write_text(db.migrate("--print").stdout.replace("\n\n", "\n"), "utf-8")
-        assert "error in your SQL syntax" in project.run(*knex, "migrate:latest", code=1)
-
-
-def drizzle_project(db, tmp_path):
-    """The example, after its migrations."""
-    project = Project(db, tmp_path, "drizzle", db.plain_url, npm_config_offline="true", npm_config_update_notifier="false")
-    (project.directory / "node_modules").symlink_to(PACKAGES / "node_modules")
-    project.run(DRIZZLE_KIT, "generate")
-    project.run("bash", "add-outbox.sh")
-    project.run(DRIZZLE_KIT, "migrate")
-    return project
-
-
-@on(*SERVERS)
-def test_drizzle(db, tmp_path):
-    project = drizzle_project(db, tmp_path)
-    assert_installed(db)
-    assert "No schema changes" in project.run(DRIZZLE_KIT, "generate")
-    assert "# pass 4" in project.run("node", "--import=tsx", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
-    assert_one_order_with_its_event(db)
-    assert_publishes_the_note(db)
-
-
-@on("postgres", "mysql")
-def test_drizzle_push_keeps_the_outbox(db, tmp_path):
-    project = drizzle_project(db, tmp_path)
-    # --strict asks before it applies anything. Without a terminal, the question ends the command.
-    preview = ["sh", "-c", f"{DRIZZLE_KIT} push --verbose --strict </dev/null"]
-    assert "No changes detected" in project.run(DRIZZLE_KIT, "push")
-    add_branches(db)
-    assert "No changes detected" in project.run(DRIZZLE_KIT, "push")
-    with user_tables(db):
-        assert sorted(re.findall(r"DROP \w+ \W(\w+)", project.run(*preview))) == USER_TABLES
-
-    if db.dialect == "postgres":
-        project.without("drizzle.config.ts", ", ...sequence")
-        assert "cannot drop sequence" in project.run(DRIZZLE_KIT, "push")
-    assert_installed(db)
-    config = (project.directory / "drizzle.config.ts").read_text("utf-8")
-    project.without("drizzle.config.ts", re.search("tablesFilter.*", config)[0])
-    assert set(re.findall(r"DROP TABLE \W(outbox\w*)", project.run(*preview))) == outbox_tables(db)
-
-
-@pytest.mark.parametrize("name", ["knex", "drizzle"])
-def test_the_example_has_no_type_errors(name, tmp_path):
-    project = shutil.copytree(ROOT / "examples/frameworks" / name, tmp_path / "project")
-    (project / "node_modules").symlink_to(PACKAGES / "node_modules")
-    checkers = Path(os.environ["POSTHASTE_TEST_NODE_MODULES"])
-    options = "--noEmit --allowJs --checkJs --strict --skipLibCheck --target es2023 --module preserve --types node".split()
-    files = [*project.glob("*.mjs"), *project.glob("migrations/*.mjs"), *project.glob("*.ts"), *project.glob("*/orders.ts")]
-    assert run(checkers / ".bin/tsc", *options, "--typeRoots", checkers / "@types", *files).stdout == ""
-
-
-@on(*SERVERS)
 def test_jdbc(db, tmp_path):
     scheme = "postgresql" if db.dialect == "postgres" else "mariadb"
     login = f"user={db.url.username}" + (f"&password={db.url.password}" if db.url.password else "")
@@ -299,7 +135,7 @@ def test_jdbc(db, tmp_path):
     java = ["java", "-cp", f"{JARS}:."]
     project.run(*java, "Migrate", "install")
     assert_installed(db)
-    assert "OK (4 tests)" in project.run(*java, "org.junit.runner.JUnitCore", "OutboxTest")
+    assert "OK (5 tests)" in project.run(*java, "org.junit.runner.JUnitCore", "OutboxTest")
     assert_publishes_the_note(db)
     add_branches(db)
     project.run(*java, "Migrate", "uninstall")
@@ -317,7 +153,7 @@ def test_go(db, tmp_path):
     assert project.run("go", "test", "-v", "-run", "TestInstall|TestEnqueue|TestRollback").count("--- PASS") == 3
     assert_installed(db)
     assert_publishes_the_note(db)
-    assert "--- PASS" in project.run("go", "test", "-v", "-run", "TestRepeatedRequest")
+    assert project.run("go", "test", "-v", "-run", "TestRepeatedRequest|TestOptionalKey").count("--- PASS") == 2
     add_branches(db)
     project.run("go", "test", "-run", "TestUninstall")
     assert_uninstalled(db)

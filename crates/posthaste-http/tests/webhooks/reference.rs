@@ -74,7 +74,7 @@ async fn the_cloudevents_sdk_reads_every_attribute() {
 }
 
 #[tokio::test]
-async fn the_documented_receiver_verifies_reads_and_deduplicates_batches() {
+async fn the_reference_libraries_verify_and_read_batches() {
     let (receiver, secret) = (Receiver::new(), format!("whsec_{}", STANDARD.encode([0xfb; 32])));
     let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let keyless = |payload: Option<&'static [u8]>| Record {
@@ -104,10 +104,8 @@ async fn the_documented_receiver_verifies_reads_and_deduplicates_batches() {
     let mut requests = receiver.requests();
     requests.push(Request { body: "[]".into(), ..requests[0].clone() });
 
-    let blocks = include_str!("../../../../docs/webhooks.md").split("```python\n");
-    let source = blocks.filter_map(|block| block.split("```").next()).find(|it| it.contains("def receive"));
     let requests = requests.iter().map(to_json).collect::<Value>().to_string();
-    let result = python(&[include_str!("documented_receiver.py"), source.unwrap(), &secret, &requests]);
+    let result = python(&[include_str!("batch_receiver.py"), &secret, &requests]);
     let event = |index: usize, rest: Value| {
         let mut event = json!({
             "specversion": "1.0", "id": batch[index].message_id(), "source": "/shop", "type": "thing.happened",

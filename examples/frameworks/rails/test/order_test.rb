@@ -36,6 +36,12 @@ class OrderTest < ActiveSupport::TestCase
     assert_raises(Outbox::RepeatedKey) { Outbox.enqueue("order.paid", {}, order, key: "request-1") }
   end
 
+  test "the key is optional, and belongs to one event" do
+    [nil, nil, "", ""].each { |request_id| Order.place(NOTE, request_id) }
+    Outbox.enqueue("order.paid", {}, Order.place(NOTE, "request-1"), key: "request-1")
+    assert_equal 6, enqueued.size
+  end
+
   test "a repeated request keeps the outer transaction" do
     Order.transaction do
       Order.place("first", "request-1")

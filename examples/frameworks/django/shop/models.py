@@ -1,5 +1,0 @@
-from django.db import models
-
-
-class Order(models.Model):
-    note = models.TextField()
