@@ -93,8 +93,8 @@ async fn a_receiver_gets_the_accepted_cases() {
         assert_eq!(record.payload.as_deref(), payload.as_deref(), "{name}");
         assert_eq!(record.content_type.as_deref(), expected["content_type"].as_str(), "{name}");
         assert_eq!(record.event_type, message.event_type(), "{name}");
-        assert_eq!(record.aggregate_type, message.aggregate_type(), "{name}");
-        assert_eq!(record.aggregate_id, message.aggregate_id(), "{name}");
+        assert_eq!(record.aggregate.aggregate_type(), message.aggregate_type(), "{name}");
+        assert_eq!(record.aggregate.aggregate_id(), message.aggregate_id(), "{name}");
         assert_eq!(&record.headers, message.headers(), "{name}");
         assert_eq!(record.idempotency_key.as_deref(), message.idempotency_key_str(), "{name}");
     }
