@@ -46,7 +46,7 @@ const BINARY_LAYOUT: &str = r#"
 payload = "binary""#;
 
 const RELAY: &str = r#"[relay]
-# Retry a failing message for about a day, so that it outlasts a bad deployment. Outages are retried without a limit.
+# Retry a failing message for about a day, so that it outlasts a bad deployment.
 retry_period = "24h"
 # Wait at most this long between attempts, so that delivery resumes soon after a fix.
 retry_cap = "5m"

@@ -241,7 +241,7 @@ struct RetryArgs {
     /// About how long a failing message is retried before it becomes a dead letter, such as 24h.
     ///
     /// The relay derives the number of attempts from this time and the retry delays. Unlike --max-attempts, it leaves the
-    /// grace period on. Outages and throttling are retried without a limit.
+    /// grace period on. An unreachable or throttling destination is retried without a limit.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETRY_PERIOD")]
     #[arg(value_parser = durations::parse_delay, allow_hyphen_values = true)]
     retry_period: Option<Duration>,
