@@ -2,11 +2,11 @@
 
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Annotated
 
 from fastapi import Depends, FastAPI, HTTPException, Request
-from posthaste_client import Event, Inbox, InvalidWebhook, Outbox, parse_webhook
+from posthaste_client import DuplicateKey, Event, Inbox, InvalidWebhook, Outbox, parse_webhook
 from sqlalchemy import String, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
 
@@ -57,7 +57,8 @@ def create_order() -> dict[str, int]:
 
 @app.post("/orders/{order_id}/pay", status_code=204)
 def pay_order(order_id: int) -> None:
-    with Session.begin() as session:
+    # SQLite has no row locks, so a concurrent payment can get as far as the key. It is then rolled back.
+    with suppress(DuplicateKey), Session.begin() as session:
         order = session.get(Order, order_id, with_for_update=True)
         if order is None:
             raise HTTPException(404)

@@ -143,7 +143,7 @@ def alchemy(driver, has_session, is_async=False):
     return partial(SqlAlchemy, connect, is_async=is_async)
 
 
-UNUSUAL_PSYCOPG = {"row_factory": psycopg.rows.scalar_row, "cursor_factory": psycopg.RawCursor}
+UNUSUAL_PSYCOPG = {"row_factory": psycopg.rows.scalar_row, "cursor_factory": type("Traced", (psycopg.RawCursor,), {})}
 UNUSUAL_PYMYSQL = {
     "charset": "latin1",
     "cursorclass": pymysql.cursors.SSDictCursor,

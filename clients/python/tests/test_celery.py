@@ -148,6 +148,13 @@ def test_routes_defaults_and_an_overridden_apply_async_apply(connection, app, ta
     assert (messages[-1].headers["priority"], messages[-1].headers["tenant"]) == ("3", "acme")
 
 
+def test_the_applications_correlation_header_is_kept(db, connection, task, broker_queue):
+    enqueue_task(connection, task, headers={"Correlation-ID": "request-1", "x-outbox-attempt": 3})
+    connection.commit()
+    db.drain(DESTINATION)
+    assert broker_queue.get(no_ack=True).headers["Correlation-ID"] == "request-1"
+
+
 def test_nothing_runs_or_connects(connection, app, task):
     app.conf.update(task_always_eager=True, task_send_sent_event=True, result_backend="rpc://")
     enqueue_task(connection, task, [1, 2], idempotency_key="k")

@@ -77,6 +77,6 @@ def test_the_printed_grants_are_enough(db):
     db.sql(*(line for line in grants.splitlines() if line.startswith("GRANT")))
 
     with Database(db.kind, db.url.set(username=name, password="test")).engine.begin() as connection:
-        outbox.enqueue(connection, "e", idempotency_key="k")
+        outbox.enqueue(connection, "e", [2**70], idempotency_key="k")
         assert [Inbox().first_time(connection, "c", "k") for _ in range(2)] == [True, False]
     assert db.count("outbox") == 1

@@ -13,6 +13,7 @@ from uuid import UUID
 
 import psycopg
 import pytest
+from django.utils.datastructures import MultiValueDict
 from opentelemetry import trace
 from support import ROOT, on, run
 
@@ -70,6 +71,7 @@ def cyclic():
         ({"payload": {1: "a", "1": "b"}}, "same text"),
         ({"payload": {None: 1}}, "key of type NoneType"),
         ({"payload": {"a": {1}}}, "type set"),
+        ({"payload": MultiValueDict({"a": [1, 2]})}, "several values"),
         ({"payload": [b"a"]}, "type bytes"),
         ({"payload": cyclic()}, "contains itself"),
         ({"payload": ["\ud800"]}, "surrogate"),
@@ -94,6 +96,17 @@ def test_a_string_enum_is_sent_by_value(db):
         outbox.install(connection)
         message = stored(connection, Kind.PAID, aggregate=(Kind.PAID, Kind.PAID), headers={Kind.PAID: Kind.PAID})
     assert {message.event_type, *message.aggregate, *message.headers, *message.headers.values()} == {"order.paid"}
+
+
+@on("mysql")
+def test_a_number_that_the_json_layout_would_round_is_refused(db):
+    db.cli("migrate", "--payload=json")
+    exact = [2**64 - 1, -(2**63), 0.1 + 0.2, 1e300, '"12345678901234567.89']
+    with db.engine.begin() as connection:
+        for payload in [[2**64 + 1], "[12345678901234567.89]", b"0.10000000000000000001"]:
+            with pytest.raises(InvalidMessage, match="would round"):
+                outbox.enqueue(connection, "e", payload)
+        assert stored(connection, "e", exact).json() == exact
 
 
 def test_the_payload_limit_can_be_changed(connection):

@@ -5,12 +5,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from sqlalchemy import String, create_engine, event
+from sqlalchemy import String, Update, create_engine, event, update
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
-from support import SERVERS, on
+from support import SERVERS, new_database, on
 
-from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox
+from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox, PosthasteError
 
 outbox = Outbox()
 
@@ -101,7 +101,60 @@ def test_a_flush_listener_can_enqueue(db):
     with Session(db.engine) as session, session.begin():
         event.listen(session, "after_flush", lambda session, _: outbox.enqueue(session, "e"))
         session.add(Order())
-    assert db.count("outbox") == 1
+        session.get(Order, 1).state = "paid"
+    assert db.count("outbox") == 2
+
+
+def test_a_listener_cannot_enqueue_before_the_update(db):
+    db.sql("INSERT INTO orders VALUES (1, 'new')")
+    with Session(db.engine) as session:
+        event.listen(session, "before_flush", lambda session, *_: outbox.enqueue(session, "e"))
+        session.get(Order, 1).state = "paid"
+        with pytest.raises(PosthasteError, match="after_flush"):
+            session.commit()
+
+
+@pytest.fixture
+def other():
+    with new_database("sqlite") as database:
+        database.migrate()
+        Base.metadata.create_all(database.engine)
+        yield database
+
+
+def test_the_event_goes_to_the_database_of_the_changed_model(db, other):
+    class ByModel(Session):
+        def get_bind(self, mapper=None, **options):
+            return other.engine if mapper is None else db.engine
+
+    with ByModel() as session, session.begin():
+        order = Order()
+        session.add(order)
+        outbox.enqueue(session, "pending")
+        outbox.enqueue(session, "flushed")
+
+    with ByModel() as session:
+        session.execute(update(Order).values(state="paid"))
+        with pytest.raises(NoTransaction, match="several databases"):
+            outbox.enqueue(session, "unknown")
+    assert [db.count("outbox"), other.count("outbox")] == [2, 0]
+
+
+@pytest.mark.parametrize(
+    "is_write", [lambda session, _: session._flushing, lambda s, c: s._flushing or isinstance(c, Update)]
+)
+def test_the_event_goes_to_the_primary(db, other, is_write):
+    class WithReplica(Session):
+        def get_bind(self, mapper=None, clause=None):
+            return db.engine if is_write(self, clause) else other.engine
+
+    with WithReplica() as session, session.begin():
+        assert Inbox().first_time(session, "c", "k")
+        session.get(Order, 1)
+        session.add(Order())
+        outbox.enqueue(session, "e")
+        assert len(outbox.enqueued(session)) == 1
+    assert [db.count("outbox"), db.count("outbox_inbox")] == [1, 1]
 
 
 def test_scoped_sessions_and_binds(db):

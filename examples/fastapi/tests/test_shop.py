@@ -1,11 +1,14 @@
+from concurrent.futures import ThreadPoolExecutor
+
 from shop import SECRET, Invoice, Session, outbox
 from sqlalchemy import select
 
 
 def test_a_repeated_payment_produces_one_event(client):
     order = client.post("/orders").json()
-    for _ in range(2):
-        client.post(f"/orders/{order['id']}/pay").raise_for_status()
+    with ThreadPoolExecutor() as threads:
+        for response in threads.map(client.post, [f"/orders/{order['id']}/pay"] * 4):
+            response.raise_for_status()
 
     with Session() as session:
         events = [(message.event_type, message.json()) for message in outbox.enqueued(session)]

@@ -45,6 +45,7 @@ def _decode_event(item: dict[str, Any], data: str | None) -> Event:
         payload = base64.b64decode(attribute("data_base64"), validate=True)
 
     headers = _decode_headers(attribute("outboxheaders"))
+    headers.pop("content-type", None)
     own_outbox = headers.pop("x-outbox-name", None)
     return Event(
         id=attribute("id"),

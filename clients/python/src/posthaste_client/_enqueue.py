@@ -4,6 +4,7 @@ import math
 from functools import lru_cache
 
 from ._errors import DuplicateKey, PosthasteError
+from ._json_layout import has_inexact_number, refuse_json_layout
 from ._message import Message
 from ._names import parse_table
 from ._script import Dialect, Script, Statement, as_hex
@@ -26,6 +27,9 @@ _INSERT_KEY = "INSERT INTO {keys} (idempotency_key) VALUES (?) ON CONFLICT DO NO
 
 
 def enqueue(outbox: str, dialect: Dialect, message: Message) -> Script[str]:
+    if dialect == "mysql" and message.payload and has_inexact_number(message.payload):
+        yield from refuse_json_layout(parse_table(outbox, dialect))
+
     key = message.idempotency_key
     # SQLite has no routine that would record the key.
     if dialect == "sqlite" and key is not None:

@@ -66,6 +66,10 @@ def _simplify(value: object) -> object:
 
 
 def _simplify_mapping(mapping: Mapping[Any, object]) -> dict[str, object]:
+    # The form data of Django, Flask and Starlette shows only one of a key's values.
+    if hasattr(mapping, "getlist") and any(len(mapping.getlist(key)) > 1 for key in mapping):
+        raise ValueError(f"a {type(mapping).__name__} has several values for one key; convert it first")
+
     members = {}
     for key, value in mapping.items():
         name = key if type(key) is str else _member_name(key)

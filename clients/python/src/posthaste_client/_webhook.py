@@ -33,6 +33,8 @@ def parse_webhook(
         ValueError: The secret is empty or malformed.
     """
     keys = decode_secrets(secret)
+    if not isinstance(tolerance, timedelta):
+        raise TypeError(f"tolerance must be a timedelta, not {type(tolerance).__name__}")
     if not isinstance(body, (bytes, bytearray, memoryview, str)):
         raise TypeError(f"the body must be the request's raw bytes, not {type(body).__name__}")
     raw_body = body.encode(errors="surrogateescape") if isinstance(body, str) else bytes(body)

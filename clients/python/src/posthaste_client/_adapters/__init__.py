@@ -108,8 +108,8 @@ def _identify(handle: Any) -> tuple[str, Any]:
     if name.endswith(("Pool", "Engine", "sessionmaker")):
         raise NoTransaction(f"{name} is a pool; pass the session or connection that makes your change")
     raise TypeError(
-        f"{name} is not supported; pass a SQLAlchemy session, or a connection of SQLAlchemy, Django, psycopg, "
-        "asyncpg, PyMySQL, mysqlclient or sqlite3"
+        f"{name} is not supported; pass a SQLAlchemy session or connection, django.db.connection, "
+        "or a connection of psycopg, asyncpg, PyMySQL, mysqlclient or sqlite3"
     )
 
 

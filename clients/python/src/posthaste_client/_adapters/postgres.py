@@ -1,5 +1,6 @@
 """Adapters for psycopg 3, psycopg2 and asyncpg."""
 
+from functools import lru_cache
 from typing import Any
 
 from .._script import Dialect, Result, Statement
@@ -19,6 +20,11 @@ def is_transactional(connection: Any) -> bool:
     return getattr(getattr(connection, "info", None), "transaction_status", None) in _OPEN_STATES
 
 
+@lru_cache(maxsize=64)
+def _is_raw_cursor(factory: object) -> bool:
+    return any(cls.__name__.endswith("RawCursor") for cls in getattr(factory, "__mro__", ()))
+
+
 class _BasePsycopg:
     dialect: Dialect = "postgres"
 
@@ -33,7 +39,7 @@ class _BasePsycopg:
         return self._connection.cursor(row_factory=lambda cursor: tuple)
 
     def _sql(self, statement: Statement) -> str:
-        is_raw = self._connection.cursor_factory.__name__.endswith("RawCursor")
+        is_raw = _is_raw_cursor(self._connection.cursor_factory)
         return with_placeholders(statement.sql, "numeric_dollar" if is_raw else "format")
 
     @staticmethod

@@ -2,10 +2,11 @@
 
 from typing import Any
 
-from .._errors import NoTransaction
+from .._errors import PosthasteError
 from .._script import Result, Statement
 from . import mysql, postgres, sqlite
 from .base import autocommit_error, dialect_named, text_rows, with_placeholders
+from .sqlalchemy_binds import writing_connection
 
 
 class Connection:
@@ -43,26 +44,18 @@ class Connection:
 
 class Session(Connection):
     def __init__(self, session: Any) -> None:
-        super().__init__(session.connection(bind_arguments=_only_bind(session)))
+        super().__init__(writing_connection(session))
         self._session = session
 
     def join_transaction(self) -> None:
+        """The pending UPDATE takes the row lock that orders concurrent events, so it must come first."""
         super().join_transaction()
-        # The pending UPDATE takes the row lock that orders concurrent events. A flush listener cannot flush again.
-        if not self._session._flushing:
-            self._session.flush()
+        session = self._session
+        if not session._flushing:
+            session.flush()
+            return
 
-
-def _only_bind(session: Any) -> dict[str, object] | None:
-    """Selects the engine of a session with `binds`. Two databases would commit the change and its event separately."""
-    # SQLAlchemy 2.0 keeps the attribute private.
-    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", None)
-    if not binds:
-        return None
-
-    engines = {*binds.values(), session.bind} - {None}
-    if len(engines) > 1:
-        raise NoTransaction(
-            "the session has several databases; flush it, and pass session.connection(bind_arguments={'mapper': Model})"
-        )
-    return {"bind": engines.pop()}
+        # A listener cannot flush again. A flush starts its subtransaction after the before_flush listeners.
+        is_before_flush = session._transaction.origin.name != "SUBTRANSACTION"
+        if is_before_flush and (session.dirty or session.deleted):
+            raise PosthasteError("in before_flush, no row lock orders concurrent events yet; enqueue in after_flush")

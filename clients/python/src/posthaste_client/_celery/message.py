@@ -14,8 +14,8 @@ from .._message import JsonText
 from .recorder import record
 
 # The relay would turn these headers into properties, or dead-letter the message.
-_PROPERTIES = frozenset({"correlationid", "replyto", "priority", "expiration"})
-_RESERVED = frozenset({"cc", "bcc", "x-outbox-attempt", "x-outbox-aggregate-key", "x-outbox-aggregate-type"})
+_PROPERTIES = frozenset({"replyto", "priority", "expiration"})
+_RESERVED = frozenset({"cc", "bcc", "x-outbox-aggregate-key", "x-outbox-aggregate-type"})
 _MAX_HEADER_DEPTH = 32
 
 
@@ -75,14 +75,19 @@ def _queue_name(arguments: Mapping[str, Any]) -> str:
         is_own_binding = queue.exchange.name == exchange and queue.routing_key == routing_key
         if is_own_binding and queue.exchange.type in ("direct", "topic"):
             return str(queue.name)
-    raise InvalidMessage(f"the task is routed through the exchange {exchange!r}, but the relay sends it to one queue")
+    raise InvalidMessage(
+        f"the relay cannot publish through the exchange {exchange!r}; route the task by its queue alone"
+    )
 
 
 def _headers(given: Mapping[str, object]) -> dict[str, str]:
     headers = {}
     for name, value in given.items():
         lower = _fields.name("a header name", name).lower()
-        if lower in _RESERVED or lower.replace("-", "").replace("_", "") in _PROPERTIES:
+        # A task that forwards its own headers also forwards this one, which the relay sets again.
+        if lower == "x-outbox-attempt":
+            continue
+        if lower in _RESERVED or _as_property(name) in _PROPERTIES:
             raise InvalidMessage(f"header {name!r} is reserved, because the relay or the broker interprets it")
 
         # Celery quotes the arguments for its log, without escaping what a database cannot store.
@@ -92,6 +97,11 @@ def _headers(given: Mapping[str, object]) -> dict[str, str]:
         _check_value(f"header {name!r}", value, depth=0)
         headers[name] = value if isinstance(value, str) else JsonText(ENCODER.encode(value))
     return headers
+
+
+def _as_property(header: str) -> str:
+    """The relay ignores case, `-` and `_` when it matches a header with a property."""
+    return header.lower().replace("-", "").replace("_", "")
 
 
 def _check_value(field: str, value: object, depth: int) -> None:
@@ -113,7 +123,8 @@ def _check_value(field: str, value: object, depth: int) -> None:
             pass
         case _:
             raise InvalidMessage(
-                f"{field} must hold JSON values, with numbers of 64 bits and at most {_MAX_HEADER_DEPTH} levels"
+                f"{field} has a value of type {type(value).__name__} that cannot be sent; "
+                f"use JSON values, with numbers of 64 bits and at most {_MAX_HEADER_DEPTH} levels"
             )
 
 
@@ -123,6 +134,12 @@ def _properties(arguments: Mapping[str, Any]) -> dict[str, str]:
     properties = {name: _fields.key(name, arguments[name]) for name in names if arguments.get(name)}
     if properties.get("reply_to") == "amq.rabbitmq.reply-to":
         raise InvalidMessage("reply_to cannot be amq.rabbitmq.reply-to, because the reply would go to the relay")
+
+    # Logging libraries add their own correlation header, which then sets the property too.
+    if "correlationid" in map(_as_property, arguments["headers"]):
+        task_id = arguments["headers"]["id"]
+        if properties.pop("correlation_id", task_id) != task_id:
+            raise InvalidMessage("correlation_id cannot be both an option and a header")
 
     priority = arguments.get("priority")
     if priority is not None:
