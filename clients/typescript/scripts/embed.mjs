@@ -19,7 +19,8 @@ mkdirSync(generated, { recursive: true });
 writeFileSync(new URL("sql.ts", generated), `export const SCRIPTS = ${JSON.stringify(scripts, null, 2)};\n`);
 
 rmSync(dist, { recursive: true, force: true });
-mkdirSync(dist);
+mkdirSync(new URL("esm", dist), { recursive: true });
+writeFileSync(new URL("esm/package.json", dist), JSON.stringify({ type: "module", sideEffects: false }));
 for (const licence of ["LICENSE-APACHE", "LICENSE-MIT"]) {
   copyFileSync(new URL(licence, repository), new URL(licence, dist));
 }

@@ -34,7 +34,7 @@ export interface SyncAdapter extends BaseAdapter {
 /** What `fromPg` and most other adapters return. Its members are not a stable interface. */
 export interface AsyncAdapter extends BaseAdapter {
   execute(statement: Statement): Promise<Result>;
-  /** Runs the callback on one connection, even if the adapter has a pool. MySQL's install script needs that. */
+  /** Runs the callback on one connection, even if the adapter has a pool. The scripts keep state in their session. */
   pin?<T>(use: (adapter: AsyncAdapter) => Promise<T>): Promise<T>;
 }
 

@@ -33,6 +33,7 @@ function decodeEvent(item: Record<string, unknown>, data: string | undefined): W
   else if ("data_base64" in item) payload = decodeBase64(attribute("data_base64"));
 
   const { "x-outbox-name": ownOutbox, ...headers } = decodeHeaders(attribute("outboxheaders"));
+  delete headers["content-type"];
   return new WebhookEvent({
     id: attribute("id"),
     eventType: attribute("type"),

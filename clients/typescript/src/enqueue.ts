@@ -1,11 +1,14 @@
 // The statements that enqueue a message.
 
 import { DuplicateKey, PosthasteError } from "./errors.js";
+import { hasInexactNumber, refuseJsonLayout } from "./json-layout.js";
 import type { CheckedMessage } from "./message.js";
 import type { Table } from "./names.js";
 import { type Row, type Script, asHex, query } from "./script.js";
 
 export function* enqueue(table: Table, message: CheckedMessage): Script<string> {
+  if (table.dialect === "mysql" && message.payload && hasInexactNumber(message.payload)) yield* refuseJsonLayout(table);
+
   const key = message.idempotencyKey;
   // SQLite has no routine that would record the key.
   if (table.dialect === "sqlite" && key !== null) {

@@ -1,22 +1,39 @@
 // Serializes, parses and validates JSON payloads.
 
 import { InvalidMessage } from "./errors.js";
-import { checkWellFormed, decodeUtf8, kindOf } from "./fields.js";
+import { decodeUtf8, kindOf } from "./fields.js";
 
 const MAX_DEPTH = 500;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+export const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gis;
 
 /**
  * Returns what `JSON.stringify` would, except that a bigint keeps its digits. Refuses a value that `JSON.stringify`
  * would drop, or turn into `null` or `{}`. Only a property that is `undefined` is left out.
  */
 export function serialize(payload: unknown): string {
-  return write(payload, "payload", []);
+  return isPlain(payload, 0) ? JSON.stringify(payload) : write(payload, "payload", []);
+}
+
+/** Whether a value has only JSON's own types. For those, `JSON.stringify` is exact, and much faster than `write`. */
+function isPlain(value: unknown, depth: number): boolean {
+  if (typeof value === "string") return value.isWellFormed();
+  if (value === null || typeof value === "boolean" || Number.isFinite(value)) return true;
+  if (typeof value !== "object" || depth >= MAX_DEPTH || "toJSON" in value) return false;
+
+  if (Array.isArray(value)) return value.findIndex((item) => !isPlain(item, depth + 1)) === -1;
+  if (Object.getPrototypeOf(value) !== Object.prototype) return false;
+  for (const name in value) {
+    if (!name.isWellFormed() || !isPlain(value[name as keyof object], depth + 1)) return false;
+  }
+  return true;
 }
 
 function write(given: unknown, key: string, parents: object[]): string {
   const value = convert(given, key);
-  if (typeof value === "string") return JSON.stringify(checkWellFormed("payload", value));
+  if (typeof value === "string") {
+    if (!value.isWellFormed()) throw refusal(key, "has a lone surrogate, which is half of a character");
+    return JSON.stringify(value);
+  }
   if (value === null || typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value)) {
     return String(value);
   }
@@ -25,6 +42,7 @@ function write(given: unknown, key: string, parents: object[]): string {
   if (typeof value !== "object" || !(Array.isArray(value) || kindOf(value) === "Object")) {
     throw refusal(key, `has the type ${kindOf(value)}; convert it first`);
   }
+  if (isOpaque(value)) throw refusal(key, "is an instance without public fields; convert it first");
   if (parents.includes(value)) throw refusal(key, "contains itself");
   if (parents.length >= MAX_DEPTH) throw refusal(key, "is nested too deeply");
 
@@ -32,6 +50,13 @@ function write(given: unknown, key: string, parents: object[]): string {
   const json = Array.isArray(value) ? writeArray(value, parents) : writeObject(value, parents);
   parents.pop();
   return json;
+}
+
+/** Whether an instance of a class would become `{}`, as one with only private fields does. */
+function isOpaque(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  const isInstance = !Array.isArray(value) && prototype !== null && Object.getPrototypeOf(prototype) !== null;
+  return isInstance && Object.keys(value).length === 0;
 }
 
 /** Applies `toJSON`, which dates and decimal types have. */

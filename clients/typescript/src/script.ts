@@ -49,7 +49,7 @@ export function run<A extends Adapter, T>(adapter: A, scope: Scope, start: () =>
 
   const script = checked(adapter, scope, start);
   if ("executeSync" in adapter) return runSync(adapter, script) as Outcome<A, T>;
-  if (scope === "session" && adapter.dialect === "mysql" && adapter.pin) {
+  if (scope === "session" && adapter.pin) {
     return adapter.pin((pinned) => runAsync(pinned, script)) as Outcome<A, T>;
   }
   return runAsync(adapter, script) as Outcome<A, T>;

@@ -42,7 +42,7 @@ function readBody(body: unknown, request: HeaderMap): Buffer {
 
   // Frameworks give an empty request, such as a tombstone, no body or an empty object.
   const length = request.get("content-length");
-  const hasNoBody = body === undefined && length === undefined && !request.has("transfer-encoding");
+  const hasNoBody = Object.keys(body ?? {}).length === 0 && length === undefined && !request.has("transfer-encoding");
   if (length === "0" || hasNoBody) return Buffer.alloc(0);
 
   throw new TypeError(

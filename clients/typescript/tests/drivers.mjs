@@ -11,6 +11,7 @@ import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { PrismaPg } from "@prisma/adapter-pg";
 import Sqlite from "better-sqlite3";
 import { drizzle as drizzleSqlite } from "drizzle-orm/better-sqlite3";
+import { drizzle as drizzleLibsql } from "drizzle-orm/libsql";
 import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzlePg } from "drizzle-orm/node-postgres";
 import { drizzle as drizzlePostgresJs } from "drizzle-orm/postgres-js";
@@ -127,6 +128,11 @@ function openDrizzle(db) {
   return drizzled(db.dialect === "mysql" ? drizzleMysql(db.url) : drizzlePg(db.url));
 }
 
+function openLibsql(db) {
+  const root = drizzleLibsql(`file:${db.path}`);
+  return { ...drizzled(root), sql: (tx, text) => tx.run(text), close: () => root.$client.close() };
+}
+
 function openKysely(db) {
   const dialects = {
     postgres: () => new PostgresDialect({ pool: new pg.Pool({ connectionString: db.url }) }),
@@ -179,6 +185,7 @@ export const DRIVERS = {
   "Prisma with an extension and the text protocol": [MYSQL, (db) => openPrisma(db, { useTextProtocol: true })],
   Drizzle: [KINDS, openDrizzle],
   "Drizzle with Postgres.js": [["postgres"], (db) => drizzled(drizzlePostgresJs(postgres(db.url, { onnotice() {} })))],
+  "Drizzle with libSQL": [["sqlite"], openLibsql],
   Kysely: [KINDS, openKysely],
   Knex: [KINDS, openKnex],
   TypeORM: [KINDS, openTypeOrm],

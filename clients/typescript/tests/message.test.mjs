@@ -8,9 +8,11 @@ import { context, createTraceState, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import Sqlite from "better-sqlite3";
 import { drizzle } from "drizzle-orm/better-sqlite3";
+import { buildSync } from "esbuild";
 import mysql from "mysql2";
 import * as client from "posthaste-client";
 
+import { withDriver } from "./drivers.mjs";
 import { withDatabase } from "./support.mjs";
 
 const { DuplicateKey, NoTransaction, Outbox, PayloadTooLarge, fromBetterSqlite3, fromDrizzle, fromMysql2 } = client;
@@ -59,7 +61,19 @@ test("values that would change are refused", () => {
   const cyclic = {};
   cyclic.self = cyclic;
   const values = [NaN, -Infinity, [undefined], new Date(NaN), new Map(), new Set(), new Error(), Promise.resolve()];
-  for (const total of [...values, () => {}, Symbol(), Buffer.of(1), cyclic, "\ud800"]) {
+  for (const total of [
+    ...values,
+    () => {},
+    new (class {
+      get id() {
+        return 7;
+      }
+    })(),
+    Symbol(),
+    Buffer.of(1),
+    cyclic,
+    "\ud800",
+  ]) {
     assert.throws(() => stored({ payload: { total } }), { name: "InvalidMessage", message: /payload/ });
   }
 
@@ -76,6 +90,21 @@ test("values that would change are refused", () => {
   ];
   for (const [fields, message] of messages) assert.throws(() => stored(fields), { name: "InvalidMessage", message });
 });
+
+test("a number that MySQL's JSON layout would round is refused", () =>
+  withDriver("Prisma", "mysql", async ({ transaction, from }, db) => {
+    await db.cli(["migrate", "--payload=json"]);
+    const exact = [2n ** 64n - 1n, -(2n ** 63n), 0.1 + 0.2, 1e300, '"12345678901234567.89'];
+    await transaction(async (tx) => {
+      const enqueue = (payload) => new Outbox().enqueue(from(tx), { eventType: "e", payload });
+      for (const payload of [[2n ** 64n + 1n], "[12345678901234567.89]", Buffer.from("0.10000000000000000001")]) {
+        await assert.rejects(enqueue(payload), /InvalidMessage: .*would round/);
+      }
+      await enqueue(exact);
+      const [message] = await new Outbox().enqueued(from(tx));
+      assert.deepEqual(message.json(), exact);
+    });
+  }));
 
 test("the payload limit can be changed", () => {
   assert.ok(stored({ payload: Buffer.alloc(2e6) }, new Outbox("outbox", { maxPayloadBytes: 2e6 })));
@@ -132,4 +161,14 @@ test("a wrong object is named", () => {
 
 test("require and import give the same classes", () => {
   assert.equal(createRequire(import.meta.url)("posthaste-client").DuplicateKey, DuplicateKey);
+});
+
+test("the package works in an ES module bundle", async () => {
+  const stdin = { contents: 'export { Outbox } from "posthaste-client"', resolveDir: import.meta.dirname };
+  const [bundle] = buildSync({ stdin, bundle: true, platform: "node", format: "esm", write: false }).outputFiles;
+  const bundled = await import(`data:text/javascript,${encodeURIComponent(bundle.text)}`);
+
+  const empty = fromBetterSqlite3(new Sqlite());
+  new bundled.Outbox().install(empty);
+  assert.deepEqual(new Outbox().enqueued(empty), []);
 });

@@ -9,7 +9,6 @@ import { tmpdir } from "node:os";
 import { buffer } from "node:stream/consumers";
 import { promisify } from "node:util";
 
-import Sqlite from "better-sqlite3";
 import mysql from "mysql2/promise";
 import pg from "pg";
 
@@ -44,10 +43,8 @@ class Database {
   async sql(sql) {
     let rows;
     if (this.dialect === "sqlite") {
-      const connection = new Sqlite(this.path);
-      const statement = connection.prepare(sql);
-      rows = statement.reader ? statement.all() : statement.run();
-      connection.close();
+      // Two copies of SQLite in one process do not see each other's locks, and libSQL is such a copy.
+      rows = JSON.parse((await run("sqlite3", ["-init", "/dev/null", "-json", this.path, sql])) || "[]");
     } else if (this.dialect === "mysql") {
       const connection = await mysql.createConnection({ uri: this.url, connectTimeout: 120_000 });
       [rows] = await connection.query(sql).finally(() => connection.end());

@@ -115,6 +115,10 @@ test("a parsed or unread body is a configuration error", () => {
   }
 });
 
+test("an unsigned request without a body is invalid, however the framework passes it", () => {
+  for (const body of [{}, undefined]) assert.throws(() => parseWebhook(body, {}, SECRET), InvalidWebhook);
+});
+
 test("a batch can have any layout", () => {
   const body = JSON.stringify(
     [

@@ -23,6 +23,7 @@ interface Drizzle extends DrizzleTransaction {
   session: { client: unknown };
   /** Only SQLite's drivers have it. */
   resultKind?: "sync" | "async";
+  transaction<T>(use: (tx: DrizzleTransaction) => Promise<T>): Promise<T>;
   execute(query: object): Promise<unknown>;
   all(query: object): Promise<unknown[]>;
   run(query: object): Promise<unknown>;
@@ -43,7 +44,13 @@ export function fromDrizzle(tx: DrizzleTransaction): Adapter {
     advice: "pass the tx of db.transaction() before it ends",
     inTransaction: () => driverInTransaction(client, dialect) ?? hasMethod(db, "rollback"),
     execute: (statement) => execute(db, dialect, statement),
-    pin: (use) => pinMysql2(client as Mysql2Connection, use),
+
+    pin(use) {
+      if (dialect === "mysql") return pinMysql2(client as Mysql2Connection, use);
+      // Only a transaction keeps libSQL on one connection. PostgreSQL's scripts do not need one.
+      const needsTransaction = dialect === "sqlite" && !hasMethod(db, "rollback");
+      return needsTransaction ? db.transaction((own) => use(fromDrizzle(own))) : use(fromDrizzle(tx));
+    },
   };
 }
 

@@ -21,15 +21,24 @@ export function fromPrisma(tx: PrismaTransaction): AsyncAdapter {
       const sql = nativeSql(statement, dialect);
       if (!statement.returnsRows) return { rows: [], affected: await tx.$executeRawUnsafe(sql, ...statement.values) };
 
-      const rows = (await tx.$queryRawUnsafe(sql, ...statement.values)) as object[];
+      const rows = (await tx.$queryRawUnsafe(sql, ...statement.values).then(undefined, explain)) as object[];
       if (!sql.startsWith("CALL")) return { rows };
 
       // The MariaDB adapter returns each result of a CALL as a row, with the actual rows as its values.
       return { rows: [Object.values(rows[0] ?? {}).flat()] };
     },
 
-    async pin() {
+    async pin(use) {
+      if (dialect !== "mysql") return use(this);
       throw new PosthasteError("Prisma cannot run the outbox's scripts on MySQL; use `posthaste migrate`");
     },
   };
+}
+
+function explain(cause: unknown): never {
+  if (!String(cause).includes("row.map is not a function")) throw cause;
+  throw new PosthasteError(
+    "@prisma/adapter-mariadb cannot read the result of a CALL before version 7.4; roll back, and upgrade it",
+    { cause },
+  );
 }
