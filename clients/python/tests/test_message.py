@@ -103,7 +103,7 @@ def test_a_number_that_the_json_layout_would_round_is_refused(db):
     db.cli("migrate", "--payload=json")
     exact = [2**64 - 1, -(2**63), 0.1 + 0.2, 1e300, '"12345678901234567.89']
     with db.engine.begin() as connection:
-        for payload in [[2**64 + 1], "[12345678901234567.89]", b"0.10000000000000000001"]:
+        for payload in [[2**64 + 1], "1e-400", "[12345678901234567.89]", b"0.10000000000000000001"]:
             with pytest.raises(InvalidMessage, match="would round"):
                 outbox.enqueue(connection, "e", payload)
         assert stored(connection, "e", exact).json() == exact

@@ -5,6 +5,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from flask import Flask
+from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import String, Update, create_engine, event, update
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
@@ -122,36 +124,55 @@ def other():
         yield database
 
 
-def test_the_event_goes_to_the_database_of_the_changed_model(db, other):
+def test_a_session_that_writes_to_several_databases_is_refused(db, other):
     class ByModel(Session):
         def get_bind(self, mapper=None, **options):
             return other.engine if mapper is None else db.engine
 
     with ByModel() as session, session.begin():
-        order = Order()
-        session.add(order)
-        outbox.enqueue(session, "pending")
-        outbox.enqueue(session, "flushed")
-
-    with ByModel() as session:
-        session.execute(update(Order).values(state="paid"))
         with pytest.raises(NoTransaction, match="several databases"):
-            outbox.enqueue(session, "unknown")
-    assert [db.count("outbox"), other.count("outbox")] == [2, 0]
+            Inbox().first_time(session, "c", "k")
+        session.add(Order())
+        with pytest.raises(NoTransaction, match="several databases"):
+            outbox.enqueue(session, "e")
+
+        session.flush()
+        outbox.enqueue(session.connection(bind_arguments={"mapper": Order}), "e")
+    assert [db.count("outbox"), other.count("outbox")] == [1, 0]
 
 
-@pytest.mark.parametrize(
-    "is_write", [lambda session, _: session._flushing, lambda s, c: s._flushing or isinstance(c, Update)]
-)
-def test_the_event_goes_to_the_primary(db, other, is_write):
+def test_flask_is_refused_only_with_a_model_in_another_database(db, other):
+    extension = SQLAlchemy()
+    for binds in [{}, {"other": other.url_for()}]:
+        app = Flask("shop")
+        app.config.update(SQLALCHEMY_DATABASE_URI=db.url_for(), SQLALCHEMY_BINDS=binds)
+        extension.init_app(app)
+        with app.app_context():
+            outbox.enqueue(extension.session, "e")
+            extension.session.commit()
+    assert db.count("outbox") == 2
+
+    class Invoice(extension.Model):
+        __bind_key__ = "other"
+        id: Mapped[int] = mapped_column(primary_key=True)
+
+    with app.app_context(), pytest.raises(NoTransaction, match="several databases"):
+        Inbox().first_time(extension.session, "c", "k")
+
+
+@pytest.mark.parametrize("has_changed_object", [True, False])
+def test_the_event_goes_to_the_primary(db, other, has_changed_object):
     class WithReplica(Session):
         def get_bind(self, mapper=None, clause=None):
-            return db.engine if is_write(self, clause) else other.engine
+            return db.engine if self._flushing or isinstance(clause, Update) else other.engine
 
     with WithReplica() as session, session.begin():
-        assert Inbox().first_time(session, "c", "k")
         session.get(Order, 1)
-        session.add(Order())
+        assert Inbox().first_time(session, "c", "k")
+        if has_changed_object:
+            session.add(Order())
+        else:
+            session.execute(update(Order).values(state="paid"))
         outbox.enqueue(session, "e")
         assert len(outbox.enqueued(session)) == 1
     assert [db.count("outbox"), db.count("outbox_inbox")] == [1, 1]

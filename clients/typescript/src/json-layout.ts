@@ -5,13 +5,13 @@ import { STRING_OR_NUMBER } from "./json.js";
 import type { Table } from "./names.js";
 import { type Script, query } from "./script.js";
 
-/** A double holds any number of up to 15 digits. */
-const MANY_DIGITS = /\d[\d.]{15}/;
+/** A double holds any number of up to 15 digits, unless it is extremely small. */
+const MAYBE_INEXACT = /\d(?:[\d.]{15}|e-\d{3})/i;
 
 /** Whether the payload, read as JSON, has a number that is neither a 64-bit integer nor a double. */
 export function hasInexactNumber(payload: Buffer): boolean {
   const text = payload.toString("latin1");
-  if (!MANY_DIGITS.test(text)) return false;
+  if (!MAYBE_INEXACT.test(text)) return false;
   return (text.match(STRING_OR_NUMBER) ?? []).some((token) => !token.startsWith('"') && !isExact(token));
 }
 

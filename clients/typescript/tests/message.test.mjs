@@ -97,7 +97,12 @@ test("a number that MySQL's JSON layout would round is refused", () =>
     const exact = [2n ** 64n - 1n, -(2n ** 63n), 0.1 + 0.2, 1e300, '"12345678901234567.89'];
     await transaction(async (tx) => {
       const enqueue = (payload) => new Outbox().enqueue(from(tx), { eventType: "e", payload });
-      for (const payload of [[2n ** 64n + 1n], "[12345678901234567.89]", Buffer.from("0.10000000000000000001")]) {
+      for (const payload of [
+        [2n ** 64n + 1n],
+        "1e-400",
+        "[12345678901234567.89]",
+        Buffer.from("0.10000000000000000001"),
+      ]) {
         await assert.rejects(enqueue(payload), /InvalidMessage: .*would round/);
       }
       await enqueue(exact);

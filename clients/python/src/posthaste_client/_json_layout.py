@@ -7,14 +7,14 @@ from ._errors import InvalidMessage
 from ._names import Table
 from ._script import Script, Statement
 
-# A double holds any number of up to 15 digits.
-_MANY_DIGITS = re.compile(rb"[0-9][0-9.]{15}")
+# A double holds any number of up to 15 digits, unless it is extremely small.
+_MAYBE_INEXACT = re.compile(rb"[0-9](?:[0-9.]{15}|[eE]-[0-9]{3})")
 _STRING_OR_NUMBER = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"?|(-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)', re.DOTALL)
 
 
 def has_inexact_number(payload: bytes) -> bool:
     """Whether the payload, read as JSON, has a number that is neither a 64-bit integer nor a double."""
-    if not _MANY_DIGITS.search(payload):
+    if not _MAYBE_INEXACT.search(payload):
         return False
     return not all(_is_exact(number.decode()) for number in _STRING_OR_NUMBER.findall(payload) if number)
 

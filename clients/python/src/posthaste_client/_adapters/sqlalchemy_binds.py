@@ -1,64 +1,52 @@
-"""Finds the database in which a SQLAlchemy session makes its change, if the session can use several."""
+"""Finds the database that a SQLAlchemy session writes to."""
 
+from contextlib import suppress
 from typing import Any
-from weakref import WeakKeyDictionary
 
 from .._errors import NoTransaction
 
-# The changes that earlier calls saw in each transaction. SQLAlchemy forgets a flushed object once it is collected.
-_seen_mappers: WeakKeyDictionary[object, set[Any]] = WeakKeyDictionary()
-
 
 def writing_connection(session: Any) -> Any:
-    """Refuses to guess, because two databases would commit the change and its event separately."""
+    """Refuses to choose among several databases, because the change may follow the call, or bypass the ORM."""
+    binds = _routed_binds(session) if _has_router(session) else _configured_binds(session)
+    if len({bind.engine for bind in binds}) > 1:
+        raise NoTransaction(
+            "the session writes to several databases; "
+            "flush it, and pass session.connection(bind_arguments={'mapper': Model}) for the model that you change"
+        )
+    return session.connection(bind_arguments={"bind": binds[0]} if binds else None)
+
+
+def _has_router(session: Any) -> bool:
+    package = str(session.get_bind.__module__).partition(".")[0]
+    # Flask-SQLAlchemy always has a router. With one engine, asking it about every model would only take time.
+    if package == "flask_sqlalchemy":
+        return len(session._db.engines) > 1
+    return package != "sqlalchemy"
+
+
+def _configured_binds(session: Any) -> list[Any]:
     # SQLAlchemy 2.0 keeps the attribute private.
     binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
-    has_router = not str(session.get_bind.__module__).startswith("sqlalchemy.")
-    if not binds and not has_router:
-        return session.connection()
-
-    candidates = _binds_for_writing(session, _changed_mappers(session))
-    if not candidates:
-        configured = [*binds.values(), session.bind] if binds else _binds_for_writing(session, {None})
-        candidates = [*_connections_in_use(session), *filter(None, configured)]
-
-    if len({bind.engine for bind in candidates}) > 1:
-        raise NoTransaction(
-            "the session uses several databases; flush it, and pass session.connection(bind_arguments={'bind': engine})"
-        )
-    return session.connection(bind_arguments={"bind": candidates[0]})
+    return list(filter(None, [*binds.values(), session.bind])) if binds else []
 
 
-def _changed_mappers(session: Any) -> set[Any]:
-    """The mappers of the objects that the transaction has flushed, or will flush."""
-    from sqlalchemy import inspect
+def _routed_binds(session: Any) -> list[Any]:
+    """Asks an overridden `get_bind` where it would flush each model. Read replicas are therefore left out."""
+    from sqlalchemy.exc import UnboundExecutionError
+    from sqlalchemy.orm.mapper import _all_registries
 
-    root = session.get_transaction()
-    if root is None:
-        return set()
+    mappers = [mapper for registry in _all_registries() for mapper in registry.mappers]
+    binds = []
 
-    mappers = _seen_mappers.setdefault(root, set())
-    states = [inspect(each) for each in (*session.new, *session.dirty, *session.deleted)]
-
-    # The flushed objects can be many, so they are read again only if they could reveal a second database.
-    if not mappers or len({bind.engine for bind in _connections_in_use(session)}) > 1:
-        for transaction in filter(None, [root, session.get_nested_transaction()]):
-            states += [*transaction._new, *transaction._dirty, *transaction._deleted]
-
-    mappers.update(state.mapper for state in states)
-    return mappers
-
-
-def _binds_for_writing(session: Any, mappers: set[Any]) -> list[Any]:
-    """A router tells writes from reads by `_flushing`, as SQLAlchemy's manual shows."""
+    # A router tells writes from reads by this attribute, as SQLAlchemy's manual shows.
     was_flushing = session._flushing
     session._flushing = True
     try:
-        return [session.get_bind(mapper) for mapper in mappers]
+        for mapper in [None, *mappers]:
+            # A router need not know the models of other sessions, or have a default.
+            with suppress(UnboundExecutionError, LookupError, AttributeError):
+                binds.append(session.get_bind(mapper))
     finally:
         session._flushing = was_flushing
-
-
-def _connections_in_use(session: Any) -> list[Any]:
-    transaction = session.get_transaction()
-    return [] if transaction is None else list(transaction._connections)
+    return list(filter(None, binds))
