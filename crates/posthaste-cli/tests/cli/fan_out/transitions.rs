@@ -169,9 +169,14 @@ fn the_advice_after_a_rollback_takes_nothing_from_the_first_destination() {
     let advice = explain("b");
     assert!(advice.contains("define b beside") && !advice.contains("relay --to"), "{advice}");
 
+    until("the branch is empty", || pair.fixture.list(&["--state=ready", "--destination=a"]).is_empty());
     pair.fixture.ok(&["pause", "default"]);
     until("the relay has paused", || relay.readiness().1.to_string().contains("paused"));
     send(pair, 20..40);
+    // `explain` finds no message until the relay has moved one into the branch.
+    until("a message is in the branch", || {
+        !pair.fixture.list(&["--state=ready", "--destination=a"]).is_empty()
+    });
     until("the pause is explained", || explain("a").contains("posthaste resume default"));
     pair.fixture.ok(&["resume", "default"]);
     await_messages(pair, "a", 40);
