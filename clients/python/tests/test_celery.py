@@ -181,6 +181,7 @@ def test_options_that_cannot_be_applied_are_refused(connection, task):
         ("coutdown", 10),
         ("reply_to", "amq.rabbitmq.reply-to"),
         *(("headers", {"a": value}) for value in [2**64, float("nan"), ["\0"], b"", {1: 2}]),
+        ("headers", {"Correlation-ID": "x" * 256}),
         *(("headers", {name: "1"}) for name in ["Priority", "CC"]),
     ]
     for name, value in refused:

@@ -6,12 +6,14 @@ import sqlite3
 import asyncpg
 import psycopg
 import psycopg_pool
+import pymysql
 import pytest
+from drivers import connect_mysql
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import sessionmaker
 from support import SERVERS, Database, on
 
-from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox
+from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox, PosthasteError
 
 outbox = Outbox()
 
@@ -80,3 +82,16 @@ def test_the_printed_grants_are_enough(db):
         outbox.enqueue(connection, "e", [2**70], idempotency_key="k")
         assert [Inbox().first_time(connection, "c", "k") for _ in range(2)] == [True, False]
     assert db.count("outbox") == 1
+
+
+@on("mariadb")
+def test_an_unknown_row_count_is_not_taken_for_a_duplicate(db):
+    class WithoutCount(pymysql.cursors.Cursor):
+        def execute(self, *arguments):
+            super().execute(*arguments)
+            self.rowcount = -1
+
+    db.migrate()
+    with connect_mysql(pymysql, db, autocommit=False, cursorclass=WithoutCount) as connection:
+        with pytest.raises(PosthasteError, match="did not report"):
+            Inbox().first_time(connection, "c", "k")

@@ -3,7 +3,7 @@ export class PosthasteError extends Error {
   override name = "PosthasteError";
 }
 
-/** The message breaks a rule. Nothing was sent to the database. */
+/** The message breaks a rule. Nothing was enqueued, and the transaction is still usable. */
 export class InvalidMessage extends PosthasteError {
   override name = "InvalidMessage";
 }

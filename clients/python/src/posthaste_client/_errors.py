@@ -6,7 +6,7 @@ class PosthasteError(Exception):
 
 
 class InvalidMessage(PosthasteError, ValueError):
-    """The message breaks a rule. Nothing was sent to the database."""
+    """The message breaks a rule. Nothing was enqueued, and the transaction is still usable."""
 
 
 class PayloadTooLarge(InvalidMessage):

@@ -2,6 +2,7 @@
 
 from . import _fields
 from ._adapters import Operation, run, run_async
+from ._errors import PosthasteError
 from ._event import Event
 from ._names import Table, parse_table, possible_tables
 from ._script import Script, Statement, as_hex
@@ -57,6 +58,8 @@ def _record(table: Table, consumer: str, message_id: str) -> Script[bool]:
         # IGNORE would also truncate a value, but the lengths have been checked.
         sql = f"INSERT IGNORE INTO {target} VALUES (UNHEX(?), UNHEX(?))"
         result = yield Statement(sql, [as_hex(consumer), as_hex(message_id)])
+        if result.affected not in (0, 1):
+            raise PosthasteError("the driver did not report whether the entry is new; roll the transaction back")
         return result.affected == 1
 
     sql = f"INSERT INTO {target} VALUES (?, ?) ON CONFLICT DO NOTHING RETURNING 1"

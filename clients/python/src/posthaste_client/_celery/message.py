@@ -96,6 +96,10 @@ def _headers(given: Mapping[str, object]) -> dict[str, str]:
 
         _check_value(f"header {name!r}", value, depth=0)
         headers[name] = value if isinstance(value, str) else JsonText(ENCODER.encode(value))
+
+        # The relay dead-letters a message whose property is too long.
+        if _as_property(name) == "correlationid" and headers[name]:
+            _fields.key(f"header {name!r}", headers[name])
     return headers
 
 
