@@ -150,6 +150,21 @@ test("a signed-in user pauses and resumes a destination", async (t) => {
   await confirm(page, "Resume billing", "billing resumed");
 });
 
+test("the first screen of a phone leads to a destination's live page", async (t) => {
+  const viewport = { width: 360, height: 740 };
+  const { page, cli } = await open(t, { viewport });
+  const bottom = await page.evaluate(() => document.querySelector("tbody tr")?.getBoundingClientRect().bottom);
+  assert.ok(bottom && bottom < viewport.height, `the first destination ends at ${bottom}`);
+
+  await link(page, "billing").press("Enter");
+  await arrive(page, "billing");
+  await page.getByRole("region", { name: "Throughput" }).waitFor();
+  cli("pause", "billing");
+  await page.getByRole("region", { name: "Delivery" }).getByText("paused for").waitFor();
+  await link(page, "Resume").press("Enter");
+  await confirm(page, "Resume billing", "billing resumed");
+});
+
 test("live updates, the search box and repairs work below a base path", async (t) => {
   const { page, cli } = await open(t, {}, { POSTHASTE_UI_BASE_PATH: "ops/outbox" });
   await page.goto("/ops/outbox");
@@ -216,7 +231,7 @@ test("every page fits a phone, with long names too", async (t) => {
   const long = "x".repeat(120);
   const id = cli("enqueue", "--event-type", long, "--aggregate", `order/${long}`, "--payload", `"${long}"`).trim();
   const details = [`/messages/${id}`, `/timeline?aggregate=order/${long}`, `/actions/cancel?id=${id}`];
-  for (const path of ["/", "/messages", "/dead", "/relays", "/activity", ...details]) {
+  for (const path of ["/", "/messages", "/dead", "/relays", "/destinations/billing", "/activity", ...details]) {
     assert.equal((await page.goto(path))?.status(), 200, path);
     const overflowing = await page.evaluate(() =>
       Array.from(document.querySelectorAll("html, .card")).filter((box) => box.scrollWidth > box.clientWidth).length,

@@ -1,5 +1,6 @@
 //! The settings, the state of an outbox, and the context of one request.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -9,14 +10,16 @@ use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::request::Parts;
 use axum::http::{Extensions, Uri};
 use posthaste::fan_out::Table;
+use posthaste::internal::routes;
 use posthaste::ops::{Operations, format_aggregate, shell_quote};
-use posthaste::{Admin, Clock, Error, Key, MessageId, Route, SystemClock};
+use posthaste::{Admin, Clock, DEFAULT_DESTINATION, Error, Key, MessageId, Route, SystemClock};
 
 use crate::access::Actor;
 use crate::history::Changes;
 use crate::previews::Previews;
 use crate::query::{Query, invalid_input};
 use crate::sampler::Sampler;
+use crate::segment::segment;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
@@ -30,6 +33,8 @@ pub(crate) struct Settings {
     pub(crate) hide_payloads: bool,
     pub(crate) time_limit: Option<Duration>,
     pub(crate) routes: Vec<Route>,
+    /// The configured address of each destination, without secrets.
+    pub(crate) addresses: Arc<BTreeMap<String, String>>,
 }
 
 impl Settings {
@@ -55,6 +60,13 @@ impl Settings {
     /// Adds the global options to the commands that a sentence quotes.
     pub(crate) fn with_options(&self, text: &str) -> String {
         text.replace("`posthaste ", &format!("`{} ", self.cli))
+    }
+
+    /// The destinations in the relays' configuration, if the dashboard knows it.
+    pub(crate) fn defined(&self) -> Option<Vec<String>> {
+        let has_default = self.addresses.contains_key(DEFAULT_DESTINATION);
+        routes::destinations(&self.routes)
+            .or_else(|| has_default.then(|| vec![DEFAULT_DESTINATION.to_owned()]))
     }
 
     pub(crate) fn operations(&self, admin: &Arc<dyn Admin>) -> Operations {
@@ -96,6 +108,10 @@ impl Context {
 
     pub(crate) fn message_url(&self, id: MessageId) -> String {
         self.url(self.scope().on(&format!("messages/{id}")))
+    }
+
+    pub(crate) fn destination_url(&self, name: &str) -> String {
+        self.url(format!("destinations/{}", segment(name)))
     }
 
     pub(crate) fn timeline_url(&self, key: &Key) -> String {

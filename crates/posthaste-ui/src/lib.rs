@@ -32,14 +32,17 @@ mod previews;
 mod query;
 mod rates;
 mod sampler;
+mod segment;
 mod view;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Router, middleware};
 use posthaste::fan_out::Branches;
+use posthaste::internal::address;
 use posthaste::{Admin, Error, Route};
 
 pub use self::access::User;
@@ -105,6 +108,7 @@ impl Dashboard {
             hide_payloads: false,
             time_limit: None,
             routes: Vec::new(),
+            addresses: Arc::new(BTreeMap::new()),
         };
         Self { source, access: Access::default(), settings, base_path: BasePath::default() }
     }
@@ -152,9 +156,17 @@ impl Dashboard {
         self
     }
 
-    /// Provides the relays' routes, so that explanations can tell which destination a message goes to.
+    /// Provides the relays' routes, so that explanations can tell which destination a message goes to. The page of
+    /// a destination lists its routes.
     pub fn routes(mut self, routes: Vec<Route>) -> Self {
         self.settings.routes = routes;
+        self
+    }
+
+    /// Provides a destination's URL, for its page to show while no relay reports an address. Only the scheme and the host
+    /// are kept.
+    pub fn destination_url(mut self, name: impl Into<String>, url: impl AsRef<str>) -> Self {
+        Arc::make_mut(&mut self.settings.addresses).insert(name.into(), address::of_url(url.as_ref()));
         self
     }
 
@@ -205,7 +217,8 @@ impl Dashboard {
         let pages = match source {
             Source::Single(admin) => {
                 let operations = settings.operations(&admin);
-                let sampler = Sampler::start(admin.clone(), operations.clone(), settings.refresh);
+                let sampler =
+                    Sampler::start(admin.clone(), operations.clone(), settings.refresh, settings.defined());
                 pages::single(App {
                     admin,
                     operations,

@@ -3,6 +3,7 @@
 mod action;
 mod activity;
 mod dead;
+mod destination;
 mod find_all;
 mod message;
 mod outboxes;
@@ -39,7 +40,8 @@ pub(crate) fn single(app: App) -> Router {
 
 /// The list of outboxes, with the pages of each below `/outboxes/NAME`.
 pub(crate) fn many(outboxes: Outboxes, settings: Settings) -> Router {
-    let site = Arc::new(Site { outboxes, settings, checker: Checker::new() });
+    let checker = Checker::new(settings.clone());
+    let site = Arc::new(Site { outboxes, settings, checker });
     Router::new()
         .nest_service("/outboxes/{posthaste_outbox}", outbox_pages())
         .route_layer(middleware::from_fn_with_state(site.clone(), outboxes::select))
@@ -62,6 +64,7 @@ fn outbox_pages() -> Router {
         .route("/messages/{id}", get(message::show))
         .route("/timeline", get(timeline::show))
         .route("/dead", get(dead::show))
+        .route("/destinations/{posthaste_destination}", get(destination::show))
         .route("/relays", get(relays::show))
         .route("/activity", get(activity::show))
         .route("/actions/{verb}", get(action::confirm).post(action::submit))

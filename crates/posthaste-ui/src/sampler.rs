@@ -1,5 +1,6 @@
 //! The task that polls one outbox. Live pages read its snapshot, so more viewers cause no more queries.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -39,7 +40,53 @@ pub(crate) struct Snapshot {
     pub(crate) blocking_keys: Option<Result<Ranking<BlockingKey>, String>>,
     /// Set if the last attempt failed.
     pub(crate) error: Option<String>,
-    pub(crate) history: Vec<Sample>,
+    pub(crate) history: History,
+    /// The samples of each destination of the last successful reading.
+    pub(crate) destination_histories: BTreeMap<String, History>,
+}
+
+/// Samples, oldest first. Every request clones the snapshot, so they are shared.
+type History = Arc<Vec<Sample>>;
+
+impl Snapshot {
+    /// Adds a point to every chart.
+    fn add_samples(&mut self, reading: &Reading, health: &Health, meter: &RateMeter) {
+        let at = SystemClock.now();
+        let total = Sample {
+            at,
+            backlog: Some((reading.stats.ready.count + reading.stats.waiting.count) as f64),
+            lag: Some(health.lag),
+            rates: meter.total().filter(|_| health.is_complete),
+        };
+        append(&mut self.history, total);
+
+        self.destination_histories.retain(|name, _| reading.destinations.contains_key(name));
+        for (name, destination) in &reading.destinations {
+            let sample = Sample {
+                at,
+                backlog: Some(destination.backlog().count as f64),
+                lag: Some(destination.lag()),
+                rates: meter.of(name).filter(|_| health.is_complete),
+            };
+            append(self.destination_histories.entry(name.clone()).or_default(), sample);
+        }
+    }
+
+    /// Adds a gap to every chart.
+    fn add_gap(&mut self) {
+        let unknown = Sample { at: SystemClock.now(), backlog: None, lag: None, rates: None };
+        for history in self.destination_histories.values_mut().chain([&mut self.history]) {
+            append(history, unknown);
+        }
+    }
+}
+
+fn append(history: &mut History, sample: Sample) {
+    let samples = Arc::make_mut(history);
+    if samples.len() == MAX_SAMPLES {
+        samples.remove(0);
+    }
+    samples.push(sample);
 }
 
 /// The handle of the task, which ends when this and its clones are dropped.
@@ -52,13 +99,20 @@ pub(crate) struct Sampler {
 }
 
 impl Sampler {
-    pub(crate) fn start(admin: Arc<dyn Admin>, operations: Operations, interval: Duration) -> Self {
+    /// Starts the task. `defined` lists the destinations in the relays' configuration, if it is known.
+    pub(crate) fn start(
+        admin: Arc<dyn Admin>,
+        operations: Operations,
+        interval: Duration,
+        defined: Option<Vec<String>>,
+    ) -> Self {
         let (sender, snapshot) = watch::channel(Snapshot::default());
         let (refreshes, requests) = mpsc::unbounded_channel();
         let tables = Arc::new(Tables::new(admin));
         let task = Task {
             tables: tables.clone(),
             operations: operations.with_time_limit(RANKING_TIME_LIMIT),
+            defined,
             meter: RateMeter::default(),
             snapshot: sender,
         };
@@ -96,6 +150,7 @@ impl Sampler {
 struct Task {
     tables: Arc<Tables>,
     operations: Operations,
+    defined: Option<Vec<String>>,
     meter: RateMeter,
     snapshot: watch::Sender<Snapshot>,
 }
@@ -115,28 +170,18 @@ impl Task {
     }
 
     async fn sample(&mut self) {
-        let reading = self.read_stats().await;
-        let stats = reading.as_ref().map(|(reading, ..)| &reading.stats);
-        let sample = Sample {
-            at: SystemClock.now(),
-            backlog: stats.map(|stats| (stats.ready.count + stats.waiting.count) as f64),
-            lag: reading.as_ref().map(|(_, health, _)| health.lag),
-            rates: reading.and_then(|(_, health, at)| {
-                self.meter.update(&health.reports, at).filter(|_| health.is_complete)
-            }),
+        let Some((reading, health, at)) = self.read_stats().await else {
+            self.snapshot.send_modify(Snapshot::add_gap);
+            return;
         };
-        self.snapshot.send_modify(|snapshot| {
-            if snapshot.history.len() == MAX_SAMPLES {
-                snapshot.history.remove(0);
-            }
-            snapshot.history.push(sample);
-        });
+        self.meter.update(&health.table_reports, at);
+        self.snapshot.send_modify(|snapshot| snapshot.add_samples(&reading, &health, &self.meter));
     }
 
     /// Updates the snapshot, and returns the reading with the time at which the reports were read.
     async fn read_stats(&self) -> Option<(Reading, Health, Instant)> {
         let read = async {
-            let reading = Reading::load(&self.tables, Some(COUNT_LIMIT), None).await?;
+            let reading = Reading::load(&self.tables, Some(COUNT_LIMIT), self.defined.as_deref()).await?;
             let health = Health::of(&reading).await;
             Ok((reading, health, Instant::now()))
         };

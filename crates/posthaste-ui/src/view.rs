@@ -1,12 +1,14 @@
 //! HTML components. maud escapes every interpolated value, and nothing here bypasses that.
 
 pub(crate) mod chart;
+pub(crate) mod charts;
 pub(crate) mod destinations;
 pub(crate) mod filters;
 pub(crate) mod format;
 pub(crate) mod layout;
 pub(crate) mod messages;
 pub(crate) mod payload;
+pub(crate) mod routes;
 
 use std::time::SystemTime;
 
@@ -14,6 +16,9 @@ use maud::{Markup, Render, html};
 
 use crate::context::Context;
 use crate::query::Query;
+
+/// A message is also ready while its destination is down, paused or without a relay.
+pub(crate) const READY_MEANING: &str = "Due, but not yet delivered";
 
 /// A colour with a meaning. Renders as a CSS class.
 #[derive(Clone, Copy)]

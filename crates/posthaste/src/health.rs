@@ -26,6 +26,8 @@ pub struct RelayReport {
 pub struct DestinationReport {
     /// The destination's name.
     pub name: String,
+    /// Where the relay publishes, for display. A URL has only its scheme and host. `None` if the relay does not say.
+    pub address: Option<String>,
     /// Set while the destination fails as a whole, or while its targets fail and none succeeds.
     pub outage: Option<Outage>,
     /// The number of [targets](crate::Publisher::target) that are failing.

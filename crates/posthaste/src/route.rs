@@ -18,9 +18,9 @@ use crate::record::{Record, published_headers};
 pub struct Route {
     /// Without duplicates.
     pub(crate) to: Vec<String>,
-    event_type: Option<Glob>,
-    aggregate_type: Option<Glob>,
-    headers: Vec<(String, Glob)>,
+    pub(crate) event_type: Option<Glob>,
+    pub(crate) aggregate_type: Option<Glob>,
+    pub(crate) headers: Vec<(String, Glob)>,
 }
 
 impl Route {

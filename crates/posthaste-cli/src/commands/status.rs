@@ -1,14 +1,15 @@
 //! `posthaste status`: message counts, relays and destinations.
 
+mod destinations;
 mod overview;
 mod snapshot;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
+use posthaste::RelayInfo;
 use posthaste::dialect::checks::to_warning;
-use posthaste::ops::{DeliveryState, DestinationReading, Health, Problem, ProblemKind};
-use posthaste::{DestinationInfo, RelayInfo};
+use posthaste::fan_out::COPIER;
+use posthaste::ops::{Health, Problem, ProblemKind};
 use posthaste_connect::redact;
 
 use self::snapshot::{Snapshot, Status, count, lag, unrouted};
@@ -35,7 +36,7 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 States:
-  ready    can be published now
+  ready    due, but not yet delivered; its destination may be down, paused or without a relay
   waiting  delayed, in backoff, or blocked by an earlier message of its key; see `posthaste explain`
   dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
@@ -91,7 +92,8 @@ pub(crate) fn run<'a>(
     Box::pin(async move {
         let reached = RefCell::new(Vec::new());
         let work = async |outbox: &Outbox| {
-            let snapshot = Snapshot::load(&outbox.target, args.exact).await?;
+            let routes = config.routing.relay_routes(&outbox.name);
+            let snapshot = Snapshot::load(&outbox.target, &routes, args.exact).await?;
             reached.borrow_mut().push(outbox.target.clone());
             Ok(snapshot)
         };
@@ -117,8 +119,9 @@ pub(crate) fn run<'a>(
 
 fn print(
     output: &mut Output,
-    &Snapshot { ref stats, ref destinations, published, ref health, ref problems, .. }: &Snapshot,
+    &Snapshot { ref reading, published, ref health, ref problems, .. }: &Snapshot,
 ) -> std::io::Result<()> {
+    let stats = &reading.stats;
     let mut table = Table::new();
     let mut row = |name: &str, value: String, style, remark: String| {
         table.row(vec![(name.into(), Style::Heading), (value, style), (remark, Style::Faint)]);
@@ -155,10 +158,10 @@ fn print(
     let published_text = published.map_or_else(|| "unknown".into(), count);
     row("published", published_text, Style::Plain, "still in the table".into());
     let lanes = format!("{} of {} leased", stats.lanes_leased, stats.lanes_total);
-    let lacking = destinations.iter().filter(|(_, it)| it.lacks_lanes());
+    let lacking = reading.listed().filter(|(_, it)| it.lacks_lanes());
     let lacking: Vec<_> = lacking.map(|(name, _)| name.as_str()).collect();
     let is_leased = stats.lanes_leased == stats.lanes_total && lacking.is_empty();
-    let remark = if lacking.is_empty() || destinations.len() < 2 {
+    let remark = if lacking.is_empty() || reading.listed().count() < 2 {
         String::new()
     } else {
         format!("lanes without a relay at: {}", lacking.join(", "))
@@ -177,8 +180,7 @@ fn print(
     }
     output.line("")?;
     print_findings(output, health, problems)?;
-    print_destinations(output, &stats.destinations, destinations, health)?;
-    print_branches(output, destinations)?;
+    destinations::print(output, reading, health)?;
     print_relays(output, &stats.relays)
 }
 
@@ -208,71 +210,6 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     output.line("")
 }
 
-/// Prints the table of destinations, unless there is only one destination and it is not paused.
-fn print_destinations(
-    output: &mut Output,
-    registered: &[DestinationInfo],
-    destinations: &BTreeMap<String, DestinationReading>,
-    health: &Health,
-) -> std::io::Result<()> {
-    if destinations.len() < 2 && registered.iter().all(|info| info.paused_for.is_none()) {
-        return Ok(());
-    }
-    let mut table =
-        Table::with_headings(&["destination", "relays", "lanes", "lag", "backlog", "dead", "state"]);
-    for (name, reading) in destinations {
-        let info = registered.iter().find(|info| info.name == *name);
-        let state = match (info.and_then(|info| info.paused_for), health.destination(name).map(|it| it.state))
-        {
-            (Some(time), _) => (format!("paused for {}", human(time)), Style::Warning),
-            (None, Some(DeliveryState::Running)) => ("running".into(), Style::Good),
-            (None, Some(DeliveryState::Unavailable)) => ("unavailable".into(), Style::Bad),
-            (None, Some(DeliveryState::NoRelay)) if reading.is_gone() => ("no relay".into(), Style::Faint),
-            (None, Some(state)) => (state.as_str().replace('_', " "), Style::Warning),
-            (None, None) => ("-".into(), Style::Plain),
-        };
-        let lanes = match reading.lanes_needed {
-            0 => "-".to_owned(),
-            needed => format!("{}/{needed}", reading.lanes_leased),
-        };
-        let mark = |is_shared| if is_shared { "*" } else { "" };
-        let style = |is_problem| if is_problem { Style::Warning } else { Style::Plain };
-        table.row(vec![
-            (name.clone(), Style::Plain),
-            (info.map_or_else(|| "-".into(), |info| info.relays.to_string()), Style::Plain),
-            (lanes, style(reading.lacks_lanes())),
-            (lag(reading.lag()) + mark(reading.is_lag_shared()), style(reading.lag().may_be_late())),
-            (count(reading.backlog()) + mark(reading.is_backlog_shared()), Style::Plain),
-            (reading.dead().map_or_else(|| "unknown".into(), count), Style::Plain),
-            state,
-        ]);
-    }
-    output.table(&table)?;
-    if destinations.values().any(DestinationReading::is_backlog_shared) {
-        output.line("* includes messages in the outbox's own table, which may be for other destinations")?;
-    }
-    output.line("")
-}
-
-fn print_branches(
-    output: &mut Output,
-    destinations: &BTreeMap<String, DestinationReading>,
-) -> std::io::Result<()> {
-    let branches: Vec<_> =
-        destinations.iter().filter_map(|(name, it)| Some((name, it.branch.as_ref()?))).collect();
-    if branches.is_empty() {
-        return Ok(());
-    }
-    let mut table = Table::with_headings(&["branch", "ready", "waiting", "dead", "oldest ready"]);
-    for (name, stats) in branches {
-        let oldest = stats.oldest_ready_age.map(human).unwrap_or_default();
-        let cells = [name.clone(), count(stats.ready), count(stats.waiting), count(stats.dead), oldest];
-        table.row(cells.map(|cell| (cell, Style::Plain)).to_vec());
-    }
-    output.table(&table)?;
-    output.line("")
-}
-
 fn print_relays(output: &mut Output, relays: &[RelayInfo]) -> std::io::Result<()> {
     if relays.is_empty() {
         return output.line("no relay is running");
@@ -283,12 +220,14 @@ fn print_relays(output: &mut Output, relays: &[RelayInfo]) -> std::io::Result<()
             Some(left) => (format!("{} left", human(left)), Style::Good),
             None => ("expired".into(), Style::Warning),
         };
+        let served: Vec<_> =
+            relay.destinations.iter().map(String::as_str).filter(|it| *it != COPIER).collect();
         table.row(vec![
             (relay.id.clone(), Style::Plain),
             (relay.name.clone(), Style::Plain),
             (relay.lanes.to_string(), Style::Plain),
             (lease, style),
-            (relay.destinations.join(" "), Style::Plain),
+            (served.join(" "), Style::Plain),
         ]);
     }
     output.table(&table)

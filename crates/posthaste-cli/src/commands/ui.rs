@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use posthaste_connect::Secret;
+use posthaste_connect::pasted::unquote;
 use posthaste_ui::{BasePath, Dashboard};
 use tokio::time::timeout;
 
@@ -139,6 +140,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             _ => Dashboard::many(discovery.shown.clone()),
         };
         let dashboard = args.title.iter().fold(dashboard, Dashboard::title);
+        let dashboard = config
+            .destination_urls()
+            .fold(dashboard, |dashboard, (name, url)| dashboard.destination_url(name, unquote(url)));
         let mut stop = StopRequests::listen()?;
         let _server =
             args.server.serve(dashboard.time_limit(args.time_limit).refresh_interval(args.refresh)).await?;

@@ -43,6 +43,8 @@ pub(crate) struct Configuration {
     location_flags: Vec<(&'static str, String)>,
     /// Whether `--config` or its variable names a file.
     pub(crate) has_file: bool,
+    /// The file's `relay.to`, which `sources` has only for the commands that take `--to`.
+    to_in_file: Option<String>,
 }
 
 impl Configuration {
@@ -57,7 +59,8 @@ impl Configuration {
         let sources = Sources::new(matches, in_file);
         let outbox = sources.get("outbox").map(|value| value.text.clone());
         let has_file = SourcedValue::find(matches, "config", false).is_some_and(|path| !path.text.is_empty());
-        Self { sources, routing, outbox_names: Vec::new(), outbox, location_flags, has_file }
+        let to_in_file = in_file.get("to").cloned();
+        Self { sources, routing, outbox_names: Vec::new(), outbox, location_flags, has_file, to_in_file }
     }
 
     /// The flags that make a suggested command work on an outbox, each after a space.
@@ -109,6 +112,13 @@ impl Configuration {
     /// Whether the user chose a destination, as opposed to relying on the default of `--to`.
     pub(crate) fn has_destination(&self) -> bool {
         !self.routing.is_empty() || self.has_to()
+    }
+
+    /// The name and the URL of each destination in the file. A URL can contain secrets.
+    pub(crate) fn destination_urls(&self) -> impl Iterator<Item = (&str, &str)> {
+        let named =
+            self.routing.destinations.iter().filter_map(|it| Some((&*it.name, it.args.to.as_deref()?)));
+        named.chain(self.to_in_file.as_deref().map(|url| (posthaste::DEFAULT_DESTINATION, url)))
     }
 
     /// Prints every setting with its source. A setting without a value is printed as a comment.

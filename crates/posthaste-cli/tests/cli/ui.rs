@@ -217,3 +217,26 @@ fn a_failing_store_is_reported_until_it_recovers() {
     database.execute_batch("ALTER TABLE moved RENAME TO outbox").unwrap();
     ui.wait_for("/", healthy);
 }
+
+#[test]
+fn the_page_of_a_destination_shows_its_address_without_secrets() {
+    let url = "http://ann:hunter2@127.0.0.1:1/hooks/hunter2?code=hunter2";
+    let named = format!("[destinations.shop]\nto = '{url}'\nheaders.x-tenant = 'hunter2'");
+    for (name, config) in [("shop", named), ("default", format!("relay.to = '{url}'"))] {
+        let fixture = Fixture::new();
+        let config = fixture.file("relay.toml", config);
+        let path = format!("/destinations/{name}");
+        let check = |ui: &Ui| {
+            let page = ui.send(&format!("GET {path}"), "");
+            assert!(page.contains("<code>http://127.0.0.1:1/…<") && !page.contains("hunter2"), "{page}");
+        };
+        check(&Ui::start(&fixture, &["--config", &config]));
+
+        // Without the file, the address comes from the relay's report.
+        fixture.enqueue_one(&["--event-type", "e"]);
+        let _relay = fixture.start(&["relay", "--config", &config]);
+        let ui = Ui::start(&fixture, &[]);
+        ui.wait_for(&path, |page| page.contains(">unavailable<"));
+        check(&ui);
+    }
+}

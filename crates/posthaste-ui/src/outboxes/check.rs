@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use super::member::Member;
 use super::summary::Summary;
+use crate::context::Settings;
 
 /// The interval between two checks of an outbox grows by this much per listed outbox, which limits the average rate.
 const INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(50);
@@ -21,22 +22,24 @@ const SLOW: Duration = Duration::from_millis(800);
 const PAGE_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Checker {
+    settings: Settings,
     queue: Semaphore,
     slow_queue: Semaphore,
 }
 
 impl Checker {
-    pub(crate) fn new() -> Arc<Self> {
+    pub(crate) fn new(settings: Settings) -> Arc<Self> {
         Arc::new(Self {
+            settings,
             queue: Semaphore::new(MAX_CONCURRENT),
             slow_queue: Semaphore::new(MAX_CONCURRENT_SLOW),
         })
     }
 
     /// Starts the checks that are due, and waits briefly for their results.
-    pub(crate) async fn update(self: &Arc<Self>, members: &[Arc<Member>], min_interval: Duration) {
+    pub(crate) async fn update(self: &Arc<Self>, members: &[Arc<Member>]) {
         let interval =
-            min_interval.max(INTERVAL_PER_OUTBOX * u32::try_from(members.len()).unwrap_or(u32::MAX));
+            self.settings.refresh.max(INTERVAL_PER_OUTBOX * u32::try_from(members.len()).unwrap_or(u32::MAX));
         let now = Instant::now();
         for member in members {
             let is_due = member.check.send_if_modified(|check| {
@@ -63,7 +66,7 @@ impl Checker {
         let was_slow = member.check.borrow().is_slow;
         let permit = if was_slow { &self.slow_queue } else { &self.queue }.acquire().await;
         let started = Instant::now();
-        let mut reading = pin!(member.read());
+        let mut reading = pin!(member.read(&self.settings));
         let summary = if was_slow {
             reading.await
         } else if let Ok(summary) = timeout(SLOW, &mut reading).await {

@@ -74,12 +74,13 @@ impl Member {
     }
 
     /// Reads the outbox's counts and health.
-    pub(super) async fn read(&self) -> Summary {
+    pub(super) async fn read(&self, settings: &Settings) -> Summary {
         let reading = bounded(async {
             let tables = Tables::new(self.open().await?);
-            let reading = Reading::load(&tables, Some(COUNT_LIMIT), None).await?;
+            let defined = self.settings(settings).defined();
+            let reading = Reading::load(&tables, Some(COUNT_LIMIT), defined.as_deref()).await?;
             let health = Health::of(&reading).await;
-            Ok(Summary::new(reading.stats, &health))
+            Ok(Summary::new(reading, &health))
         });
         reading.await.unwrap_or_else(|error| {
             self.is_migrated.store(false, Ordering::Relaxed);
@@ -89,8 +90,7 @@ impl Member {
 
     /// Returns the state for a request to one of the outbox's pages, and keeps its sampler running.
     pub(crate) async fn visit(self: &Arc<Self>, settings: &Settings) -> Result<App, Error> {
-        let mut settings = settings.for_outbox(self.name());
-        settings.routes = self.outbox.routes.clone().unwrap_or(settings.routes);
+        let settings = self.settings(settings);
         let expires = Instant::now() + settings.refresh + IDLE_TIMEOUT;
         let current = lock(&self.visit).as_mut().map(|visit| {
             visit.expires = expires;
@@ -113,6 +113,13 @@ impl Member {
         })
     }
 
+    /// The dashboard's settings, with this outbox's name and routes.
+    fn settings(&self, common: &Settings) -> Settings {
+        let mut settings = common.for_outbox(self.name());
+        settings.routes = self.outbox.routes.clone().unwrap_or(settings.routes);
+        settings
+    }
+
     /// Makes the list read this outbox again.
     pub(crate) fn expire_check(&self) {
         self.check.send_modify(|check| check.since = None);
@@ -122,7 +129,12 @@ impl Member {
         let admin = bounded(self.open()).await?;
         let start = || {
             tokio::spawn(end_visit_when_idle(Arc::downgrade(self)));
-            let sampler = Sampler::start(admin.clone(), settings.operations(&admin), settings.refresh);
+            let sampler = Sampler::start(
+                admin.clone(),
+                settings.operations(&admin),
+                settings.refresh,
+                settings.defined(),
+            );
             Visit { admin, sampler, expires }
         };
         let visit = lock(&self.visit).get_or_insert_with(start).clone();

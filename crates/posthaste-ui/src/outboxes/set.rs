@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 
 use super::member::Member;
 use super::outbox::Outbox;
-
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+use crate::segment::segment;
 
 /// The outboxes of [`Dashboard::many`](crate::Dashboard::many). Clones share one set, so keep one to change the set while
 /// the dashboard runs.
@@ -72,14 +71,5 @@ impl Outboxes {
 impl fmt::Debug for Outboxes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.members().iter().map(|member| member.name())).finish()
-    }
-}
-
-/// The path segment of a name. It escapes with `~` instead of `%`, because proxies decode or refuse `%2F`, and browsers
-/// resolve `%2E%2E` like `..`.
-pub(crate) fn segment(name: &str) -> String {
-    match name {
-        "" | "." | ".." => format!("~{name}"),
-        _ => utf8_percent_encode(name, ESCAPED).to_string().replace('%', "~"),
     }
 }

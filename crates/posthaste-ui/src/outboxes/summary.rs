@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::time::SystemTime;
 
-use posthaste::ops::{Health, Lag, ProblemKind, problems};
-use posthaste::{Clock, Error, ErrorKind, Stats, SystemClock};
+use posthaste::fan_out::COPIER;
+use posthaste::ops::{Health, Lag, ProblemKind, Reading, problems};
+use posthaste::{Clock, DestinationInfo, Error, ErrorKind, Stats, SystemClock};
 
 /// The kinds of problem, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,22 +23,28 @@ pub(crate) struct Summary {
     pub(crate) at: SystemTime,
     /// `None` if the outbox could not be read.
     pub(crate) stats: Option<Stats>,
+    /// The destinations that are in use, and the move into the branches if it is paused.
+    pub(crate) destinations: Vec<DestinationInfo>,
     pub(crate) lag: Lag,
     /// Most urgent first, and one of each kind. The detail is empty if the counts explain the problem.
     pub(crate) problems: Vec<(Problem, String)>,
 }
 
 impl Summary {
-    pub(super) fn new(stats: Stats, health: &Health) -> Self {
+    pub(super) fn new(reading: Reading, health: &Health) -> Self {
+        let paused_move = reading.info(COPIER).filter(|info| info.paused_for.is_some());
+        let listed = reading.listed().filter_map(|(name, _)| reading.info(name));
+        let destinations = listed.chain(paused_move).cloned().collect();
+
         let describe = |problem: posthaste::ops::Problem| {
             use ProblemKind::{Blocked, Dead, Lag, NoRelay, Unrouted};
             let is_explained = matches!(problem.kind, NoRelay | Dead | Lag | Blocked | Unrouted);
             (Problem::Found(problem.kind), if is_explained { String::new() } else { problem.finding.message })
         };
-        let mut problems: Vec<_> = problems(&stats, health).into_iter().map(describe).collect();
+        let mut problems: Vec<_> = problems(&reading.stats, health).into_iter().map(describe).collect();
         problems.sort_by_key(|(problem, _)| *problem);
         problems.dedup_by_key(|(problem, _)| *problem);
-        Self { at: SystemClock.now(), stats: Some(stats), lag: health.lag, problems }
+        Self { at: SystemClock.now(), stats: Some(reading.stats), destinations, lag: health.lag, problems }
     }
 
     pub(super) fn failed(error: &Error) -> Self {
@@ -54,7 +61,13 @@ impl Summary {
     }
 
     fn unread(problem: Problem, detail: String) -> Self {
-        Self { at: SystemClock.now(), stats: None, lag: Lag::default(), problems: vec![(problem, detail)] }
+        Self {
+            at: SystemClock.now(),
+            stats: None,
+            destinations: Vec::new(),
+            lag: Lag::default(),
+            problems: vec![(problem, detail)],
+        }
     }
 
     /// A sort key that is empty for a healthy outbox, and greater for a more urgent one. A problem outweighs all less

@@ -12,8 +12,8 @@ use posthaste::{Clock, Error, Key, SystemClock};
 use super::site::{Site, frame};
 use crate::context::root_url;
 use crate::outboxes::each;
-use crate::outboxes::set::segment;
 use crate::query::{Query, parse_id};
+use crate::segment::segment;
 use crate::view::layout::Page;
 use crate::view::{Tone, card, empty, format, messages, notice};
 

@@ -14,11 +14,11 @@ use posthaste::{Clock, Count, Stats, SystemClock};
 use super::pause_all;
 use super::site::{Site, frame};
 use crate::context::{Settings, root_url};
-use crate::outboxes::set::segment;
 use crate::outboxes::summary::{Problem, Summary};
 use crate::query::Query;
+use crate::segment::segment;
 use crate::view::layout::{Frame, Page};
-use crate::view::{Tone, badge, empty, format, notice};
+use crate::view::{READY_MEANING, Tone, badge, empty, format, notice};
 
 /// The name of an outbox, and its latest check.
 type Row<'a> = (&'a str, Option<Arc<Summary>>);
@@ -58,7 +58,7 @@ pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Res
     let wanted = filter.unwrap_or_default().to_lowercase();
     let mut members = site.outboxes.members();
     members.retain(|member| member.name().to_lowercase().contains(&wanted));
-    site.checker.update(&members, site.settings.refresh).await;
+    site.checker.update(&members).await;
 
     let mut rows: Vec<Row<'_>> = members.iter().map(|member| (member.name(), member.summary())).collect();
     rows.sort_by_key(|(name, summary)| {
@@ -112,7 +112,7 @@ fn tiles(rows: &[Row<'_>]) -> Markup {
         div.tiles {
             (tile("Outboxes", number(rows.len()), Tone::Neutral, &progress))
             (tile("Unhealthy", number(unhealthy), Tone::Bad, "Listed first"))
-            (tile("Ready", total(|stats| stats.ready), Tone::Neutral, "Can be published now"))
+            (tile("Ready", total(|stats| stats.ready), Tone::Neutral, READY_MEANING))
             (tile("Dead", total(|stats| stats.dead), Tone::Bad, "Failed or cancelled"))
         }
     }

@@ -1,4 +1,4 @@
-//! The overview: counts, charts, blocked keys and destinations.
+//! The overview: destinations, counts, charts and blocked keys.
 
 use axum::response::Response;
 use maud::{Markup, html};
@@ -7,83 +7,20 @@ use posthaste::{Count, Stats};
 
 use super::relays::sampled_page;
 use crate::context::Context;
-use crate::view::chart::Chart;
 use crate::view::layout::Page;
-use crate::view::{Tone, badge, card, destinations, empty, format, messages};
-
-const RANGES: [(&str, u64); 3] = [("5m", 300), ("15m", 900), ("1h", 3_600)];
-const CHARTS: [Chart; 5] = [
-    Chart {
-        title: "Backlog",
-        description: "Ready and waiting messages",
-        tone: Tone::Info,
-        value: |sample| sample.backlog,
-        is_lower_bound: |_| false,
-        label: format::compact,
-    },
-    Chart {
-        title: "Lag",
-        description: "How long the oldest message is overdue",
-        tone: Tone::Warn,
-        // A lower bound of zero tells nothing, and leaves a gap.
-        value: |sample| {
-            sample.lag.filter(|lag| !(lag.capped && lag.age.is_zero())).map(|lag| lag.age.as_secs_f64())
-        },
-        is_lower_bound: |sample| sample.lag.is_some_and(|lag| lag.capped),
-        label: format::seconds,
-    },
-    Chart {
-        title: "Throughput",
-        description: "Messages published per second",
-        tone: Tone::Good,
-        value: |sample| sample.rates.map(|[published, ..]| published),
-        is_lower_bound: |_| false,
-        label: per_second,
-    },
-    Chart {
-        title: "Failures",
-        description: "Failed publishes per second",
-        tone: Tone::Warn,
-        value: |sample| sample.rates.map(|[_, failed, _]| failed),
-        is_lower_bound: |_| false,
-        label: per_second,
-    },
-    Chart {
-        title: "Dead-lettered",
-        description: "New dead letters per second",
-        tone: Tone::Bad,
-        value: |sample| sample.rates.map(|[.., dead]| dead),
-        is_lower_bound: |_| false,
-        label: per_second,
-    },
-];
-
-fn per_second(rate: f64) -> String {
-    format::compact(rate) + "/s"
-}
+use crate::view::{READY_MEANING, Tone, badge, card, charts, destinations, empty, format, messages};
 
 pub(super) async fn show(cx: Context) -> Response {
-    let (range, seconds) =
-        RANGES.into_iter().find(|(name, _)| cx.query.get("range") == Some(name)).unwrap_or(RANGES[1]);
     let snapshot = cx.app.sampler.snapshot().await;
-    let too_old = snapshot
-        .history
-        .partition_point(|sample| cx.now.duration_since(sample.at).is_ok_and(|age| age.as_secs() > seconds));
     let page = sampled_page(&cx, &snapshot, |reading| {
         html! {
-            (tiles(&cx, &reading.stats))
-            div.charts { @for chart in &CHARTS { (chart.render(&snapshot.history[too_old..])) } }
             (destinations::table(&cx, reading, &snapshot.health))
+            (tiles(&cx, &reading.stats))
+            (charts::all(&cx, &snapshot.history))
             (card("Blocked keys", blocked_keys(&cx, snapshot.blocking_keys.as_ref())))
         }
     });
-    let toolbar = html! {
-        nav.ranges aria-label="Time range" {
-            @for (name, _) in RANGES {
-                a href={ "?range=" (name) } aria-current=[(name == range).then_some("true")] { (name) }
-            }
-        }
-    };
+    let toolbar = charts::ranges(&cx);
     Page { section: "overview", title: "Overview".to_owned(), toolbar, ..page }.respond(&cx)
 }
 
@@ -97,7 +34,7 @@ fn tiles(cx: &Context, stats: &Stats) -> Markup {
     };
     html! {
         div.tiles {
-            (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", "Can be published now"))
+            (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", READY_MEANING))
             (tile("Waiting", stats.waiting, Tone::Neutral, "messages?state=waiting", "Delayed, backing off or blocked"))
             (tile("Blocked", stats.blocked, Tone::Warn, "messages?state=blocked", "Waiting for an earlier message"))
             (tile("Dead", stats.dead, Tone::Bad, "dead", "Failed or cancelled"))

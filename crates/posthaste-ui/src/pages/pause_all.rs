@@ -7,6 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
+use posthaste::fan_out::COPIER;
 use posthaste::{Admin, Clock, Error, ErrorKind, SystemClock};
 
 use super::action::read_only;
@@ -16,9 +17,9 @@ use crate::changes::Change;
 use crate::context::{Settings, root_url};
 use crate::history::Progress;
 use crate::outboxes::each;
-use crate::outboxes::set::segment;
 use crate::outboxes::summary::Summary;
 use crate::query::{Query, invalid_input};
+use crate::segment::segment;
 use crate::view::layout::Page;
 use crate::view::{Tone, badge, card, notice};
 
@@ -39,7 +40,7 @@ pub(super) fn destinations<'a>(
     summaries: impl Iterator<Item = &'a Summary>,
 ) -> Markup {
     let mut counts = BTreeMap::<&str, (usize, usize)>::new();
-    for destination in summaries.flat_map(|summary| &summary.stats).flat_map(|stats| &stats.destinations) {
+    for destination in summaries.flat_map(|summary| &summary.destinations) {
         let (all, paused) = counts.entry(&destination.name).or_default();
         *all += 1;
         *paused += usize::from(destination.paused_for.is_some());
@@ -53,7 +54,7 @@ pub(super) fn destinations<'a>(
             tbody {
                 @for (name, (all, paused)) in &counts {
                     tr {
-                        td { strong { (name) } }
+                        td { @if *name == COPIER { "Fan-out: the move into the branches" } @else { strong { (name) } } }
                         td data-label="Outboxes" { (all) }
                         td data-label="Paused in" { (paused) }
                         td {

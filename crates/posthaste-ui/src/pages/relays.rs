@@ -2,8 +2,9 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::Stats;
+use posthaste::fan_out::COPIER;
 use posthaste::ops::{Cause, Health, ProblemKind, Reading, problems};
+use posthaste::{RelayInfo, Stats};
 
 use crate::context::Context;
 use crate::sampler::Snapshot;
@@ -38,6 +39,7 @@ pub(super) fn sampled_page(
                 }))
             } @else if let Some((_, reading)) = &snapshot.latest {
                 (warnings(cx, &reading.stats, &snapshot.health))
+                @if let Some(delayed) = reading.delayed_move() { (destinations::delayed_move(cx, delayed)) }
                 @if let Some(error) = &reading.lag_error {
                     (notice(Tone::Warn, format!("The lag covers only ready messages: {error}")))
                 }
@@ -86,14 +88,14 @@ fn relays(stats: &Stats, health: &Health) -> Markup {
                     tr {
                         td { strong { (relay.name) } small { code { (relay.id) } } }
                         @if let Some(left) = relay.lease_left {
-                            td { @if has_outage(health, &relay.id) { (badge(Tone::Warn, "cannot deliver")) } @else { (badge(Tone::Good, "running")) } }
+                            td { (state(health, &relay.id)) }
                             td data-label="Lease left" { (format::duration(left)) }
                         } @else {
                             td { (badge(Tone::Bad, "lease expired")) }
                             td {}
                         }
                         td data-label="Lanes" { (relay.lanes) }
-                        td data-label="Destinations" { (relay.destinations.join(", ")) }
+                        td data-label="Destinations" { (served(relay)) }
                         td data-label="Unrouted" { (format::number(relay.unrouted)) }
                     }
                 }
@@ -102,7 +104,23 @@ fn relays(stats: &Stats, health: &Health) -> Markup {
     }
 }
 
-fn has_outage(health: &Health, relay: &str) -> bool {
+fn served(relay: &RelayInfo) -> String {
+    let names: Vec<_> =
+        relay.destinations.iter().map(String::as_str).filter(|name| *name != COPIER).collect();
+    names.join(", ")
+}
+
+/// The state of a live relay.
+fn state(health: &Health, relay: &str) -> Markup {
     let reports = health.reports.iter().filter(|stored| stored.relay == relay);
-    reports.flat_map(|stored| &stored.report.destinations).any(|destination| destination.outage.is_some())
+    let destinations = reports.flat_map(|stored| &stored.report.destinations);
+    let (failing, working): (Vec<_>, Vec<_>) = destinations.partition(|it| it.outage.is_some());
+
+    if failing.is_empty() {
+        badge(Tone::Good, "running")
+    } else if working.iter().all(|it| it.name == COPIER) {
+        badge(Tone::Warn, "cannot deliver")
+    } else {
+        badge(Tone::Warn, "partly failing")
+    }
 }

@@ -1,24 +1,38 @@
-//! The table of destinations: their state, and how far each is behind.
+//! The destinations: their state, and how far each is behind.
 
 use maud::{Markup, html};
-use posthaste::DestinationInfo;
-use posthaste::ops::{DeliveryState, DestinationHealth, DestinationReading, Health, Reading};
+use posthaste::fan_out::COPIER;
+use posthaste::ops::{
+    DelayedMove, DeliveryState, DestinationHealth, DestinationReading, Health, Lag, Reading,
+};
+use posthaste::{DEFAULT_DESTINATION, DestinationInfo};
 
 use super::{Tone, action, actions_heading, badge, card, empty, format, messages};
 use crate::context::Context;
 use crate::query::Query;
 
-/// What relays have recorded about a destination. A pseudo-destination may have no record.
-type Record<'a> = (&'a DestinationInfo, &'a DestinationHealth);
+/// One destination, as its row and its page show it.
+pub(crate) struct Destination<'a> {
+    pub(crate) name: &'a String,
+    reading: &'a DestinationReading,
+    /// What relays have recorded about it. `None` until one has served it.
+    record: Option<(&'a DestinationInfo, &'a DestinationHealth)>,
+}
 
 pub(crate) fn table(cx: &Context, reading: &Reading, health: &Health) -> Markup {
-    if reading.stats.destinations.is_empty() {
+    let mut rows: Vec<_> =
+        reading.listed().map(|(name, _)| Destination::new(name, reading, health)).collect();
+    // An outbox that has never had a relay counts its messages under `default`, whatever the relay will call it.
+    rows.retain(|row| {
+        row.record.is_some() || row.name != DEFAULT_DESTINATION || cx.app.settings.defined().is_some()
+    });
+    if rows.is_empty() {
         return card(
             "Destinations",
             empty("No destinations", "A destination appears here once a relay has served it."),
         );
     }
-    let records = || reading.stats.destinations.iter().zip(&health.destinations);
+
     let table = html! {
         table {
             thead {
@@ -28,77 +42,127 @@ pub(crate) fn table(cx: &Context, reading: &Reading, health: &Health) -> Markup 
                 }
             }
             tbody {
-                @for (name, destination) in &reading.destinations {
-                    @let record = records().find(|(info, _)| info.name == *name);
+                @for row in &rows {
                     tr {
-                        td { strong { (name) } }
-                        td { @if let Some(record) = record { (state(record)) } }
-                        (counts(cx, name, destination))
-                        td data-label="Relays" { @if let Some((info, _)) = record { (info.relays) } }
-                        td data-label="Lanes" { (lanes(destination)) }
-                        td { @if let Some(record) = record { (actions(cx, record)) } }
+                        td { a href=(cx.destination_url(row.name)) { strong { (row.name) } } }
+                        td { (row.state()) }
+                        td data-label="Lag" { (row.lag()) }
+                        td data-label="Backlog" { (row.backlog(cx)) }
+                        td data-label="Dead" { (row.dead(cx)) }
+                        td data-label="Relays" { (row.relays()) }
+                        td data-label="Lanes" { (row.lanes()) }
+                        td { (row.actions(cx)) }
                     }
                 }
             }
         }
-        @if reading.destinations.values().any(DestinationReading::is_backlog_shared) {
-            small.padded { "* Includes messages in the outbox's own table, which may be for other destinations." }
-        }
+        @if let Some(note) = rows.iter().find_map(Destination::footnote) { (note) }
     };
     card("Destinations", table)
 }
 
-fn state((info, health): Record<'_>) -> Markup {
-    if let Some(paused) = info.paused_for {
-        return badge(Tone::Warn, format!("paused for {}", format::duration(paused)));
-    }
-    match health.state {
-        DeliveryState::Running => badge(Tone::Good, "active"),
-        DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
-        DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
-        DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),
-        state => badge(Tone::Warn, state.as_str()),
+/// The warning that messages do not reach their branches.
+pub(crate) fn delayed_move(cx: &Context, delayed: DelayedMove) -> Markup {
+    let state = match delayed.paused_for {
+        Some(time) => format!("has been paused for {}", format::duration(time)),
+        None => format!("is behind by {}", lag_text(delayed.lag)),
+    };
+    html! {
+        div.notice.warn.row.spread role="status" {
+            p {
+                strong { "Fan-out: the move into the branches " (state) ". " }
+                "Ready messages in the outbox's own table: " (format::count(delayed.ready)) "."
+            }
+            @if delayed.paused_for.is_some() {
+                (action(cx, "resume", "Resume", &Query::default().with("destination", COPIER)))
+            }
+        }
     }
 }
 
-/// The cells of the lag, the backlog and the dead letters. A count links to its messages.
-fn counts(cx: &Context, name: &String, destination: &DestinationReading) -> Markup {
-    let mark = |is_shared| if is_shared { "*" } else { "" };
-    let lag = destination.lag().format(|age| format::seconds(age.as_secs_f64()))
-        + mark(destination.is_lag_shared());
-    let backlog = format::count(destination.backlog()) + mark(destination.is_backlog_shared());
-    let selection = messages::only(Query::default(), destination.branch.as_ref().map(|_| name));
-    html! {
-        td data-label="Lag" { @if destination.lag().may_be_late() { (badge(Tone::Warn, lag)) } @else { (lag) } }
-        td data-label="Backlog" {
-            @if destination.backlog().count == 0 {
-                (backlog)
-            } @else {
-                a href=(cx.url(selection.with("state", "pending").on("messages"))) { (backlog) }
-            }
+impl<'a> Destination<'a> {
+    /// `name` must be one of [`Reading::destinations`].
+    pub(crate) fn new(name: &'a String, outbox: &'a Reading, health: &'a Health) -> Self {
+        let record = outbox.info(name).zip(health.destination(name));
+        Self { name, reading: &outbox.destinations[name], record }
+    }
+
+    pub(crate) fn state(&self) -> Markup {
+        if let Some(paused) = self.record.and_then(|(info, _)| info.paused_for) {
+            return badge(Tone::Warn, format!("paused for {}", format::duration(paused)));
         }
-        td data-label="Dead" {
-            @match destination.dead() {
-                None => span.muted { "unknown" },
+        match self.record.map_or(DeliveryState::NoRelay, |(_, health)| health.state) {
+            DeliveryState::Running => badge(Tone::Good, "active"),
+            DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
+            DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
+            DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),
+            state => badge(Tone::Warn, state.as_str()),
+        }
+    }
+
+    pub(crate) fn lag(&self) -> Markup {
+        let lag = self.reading.lag();
+        let text = lag_text(lag) + shared_mark(self.reading.is_lag_shared());
+        html! { @if lag.may_be_late() { (badge(Tone::Warn, text)) } @else { (text) } }
+    }
+
+    /// The number of its pending messages, as a link to them.
+    pub(crate) fn backlog(&self, cx: &Context) -> Markup {
+        let backlog = self.reading.backlog();
+        let text = format::count(backlog) + shared_mark(self.reading.is_backlog_shared());
+        let url = cx.url(self.selection().with("state", "pending").on("messages"));
+        html! { @if backlog.count == 0 { (text) } @else { a href=(url) { (text) } } }
+    }
+
+    /// The number of its dead letters, as a link to them.
+    pub(crate) fn dead(&self, cx: &Context) -> Markup {
+        html! {
+            @match self.reading.dead() {
+                None => span.muted title="Dead letters in the outbox's own table do not record their destination." { "unknown" },
                 Some(dead) if dead.count == 0 => "0",
-                Some(dead) => a.danger href=(cx.url(selection.on("dead"))) { (format::count(dead)) },
+                Some(dead) => a.danger href=(cx.url(self.selection().on("dead"))) { (format::count(dead)) },
             }
         }
     }
-}
 
-fn lanes(destination: &DestinationReading) -> Markup {
-    let text = format!("{} of {}", destination.lanes_leased, destination.lanes_needed);
-    html! { @if destination.lacks_lanes() { (badge(Tone::Warn, text)) } @else if destination.lanes_needed > 0 { (text) } }
-}
+    pub(crate) fn relays(&self) -> usize {
+        self.record.map_or(0, |(info, _)| info.relays)
+    }
 
-fn actions(cx: &Context, (info, health): Record<'_>) -> Markup {
-    let selection = Query::default().with("destination", &info.name);
-    let (verb, label) = if info.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
-    html! {
-        div.row {
-            @if verb == "pause" && !health.findings().is_empty() { (action(cx, "resume", "Try now", &selection)) }
-            (action(cx, verb, label, &selection))
+    pub(crate) fn lanes(&self) -> Markup {
+        let reading = self.reading;
+        let text = format!("{} of {}", reading.lanes_leased, reading.lanes_needed);
+        html! { @if reading.lacks_lanes() { (badge(Tone::Warn, text)) } @else if reading.lanes_needed > 0 { (text) } @else { "–" } }
+    }
+
+    pub(crate) fn actions(&self, cx: &Context) -> Markup {
+        let Some((info, health)) = self.record else { return Markup::default() };
+        let selection = Query::default().with("destination", self.name);
+        let (verb, label) = if info.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
+        html! {
+            div.row {
+                @if verb == "pause" && !health.findings().is_empty() { (action(cx, "resume", "Try now", &selection)) }
+                (action(cx, verb, label, &selection))
+            }
         }
     }
+
+    /// Explains the mark on a shared lag or backlog.
+    pub(crate) fn footnote(&self) -> Option<Markup> {
+        let text = "* Includes messages in the outbox's own table, which may be for other destinations.";
+        self.reading.is_backlog_shared().then(|| html! { small.padded { (text) } })
+    }
+
+    /// The filter for its messages. Only a branch can be selected.
+    fn selection(&self) -> Query {
+        messages::only(Query::default(), self.reading.branch.as_ref().map(|_| self.name))
+    }
+}
+
+fn lag_text(lag: Lag) -> String {
+    lag.format(|age| format::seconds(age.as_secs_f64()))
+}
+
+fn shared_mark(is_shared: bool) -> &'static str {
+    if is_shared { "*" } else { "" }
 }

@@ -3,6 +3,7 @@
 
 mod access;
 mod actions;
+mod destination_pages;
 mod destinations;
 mod health;
 mod outboxes;

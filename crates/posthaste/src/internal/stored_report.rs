@@ -118,6 +118,7 @@ impl Encoder {
             |it: &TargetReport| json!({ "name": self.text(&it.name), "outage": self.outage(&it.outage) });
         json!({
             "name": destination.name,
+            "address": destination.address.as_deref().map(|address| self.text(address)),
             "outage": destination.outage.as_ref().map(|outage| self.outage(outage)),
             "failing_targets": destination.failing_targets,
             "targets": destination.targets.iter().take(self.listed).map(target).collect::<Value>(),
@@ -178,6 +179,7 @@ fn read_destination(json: &Value) -> Option<DestinationReport> {
     };
     Some(DestinationReport {
         name: json["name"].as_str()?.to_owned(),
+        address: json["address"].as_str().filter(|address| !address.is_empty()).map(str::to_owned),
         outage: read_outage(&json["outage"]),
         failing_targets: size("failing_targets"),
         targets: list(&json["targets"]).filter_map(target).collect(),

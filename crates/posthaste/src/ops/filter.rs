@@ -148,7 +148,7 @@ impl Filter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum StateFilter {
-    /// Can be published now.
+    /// Due, but not yet delivered.
     Ready,
     /// Delayed, backing off or blocked.
     Waiting,

@@ -25,6 +25,8 @@ pub struct Health {
     pub unsettled: Vec<UnsettledMessage>,
     /// The stored reports.
     pub reports: Vec<StoredReport>,
+    /// The reports of each table, set by [`Health::of`]. A relay stores them at different times, so rates need their ages.
+    pub table_reports: Vec<StoredReport>,
     /// Whether every live relay has a report. Totals are unknown otherwise.
     pub is_complete: bool,
     /// How long the oldest undelivered message has been overdue. See [`lag`].
@@ -162,15 +164,19 @@ impl Health {
     /// As [`load`](Self::load), but it reads no message again.
     pub async fn of(reading: &Reading) -> Self {
         let Reading { stats, tables, .. } = reading;
+        let mut table_reports = Vec::new();
         let reports = async {
             let mut reports = Vec::new();
             for (table, _) in tables {
-                merge::add_reports(&mut reports, table.named(table.admin.relay_reports().await)?);
+                let own = table.named(table.admin.relay_reports().await)?;
+                table_reports.extend_from_slice(&own);
+                merge::add_reports(&mut reports, own);
             }
             Ok(reports)
         };
         let health = Self::with_reports(&*tables[0].0.admin, stats, reports.await).await;
-        Self { unneeded: unneeded(stats, tables), lag: reading.lag, ..health }
+        let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
+        Self { unneeded, table_reports, lag: reading.lag, ..health }
     }
 
     async fn with_reports(
@@ -194,6 +200,7 @@ impl Health {
             unsettled: reports.iter().flat_map(|stored| stored.report.unsettled.clone()).collect(),
             is_complete: relays.iter().all(|(_, report)| report.is_some()),
             reports,
+            table_reports: Vec::new(),
             lag: Lag::of_ready(stats),
             error: None,
             uncommitted: None,

@@ -67,7 +67,7 @@ pub use self::plan::{Plan, Skipped};
 pub use self::problems::{Problem, ProblemKind, Urgency, problems};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 #[doc(hidden)]
-pub use self::reading::{DestinationReading, Reading};
+pub use self::reading::{DelayedMove, DestinationReading, Reading};
 pub use self::repair::Repair;
 pub use self::search::{Cursor, Search, SearchPage};
 pub use self::time::parse_time;

@@ -11,12 +11,14 @@ use super::counts::CountLimit;
 use super::lag::{Lag, exact_lag, lag};
 use super::merge;
 use crate::fan_out::{COPIER, Table, Tables, has_relay};
-use crate::{Count, DEFAULT_DESTINATION, Error, Stats};
+use crate::{Count, DEFAULT_DESTINATION, DestinationInfo, Error, Stats};
 
 /// The pseudo-destination of a table from which several destinations take messages. No user can choose this name.
 const SHARED: &str = "(shared)";
 /// A message that is overdue for this long may be waiting for a destination that no relay serves.
 const UNCLAIMED_AFTER: Duration = Duration::from_secs(1);
+/// The move into the branches is behind if a message has been overdue in the outbox's own table for this long.
+const MOVE_BEHIND_AFTER: Duration = Duration::from_secs(5);
 
 /// The statistics that the metrics, the dashboard and `status` present.
 #[derive(Debug, Clone)]
@@ -31,6 +33,20 @@ pub struct Reading {
     /// The destinations by name. It has at least those of [`Stats::destinations`].
     pub destinations: BTreeMap<String, DestinationReading>,
     pub(super) tables: Vec<(Table, Stats)>,
+    /// The names that the outbox only remembers.
+    pub(super) unused: Vec<String>,
+}
+
+/// The move of messages into the branches, while it is behind or paused.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct DelayedMove {
+    /// How long an operator has paused it.
+    pub paused_for: Option<Duration>,
+    /// The ready messages in the outbox's own table.
+    pub ready: Count,
+    /// The lag of that table.
+    pub lag: Lag,
 }
 
 /// What one destination has not received.
@@ -95,10 +111,58 @@ impl Reading {
             limit.clamp(&mut stats);
         }
         let lag = undelivered.iter().map(|it| it.lag).fold(Lag::default(), Lag::max);
-        let mut reading = Self { stats, lag, lag_error, destinations: BTreeMap::new(), tables };
+        let mut reading =
+            Self { stats, lag, lag_error, destinations: BTreeMap::new(), tables, unused: Vec::new() };
         reading.list_destinations(&undelivered, defined);
         reading.assign_own_table(undelivered[0]);
+        reading.find_unused(defined);
         Ok(reading)
+    }
+
+    /// Decides which names are no longer used. It changes no count. `defined` is as for [`load`](Self::load).
+    pub fn find_unused(&mut self, defined: Option<&[String]>) {
+        let has_named = self.real_destinations().any(|(name, _)| name != DEFAULT_DESTINATION);
+        let is_used = |name: &String, destination: &DestinationReading| {
+            let is_served_or_paused =
+                self.info(name).is_some_and(|it| it.relays > 0 || it.paused_for.is_some());
+            let has_messages = destination.own.pending.count + destination.own.dead.count > 0;
+            let is_replaced = name == DEFAULT_DESTINATION && has_named;
+            let expects_messages = match defined {
+                Some(defined) => defined.contains(name),
+                None => destination.takes_new_messages && !is_replaced,
+            };
+            is_served_or_paused || has_messages || expects_messages
+        };
+
+        let unused = self.real_destinations().filter(|(name, destination)| !is_used(name, destination));
+        self.unused = unused.map(|(name, _)| name.clone()).collect();
+    }
+
+    /// The destinations to show to a person, which excludes pseudo-destinations and unused names.
+    pub fn listed(&self) -> impl Iterator<Item = (&String, &DestinationReading)> {
+        self.real_destinations().filter(|(name, _)| !self.unused.contains(name))
+    }
+
+    /// The move into the branches, if it needs attention.
+    pub fn delayed_move(&self) -> Option<DelayedMove> {
+        let step = self.destinations.get(COPIER)?;
+        let info = self.info(COPIER);
+        let paused_for = info.and_then(|it| it.paused_for);
+        let ready = self.tables[0].1.ready;
+
+        let lacks_relay = step.takes_new_messages && ready.count > 0 && info.is_none_or(|it| it.relays == 0);
+        // Shared lag is no evidence, because it may come from a destination without a branch.
+        let is_behind = lacks_relay || step.own.lag.age >= MOVE_BEHIND_AFTER;
+        (is_behind || paused_for.is_some()).then(|| DelayedMove { paused_for, ready, lag: step.lag() })
+    }
+
+    /// What the outbox has recorded about a destination. It has no record until a relay has served it.
+    pub fn info(&self, name: &str) -> Option<&DestinationInfo> {
+        self.stats.destinations.iter().find(|info| info.name == name)
+    }
+
+    fn real_destinations(&self) -> impl Iterator<Item = (&String, &DestinationReading)> {
+        self.destinations.iter().filter(|(name, _)| ![COPIER, SHARED].contains(&name.as_str()))
     }
 
     /// Lists the destinations with their lanes and the messages in their branches.

@@ -121,6 +121,9 @@ pub trait Publisher: Send + Sync + 'static {
     /// With [fan-out](crate::fan_out), the outbox stores a hash of it. A relay without routes recognizes its own branch by
     /// that. Publishers whose messages can reach the same broker must name the same system; see
     /// [`Record::destination_if_shared`].
+    ///
+    /// The relay also reports the system to the dashboard. It adds the location for the built-in brokers, and the host for
+    /// `http`.
     fn posthaste_address(&self) -> Option<String> {
         None
     }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::io;
 
-use posthaste::ops::Urgency;
+use posthaste::ops::{Reading, Urgency};
 use serde::Serialize;
 
 use super::snapshot::{Snapshot, Status, count, lag};
@@ -76,7 +76,7 @@ fn print_rows(output: &mut Output, rows: &[Row<'_>], config: &Configuration) -> 
     let mut table = Table::with_headings(&["outbox", "ready", "waiting", "dead", "lag", "lanes", "state"]);
     for (name, state) in rows {
         let counts = match state {
-            Ok(Snapshot { stats, health, .. }) => [
+            Ok(Snapshot { reading: Reading { stats, .. }, health, .. }) => [
                 count(stats.ready),
                 count(stats.waiting),
                 count(stats.dead),

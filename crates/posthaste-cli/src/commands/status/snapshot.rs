@@ -1,12 +1,12 @@
 //! The state of one outbox, and its JSON form.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use posthaste::internal::routes;
 use posthaste::ops::{
     CountLimit, DestinationHealth, DestinationReading, Health, Incident, Lag, Problem, Reading, problems,
 };
-use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
+use posthaste::{Count, DestinationInfo, RelayInfo, Route, Stats};
 use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
 use serde::Serialize;
 
@@ -18,8 +18,7 @@ const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 100_000 };
 
 /// The state of one outbox.
 pub(super) struct Snapshot {
-    pub(super) stats: Stats,
-    pub(super) destinations: BTreeMap<String, DestinationReading>,
+    pub(super) reading: Reading,
     pub(super) published: Option<Count>,
     pub(super) health: Health,
     pub(super) problems: Vec<Problem>,
@@ -27,11 +26,13 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) async fn load(target: &Target, is_exact: bool) -> Result<Self, Failure> {
+    /// Reads an outbox. `routes` are those of the configuration, which tell the destinations that are still used.
+    pub(super) async fn load(target: &Target, routes: &[Route], is_exact: bool) -> Result<Self, Failure> {
         let limit = (!is_exact).then_some(LIMIT);
         let cap = limit.map(|limit| limit.cap);
         let database = target.open().await?;
-        let reading = Reading::load(database.tables(), limit, None).await?;
+        let mut reading = Reading::load(database.tables(), limit, None).await?;
+        reading.find_unused(routes::destinations(routes).as_deref());
         if let Some(error) = &reading.lag_error {
             warn(&format!("the lag covers only ready messages: {error}"));
         }
@@ -40,9 +41,8 @@ impl Snapshot {
             None
         });
         let health = Health::of(&reading).await;
-        let Reading { stats, destinations, .. } = reading;
         database.print_warnings().await;
-        Ok(Self { problems: problems(&stats, &health), stats, destinations, published, health, cap })
+        Ok(Self { problems: problems(&reading.stats, &health), reading, published, health, cap })
     }
 
     /// The labels of its problems, each once.
@@ -121,9 +121,8 @@ struct Relay<'a> {
 }
 
 impl<'a> Status<'a> {
-    pub(super) fn new(
-        &Snapshot { ref stats, ref destinations, published, ref health, cap, .. }: &'a Snapshot,
-    ) -> Self {
+    pub(super) fn new(&Snapshot { ref reading, published, ref health, cap, .. }: &'a Snapshot) -> Self {
+        let Reading { stats, destinations, .. } = reading;
         let counts = [
             ("ready", stats.ready),
             ("waiting", stats.waiting),

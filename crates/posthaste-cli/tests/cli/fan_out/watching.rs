@@ -186,3 +186,21 @@ fn a_plain_outbox_reports_as_default() {
     until_behind(&relay, "default", 3.0);
     assert_eq!(relay.get("/metrics").1.matches("posthaste_destination_lag_seconds{").count(), 1);
 }
+
+#[test]
+fn the_text_of_status_omits_an_unused_name_and_a_move_that_keeps_up() {
+    let pair = Pair::new(Fixture::new());
+    pair.fixture.drain();
+    pair.ok("migrate");
+    let _relay = start(&pair, "");
+
+    for text in [pair.ok("status"), pair.fixture.ok(&["status"])] {
+        assert!(text.contains("\na ") && !text.contains("fan-out") && !text.contains("default"), "{text}");
+    }
+    assert_eq!(status_of(&pair, "default")["state"], "no_relay");
+    assert_eq!(status_of(&pair, "(fan-out)")["relays"], 1);
+
+    pair.ok("pause (fan-out)");
+    let text = pair.ok("status");
+    assert!(text.contains("the move into the branches has been paused"), "{text}");
+}

@@ -1,0 +1,84 @@
+//! The charts of an outbox or a destination, and the choice of their time range.
+
+use maud::{Markup, html};
+
+use super::chart::Chart;
+use super::{Tone, format};
+use crate::context::Context;
+use crate::sampler::Sample;
+
+const RANGES: [(&str, u64); 3] = [("5m", 300), ("15m", 900), ("1h", 3_600)];
+const CHARTS: [Chart; 5] = [
+    Chart {
+        title: "Backlog",
+        description: "Ready and waiting messages",
+        tone: Tone::Info,
+        value: |sample| sample.backlog,
+        is_lower_bound: |_| false,
+        label: format::compact,
+    },
+    Chart {
+        title: "Lag",
+        description: "How long the oldest message is overdue",
+        tone: Tone::Warn,
+        // A lower bound of zero tells nothing, and leaves a gap.
+        value: |sample| {
+            sample.lag.filter(|lag| !(lag.capped && lag.age.is_zero())).map(|lag| lag.age.as_secs_f64())
+        },
+        is_lower_bound: |sample| sample.lag.is_some_and(|lag| lag.capped),
+        label: format::seconds,
+    },
+    Chart {
+        title: "Throughput",
+        description: "Deliveries per second",
+        tone: Tone::Good,
+        value: |sample| sample.rates.map(|[published, ..]| published),
+        is_lower_bound: |_| false,
+        label: per_second,
+    },
+    Chart {
+        title: "Failures",
+        description: "Failed publishes per second",
+        tone: Tone::Warn,
+        value: |sample| sample.rates.map(|[_, failed, _]| failed),
+        is_lower_bound: |_| false,
+        label: per_second,
+    },
+    Chart {
+        title: "Dead-lettered",
+        description: "New dead letters per second",
+        tone: Tone::Bad,
+        value: |sample| sample.rates.map(|[.., dead]| dead),
+        is_lower_bound: |_| false,
+        label: per_second,
+    },
+];
+
+fn per_second(rate: f64) -> String {
+    format::compact(rate) + "/s"
+}
+
+/// The name and the seconds of the selected range.
+fn selected_range(cx: &Context) -> (&'static str, u64) {
+    RANGES.into_iter().find(|(name, _)| cx.query.get("range") == Some(name)).unwrap_or(RANGES[1])
+}
+
+/// Draws the samples that are in the selected range.
+pub(crate) fn all(cx: &Context, history: &[Sample]) -> Markup {
+    let (_, seconds) = selected_range(cx);
+    let too_old = history
+        .partition_point(|sample| cx.now.duration_since(sample.at).is_ok_and(|age| age.as_secs() > seconds));
+    html! { div.charts { @for chart in &CHARTS { (chart.render(&history[too_old..])) } } }
+}
+
+/// The links that select a range.
+pub(crate) fn ranges(cx: &Context) -> Markup {
+    let (selected, _) = selected_range(cx);
+    html! {
+        nav.ranges aria-label="Time range" {
+            @for (name, _) in RANGES {
+                a href={ "?range=" (name) } aria-current=[(name == selected).then_some("true")] { (name) }
+            }
+        }
+    }
+}
