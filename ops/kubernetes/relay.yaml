@@ -94,16 +94,18 @@ spec:
           ports:
             - name: http
               containerPort: 9186
-          # During a database or broker outage, the relay is live but not ready.
+          # A restart ends no outage, so this probe ignores the database and the destinations.
           livenessProbe:
             httpGet:
               path: /livez
               port: http
             periodSeconds: 10
             failureThreshold: 6
+          # A new pod that cannot use the database stops the rollout. Plain /readyz would also fail in every pod
+          # while one destination is down, and no fix could be rolled out.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?exclude=destinations
               port: http
             periodSeconds: 5
             failureThreshold: 3
@@ -124,7 +126,7 @@ metadata:
   name: posthaste
   labels: {app.kubernetes.io/name: posthaste}
 spec:
-  # Allow evicting a relay that is not ready because the broker is down.
+  # Allow evicting a relay that is not ready because the database is down.
   unhealthyPodEvictionPolicy: AlwaysAllow
   minAvailable: 1
   selector:

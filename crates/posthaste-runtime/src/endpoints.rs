@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use posthaste::internal::escape::printable_json;
 
-use crate::health::ProcessHealth;
+use crate::health::{Checks, ProcessHealth};
 use crate::metrics::{self, Metrics};
 
 /// The state that the endpoints report.
@@ -35,8 +35,14 @@ async fn liveness(State(endpoints): State<Arc<Endpoints>>) -> (StatusCode, &'sta
     }
 }
 
-async fn readiness(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
-    let readiness = endpoints.health.readiness();
+async fn readiness(
+    State(endpoints): State<Arc<Endpoints>>,
+    RawQuery(query): RawQuery,
+) -> Result<impl IntoResponse, StatusCode> {
+    let excludes_destinations = query.unwrap_or_default().split('&').any(|it| it == "exclude=destinations");
+    let checks = if excludes_destinations { Checks::WithoutDestinations } else { Checks::All };
+
+    let readiness = endpoints.health.check(checks);
     let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let json = serde_json::to_vec(&readiness).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     Ok((status, [(CONTENT_TYPE, "application/json")], [&printable_json(&json)[..], b"\n"].concat()))

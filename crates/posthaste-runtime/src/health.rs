@@ -27,6 +27,14 @@ pub enum Scope {
     Many,
 }
 
+/// What a readiness check covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checks {
+    All,
+    /// Everything but the destinations, whose outage must not stall a rollout.
+    WithoutDestinations,
+}
+
 /// The health of the relays of a process, from startup to shutdown.
 pub(crate) struct ProcessHealth {
     state: Mutex<State>,
@@ -135,6 +143,11 @@ impl ProcessHealth {
 
     /// Whether the process can publish, and the reasons if it cannot.
     pub(crate) fn readiness(&self) -> Readiness {
+        self.check(Checks::All)
+    }
+
+    /// The readiness according to some of the checks.
+    pub(crate) fn check(&self, checks: Checks) -> Readiness {
         let state = self.state();
         let mut faults: Vec<_> = known_faults(&state.shared).collect();
         let mut outboxes = Vec::new();
@@ -145,13 +158,18 @@ impl ProcessHealth {
                 Phase::Running { relay, publishers } => {
                     let snapshot = snapshots.push_mut(relay.snapshot());
                     let mut reasons = relay::reasons(snapshot, relay.idle_poll());
+                    if checks == Checks::All {
+                        reasons.extend(relay::outages(snapshot));
+                    }
                     reasons.extend(state.is_stopping.then(|| "stopping".to_owned()));
                     // A relay without routes may publish under the name of its branch.
                     let is_used = |name: &str| {
                         name == DEFAULT_DESTINATION || snapshot.report.destination(name).is_some()
                     };
                     for (name, fault) in known_faults(publishers).filter(|(name, _)| is_used(name)) {
-                        reasons.extend(fault.clone());
+                        if checks == Checks::All {
+                            reasons.extend(fault.clone());
+                        }
                         faults.push((name, fault));
                     }
                     Readiness::new(reasons, Some(Details::new(snapshot)))
@@ -163,7 +181,9 @@ impl ProcessHealth {
             return outboxes.pop().unwrap_or_else(|| Readiness::new(vec!["starting".to_owned()], None));
         }
         let mut reasons: Vec<_> = state.is_stopping.then(|| "stopping".to_owned()).into_iter().collect();
-        reasons.extend(common_faults(faults).chain(common_outages(&snapshots)));
+        if checks == Checks::All {
+            reasons.extend(common_faults(faults).chain(common_outages(&snapshots)));
+        }
         combine(outboxes, reasons, state.search_failure.clone())
     }
 

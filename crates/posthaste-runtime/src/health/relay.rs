@@ -50,7 +50,7 @@ struct Destination {
     standby: bool,
 }
 
-/// The reasons why a relay is not ready.
+/// The reasons why a relay is not ready, apart from its destinations.
 pub(super) fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     match &snapshot.wait {
         Some(RelayWait::ForOperator(reason)) => return vec![reason.clone()],
@@ -74,6 +74,16 @@ pub(super) fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     if !snapshot.ready {
         reasons.extend(snapshot.store_error.as_deref().map(redact));
     }
+    reasons
+}
+
+/// Describes the unavailable destinations of a relay.
+pub(super) fn outages(snapshot: &Snapshot) -> Vec<String> {
+    if matches!(snapshot.wait, Some(RelayWait::ForOperator(_) | RelayWait::ForOtherRelays)) {
+        return Vec::new();
+    }
+
+    let mut reasons = Vec::new();
     for destination in &snapshot.destinations {
         if matches!(destination.state, DestinationState::Unavailable { .. }) {
             let outage =
