@@ -323,6 +323,11 @@ def test_an_outage_is_explained_and_its_destination_paused(deployment):
             colleague.run("resume .*")
         assert paused_outboxes() == []
 
+        operator.run("pause NAME")
+        with Operator(deployment, "A destination is paused") as colleague:
+            colleague.run("resume .*")
+        assert paused_outboxes() == []
+
         operator.unselect_outbox()
         operator.run("pause .* --all-outboxes")
         assert paused_outboxes() == list(deployment.tables)

@@ -46,21 +46,21 @@ tests:
   - name: each fault names its outbox
     interval: 1m
     input_series:
-      - {series: 'posthaste_ready{job="orders"}', values: 0x70}
+      - {series: 'posthaste_ready{job="orders", outbox="unready"}', values: 0x70}
       - {series: 'posthaste_ready{job="billing"}', values: 1x70}
-      - {series: 'posthaste_oldest_ready_age_seconds{job="orders"}', values: 90x70}
+      - {series: 'posthaste_oldest_ready_age_seconds{job="orders", outbox="late"}', values: 90x70}
       - {series: 'posthaste_oldest_ready_age_seconds{job="billing"}', values: 1x70}
-      - {series: 'posthaste_messages{job="orders", state="blocked"}', values: 1x70}
+      - {series: 'posthaste_messages{job="orders", outbox="blocked", state="blocked"}', values: 1x70}
       - {series: 'posthaste_messages{job="billing", state="blocked"}', values: 0x70}
       - {series: 'posthaste_messages{job="orders", state="dead"}', values: 1x70}
       - {series: 'posthaste_messages{job="billing", state="dead"}', values: 0x70}
-      - {series: 'posthaste_destination_state{job="orders", destination="default", state="throttled"}', values: 1x70}
+      - {series: 'posthaste_destination_state{job="orders", outbox="throttled", destination="default", state="throttled"}', values: 1x70}
       - {series: 'posthaste_destination_state{job="billing", destination="default", state="throttled"}', values: 0x70}
       - {series: 'posthaste_destination_paused{job="orders", destination="default"}', values: 1x70}
       - {series: 'posthaste_destination_paused{job="billing", destination="default"}', values: 0x70}
-      - {series: 'posthaste_stranded_messages{job="orders", destination="audit"}', values: 20x70}
+      - {series: 'posthaste_stranded_messages{job="orders", outbox="stranded", destination="audit"}', values: 20x70}
       - {series: 'posthaste_stranded_messages{job="billing", destination="audit"}', values: 0x70}
-      - {series: 'posthaste_unrouted{job="orders"}', values: 1x70}
+      - {series: 'posthaste_unrouted{job="orders", outbox="unrouted"}', values: 1x70}
       - {series: 'posthaste_unrouted{job="billing"}', values: 0x70}
       - {series: 'posthaste_duplicate_risk_total{job="orders", destination="default"}', values: 0+1x70}
       - {series: 'posthaste_duplicate_risk_total{job="billing", destination="default"}', values: 0x70}
@@ -75,28 +75,28 @@ tests:
     promql_expr_test:
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNotReady", alertstate="firing"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="orders"}', value: 1}]
+        exp_samples: [{labels: '{job="orders", outbox="unready"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteLag", alertstate="firing"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="orders"}', value: 1}]
+        exp_samples: [{labels: '{job="orders", outbox="late"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteBlockedMessages", alertstate="firing"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="orders"}', value: 1}]
+        exp_samples: [{labels: '{job="orders", outbox="blocked"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDeadMessages", alertstate="firing"})
         eval_time: 65m
         exp_samples: [{labels: '{job="orders"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDestinationUnavailable", alertstate="firing"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+        exp_samples: [{labels: '{job="orders", outbox="throttled", destination="default"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDestinationPaused", alertstate="firing"})
         eval_time: 65m
         exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteUnrouted", alertstate="firing"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="orders"}', value: 1}]
+        exp_samples: [{labels: '{job="orders", outbox="unrouted"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteStranded", alertstate="firing"})
         eval_time: 65m
-        exp_samples: [{labels: '{job="orders", destination="audit"}', value: 1}]
+        exp_samples: [{labels: '{job="orders", outbox="stranded", destination="audit"}', value: 1}]
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDuplicates", alertstate="firing"})
         eval_time: 65m
         exp_samples: [{labels: '{job="orders"}', value: 1}]
@@ -166,7 +166,6 @@ tests:
       - expr: count by (alertname, job) (ALERTS{job=~".+", alertstate="firing", severity="critical"})
         eval_time: 8m
         exp_samples:
-          - {labels: '{alertname="PosthasteLag", job="orders"}', value: 1}
           - {labels: '{alertname="PosthasteDestinationUnavailable", job="orders"}', value: 1}
 
   - name: a lag that is a lower bound warns, unless it is long enough to page
@@ -268,3 +267,301 @@ tests:
         exp_samples:
           - {labels: '{job="orders", destination="(fan-out)"}', value: 1}
           - {labels: '{job="orders", destination="audit"}', value: 1}
+
+  # The tests below expect every alert that fired at any time, so a second alert for the same cause fails them.
+  - name: a destination is down for two relays
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_ready{job="orders", instance="b"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="b", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="b", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_messages{job="orders", instance="a", state="blocked"}', values: 5x70}
+      - {series: 'posthaste_destination_failing_targets{job="orders", instance="a", destination="audit"}', values: 2x70}
+      - {series: 'posthaste_failed_total{job="orders", instance="a", destination="audit"}', values: 0+5x70}
+    promql_expr_test:
+      - expr: &ever_fired max without (job, alertstate) (max_over_time(ALERTS{job="orders", alertstate="firing"}[2h]))
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", severity="critical"}', value: 1}
+
+  - name: an outage is not interrupted when a relay takes lanes on trial
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_standby{job="orders", instance="a", destination="audit"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="b", destination="audit"}', values: 1+60x3 0 301+60x2 0 541+60x61}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", severity="critical"}', value: 1}
+
+  - name: a destination without a branch is down
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(shared)"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="audit"}', values: 1x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="shop"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="shop"}', values: 1x70}
+      - {series: 'posthaste_messages{job="orders", instance="a", state="blocked"}', values: 5x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", severity="critical"}', value: 1}
+
+  - name: an outage does not hide a failing message in the same table
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(shared)"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="audit"}', values: 1x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="shop"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="shop"}', values: 1x70}
+      - {series: 'posthaste_messages{job="orders", instance="a", state="blocked"}', values: 5x70}
+      - {series: 'posthaste_retried_total{job="orders", instance="a", destination="shop"}', values: 0+1x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteBlockedMessages", severity="warning"}', value: 1}
+
+  - name: an outage does not hide the lag of another branch, of the move or of a shared table
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="audit"}', values: 0x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="shop"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(fan-out)"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(shared)"}', values: 0+60x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteLag", destination="shop", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteLag", destination="(fan-out)", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteLag", destination="(shared)", severity="critical"}', value: 1}
+
+  - name: an outage explains an idle outbox, but not one that is late or cannot start
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a", outbox="north"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", outbox="north", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", outbox="north", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", outbox="north", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_ready{job="orders", instance="a", outbox="idle"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", outbox="idle", destination="audit", state="unavailable"}', values: 0x70}
+      - {series: 'posthaste_ready{job="orders", instance="a", outbox="broken"}', values: 0x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", outbox="late", destination="audit"}', values: 0+60x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", outbox="north", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteNotReady", outbox="broken", severity="warning"}', value: 1}
+          - {labels: '{alertname="PosthasteLag", outbox="late", destination="audit", severity="critical"}', value: 1}
+
+  - name: an outage that keeps ending pages as lag
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1 61 121 0 1 61 121 0 1 61 121 0x59}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteLag", destination="audit", severity="critical"}', value: 1}
+
+  - name: the database is down
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_lease_seconds{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_lease_losses_total{job="orders", instance="a"}', values: 0 3x69}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="a", operation="lease"}', values: 0+60x70}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="a", operation="paused"}', values: 0+60x70}
+      - {series: 'posthaste_figures_age_seconds{job="orders", instance="a"}', values: 0+60x70}
+      - {series: 'posthaste_ready{job="orders", instance="b"}', values: 0x70}
+      - {series: 'posthaste_lease_seconds{job="orders", instance="b"}', values: 0x70}
+      - {series: 'posthaste_lease_losses_total{job="orders", instance="b"}', values: 0 3x69}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="b", operation="lease"}', values: 0+60x70}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="b", operation="paused"}', values: 0+60x70}
+      - {series: 'posthaste_figures_age_seconds{job="orders", instance="b"}', values: 0+60x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="(fan-out)"}', values: 1+60x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDatabaseFailures", severity="critical"}', value: 1}
+
+  - name: the database is read-only
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_relays{job="orders", instance="a"}', values: 1 0x69}
+      - {series: 'posthaste_lease_seconds{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_lease_losses_total{job="orders", instance="a"}', values: 0 3x69}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="a", operation="lease"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="default"}', values: 0+60x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDatabaseFailures", severity="critical"}', value: 1}
+
+  - name: one relay loses the database during an outage
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_lease_seconds{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_lease_losses_total{job="orders", instance="a"}', values: 0 3x69}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="a", operation="lease"}', values: 0+60x70}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="a", operation="paused"}', values: 0+60x70}
+      - {series: 'posthaste_figures_age_seconds{job="orders", instance="a"}', values: 0+60x70}
+      - {series: 'posthaste_lease_seconds{job="orders", instance="b"}', values: 8x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="audit", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteNotReady", severity="warning"}', value: 1}
+    alert_rule_test:
+      - alertname: PosthasteNotReady
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: orders, severity: warning}
+            exp_annotations:
+              summary: "orders: A relay is not ready"
+              description: The reason is in the response of /readyz at a.
+              runbook_url: docs/runbook.md#no-relay-is-ready
+
+  - name: one relay cannot reach a destination
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders", instance="a"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", instance="a", destination="audit", state="unavailable"}', values: 1x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="a", destination="audit"}', values: 1+60x70}
+      - {series: 'posthaste_destination_standby{job="orders", instance="a", destination="audit"}', values: 1x70}
+      - {series: 'posthaste_destination_failing_targets{job="orders", instance="a", destination="audit"}', values: 2x70}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", instance="b", destination="audit"}', values: 0x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteRelayCannotDeliver", instance="a", destination="audit", severity="warning"}', value: 1}
+
+  - name: no relay serves a destination without a branch
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(shared)"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="audit"}', values: 1x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="shop"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="shop"}', values: 1x70}
+      - {series: 'posthaste_destination_relays{job="orders", instance="a", destination="shop"}', values: 1x70}
+      - {series: 'posthaste_destination_relays{job="orders", instance="a", destination="audit"}', values: 0x70}
+      - {series: 'posthaste_destination_relays{job="orders", instance="a", destination="default"}', values: 0x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteNoRelay", destination="audit", severity="critical"}', value: 1}
+
+  - name: no relay serves a branch
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_relays{job="orders", instance="a", destination="shop"}', values: 1x70}
+      - {series: 'posthaste_destination_relays{job="orders", instance="a", destination="audit"}', values: 0x70}
+      - {series: 'posthaste_stranded_messages{job="orders", instance="a", destination="audit"}', values: 9x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteStranded", destination="audit", severity="critical"}', value: 1}
+
+  - name: a destination is paused
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(shared)"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="audit"}', values: 1x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="shop"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_shared{job="orders", instance="a", destination="shop"}', values: 1x70}
+      - {series: 'posthaste_destination_paused{job="orders", instance="a", destination="audit"}', values: 1x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationPaused", destination="audit", severity="critical"}', value: 1}
+
+  - name: one target fails
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_messages{job="orders", instance="a", state="blocked"}', values: 5x70}
+      - {series: 'posthaste_destination_failing_targets{job="orders", instance="a", destination="audit"}', values: 1x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteTargetsFailing", destination="audit", severity="critical"}', value: 1}
+
+  - name: a message keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_messages{job="orders", instance="a", state="blocked"}', values: 5x70}
+      - {series: 'posthaste_failed_total{job="orders", instance="a", destination="audit"}', values: 0+1x70}
+      - {series: 'posthaste_retried_total{job="orders", instance="a", destination="audit"}', values: 0+1x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteLag", destination="audit", severity="critical"}', value: 1}
+
+  - name: a message has no route, beside a slow branch
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="(fan-out)"}', values: 0+60x70}
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_unrouted{job="orders", instance="a"}', values: 1x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteUnrouted", severity="critical"}', value: 1}
+          - {labels: '{alertname="PosthasteLag", destination="audit", severity="critical"}', value: 1}
+
+  - name: the database refuses to update a row
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", instance="a", destination="audit"}', values: 0+60x70}
+      - {series: 'posthaste_refused_settles{job="orders", instance="a"}', values: 1x70}
+      - {series: 'posthaste_store_failures_total{job="orders", instance="a", operation="settle"}', values: 0+60x70}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteSettlesRefused", severity="critical"}', value: 1}

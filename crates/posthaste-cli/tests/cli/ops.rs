@@ -8,7 +8,7 @@ use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::http::{HttpRelay, families};
-use crate::support::{Fixture, bare_command, run};
+use crate::support::{Fixture, bare_command, run, until_matches};
 
 fn file(path: &str) -> String {
     let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
@@ -79,17 +79,26 @@ fn labels(text: &str) -> Labels {
 fn check_labels(expression: &str, known: &Labels) {
     for (index, _) in expression.match_indices('{') {
         let name = expression[..index].rsplit(|letter| !is_word_part(letter)).next().unwrap();
+        // Prometheus itself writes the series of alerts and recording rules.
+        if !name.starts_with("posthaste_") {
+            continue;
+        }
         for condition in expression[index + 1..].split('}').next().unwrap().split(',') {
             let (label, value) = condition.split_once('=').unwrap();
-            if ["job", "outbox"].contains(&label) {
+            // The names of destinations depend on the configuration.
+            if ["job", "outbox", "destination"].contains(&label.trim_end_matches('!')) {
                 continue;
             }
             let values = known.get(name).and_then(|labels| labels.get(label.trim_end_matches('!')));
-            let is_known = values.is_some_and(|values| values.contains(value.trim_matches('"')));
+            let mut alternatives = value.trim_matches(['~', '"']).split('|');
+            let is_known = values.is_some_and(|values| alternatives.all(|value| values.contains(value)));
             assert!(is_known, "{expression}: {name} never has {condition}");
         }
     }
     let named = words(expression, "posthaste_");
+    if named.is_empty() {
+        return;
+    }
     for (index, by) in expression.match_indices("by (") {
         for label in expression[index + by.len()..].split(')').next().unwrap().split(", ") {
             let is_known = named.iter().any(|name| known.get(name).is_some_and(|of| of.contains_key(label)));
@@ -120,11 +129,9 @@ fn dashboard_alerts_and_documentation_use_existing_metrics() {
     let rules = alerts[0]["groups"][0]["rules"].as_vec().unwrap();
     assert!(rules.len() > 8);
     for rule in rules {
-        assert!(
-            rule["annotations"]["summary"].as_str().is_some()
-                && rule["labels"]["severity"].as_str().is_some()
-        );
-        expressions.push_str(rule["expr"].as_str().unwrap());
+        assert!(rule["record"].as_str().is_some() || rule["labels"]["severity"].as_str().is_some());
+        let lines = rule["expr"].as_str().unwrap().lines().map(str::trim);
+        expressions.push_str(&lines.filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join(" "));
         expressions.push('\n');
     }
     for expression in expressions.lines() {
@@ -185,7 +192,8 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     let manifests = yaml("ops/kubernetes/relay.yaml");
     let deployment = &manifests[1];
     let container = &deployment["spec"]["template"]["spec"]["containers"][0];
-    for (probe, expected) in [("livenessProbe", "/livez"), ("readinessProbe", "/readyz")] {
+    for (probe, expected) in [("livenessProbe", "/livez"), ("readinessProbe", "/readyz?exclude=destinations")]
+    {
         let path = container[probe]["httpGet"]["path"].as_str().unwrap();
         assert_eq!(path, expected);
         assert_ne!(relay.get(path).0, 404, "{path}");
@@ -212,6 +220,51 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     // The grace period must leave the relay time to drain.
     let grace = deployment["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_i64().unwrap();
     assert!(grace > 30 && printed.contains("drain_timeout = \"30s\"  # file"), "{printed}");
+}
+
+fn readiness_probe() -> String {
+    let manifests = yaml("ops/kubernetes/relay.yaml");
+    let container = &manifests[1]["spec"]["template"]["spec"]["containers"][0];
+    container["readinessProbe"]["httpGet"]["path"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_pod_becomes_ready_while_its_destination_is_down() {
+    for to in ["http://127.0.0.1:1/", "amqp://127.0.0.1:1/?exchange=x"] {
+        for outboxes in [&[][..], &["--outboxes", "outbo*"]] {
+            let fixture = Fixture::new();
+            fixture.enqueue_one(&["--event-type", "e"]);
+            let relay = HttpRelay::start(&fixture, &[&["--to", to], outboxes].concat());
+
+            relay.until_unready("is unavailable");
+            until_matches("the probe passes", || relay.get(&readiness_probe()), |(status, _)| *status == 200);
+            assert_eq!(relay.readiness().0, 503);
+        }
+    }
+}
+
+#[test]
+fn a_pod_without_its_database_stops_the_rollout() {
+    let fixture = Fixture::bare();
+    let relay = HttpRelay::start(&fixture, &["--database-url", "postgres://app@127.0.0.1:1/shop"]);
+
+    relay.until_unready("waiting for the database");
+    assert_eq!(relay.get(&readiness_probe()).0, 503);
+}
+
+#[test]
+fn the_runbook_section_of_each_alert_names_it() {
+    let runbook = file("docs/runbook.md");
+    let anchor = |section: &str| section.lines().next().unwrap().to_lowercase().replace(' ', "-");
+    let alerts = yaml("ops/prometheus/alerts.yaml");
+
+    for rule in alerts[0]["groups"][0]["rules"].as_vec().unwrap() {
+        let Some(name) = rule["alert"].as_str() else { continue };
+        let url = rule["annotations"]["runbook_url"].as_str().unwrap();
+        let section = runbook.split("\n## ").find(|it| url == format!("docs/runbook.md#{}", anchor(it)));
+        assert!(section.expect(url).contains(&format!("`{name}`")), "{url} does not explain {name}");
+        assert!(rule["annotations"]["summary"].as_str().unwrap().contains("$labels.outbox"), "{name}");
+    }
 }
 
 #[test]
