@@ -155,8 +155,8 @@ async fn a_destination_without_a_relay_is_listed_while_messages_may_need_it() {
 #[tokio::test(start_paused = true)]
 async fn the_move_is_shown_while_it_is_paused_or_behind() {
     let fixture = Fixture::new(&["a", "b"]).await;
-    let routes = || [Route::to_each(["a", "b"]).event_type("sent")];
-    fixture.relay(&["a", "b"], routes()).drain().await.unwrap();
+    let rules = || [Route::to_each(["a", "b"]).event_type("sent")];
+    fixture.relay(&["a", "b"], rules()).drain().await.unwrap();
     fixture.store.set_paused(COPIER, true).await.unwrap();
     let router = fixture.router();
 
@@ -165,7 +165,7 @@ async fn the_move_is_shown_while_it_is_paused_or_behind() {
     assert!(!get(&router, "/").await.body.contains(MOVE));
 
     // These messages match no route.
-    tokio::spawn(fixture.relay(&["a", "b"], routes()).run_until(std::future::pending()));
+    tokio::spawn(fixture.relay(&["a", "b"], rules()).run_until(std::future::pending()));
     fixture.produce().await;
     get(&router, "/").await.assert(200, &[MOVE, "is behind by"]);
     assert_eq!(listed(&router).await, ["a", "b"]);
@@ -174,8 +174,8 @@ async fn the_move_is_shown_while_it_is_paused_or_behind() {
 #[tokio::test(start_paused = true)]
 async fn the_outage_of_a_destination_without_a_branch_is_not_blamed_on_the_move() {
     let fixture = Fixture::new(&["a", "b"]).await;
-    let routes = [Route::to("down").event_type("paid"), Route::to_each(["a", "b"])];
-    tokio::spawn(fixture.relay(&["a", "b", "down"], routes).run_until(std::future::pending()));
+    let rules = [Route::to("down").event_type("paid"), Route::to_each(["a", "b"])];
+    tokio::spawn(fixture.relay(&["a", "b", "down"], rules).run_until(std::future::pending()));
     fixture.produce().await;
 
     let router = fixture.router();
@@ -186,21 +186,21 @@ async fn the_outage_of_a_destination_without_a_branch_is_not_blamed_on_the_move(
 #[tokio::test(start_paused = true)]
 async fn routes_are_shown_as_text_and_without_secrets() {
     let store = MemoryStore::new(1);
-    let routes = vec![
+    let rules = vec![
         Route::to("../<b>").event_type("other.*"),
         Route::to_each(["a", "b"])
             .event_type("<i>.*")
             .header("region", "north")
             .header("X-Api-Key", "hunter2"),
     ];
-    let router = dashboard(&store).routes(routes.clone()).router().unwrap();
+    let router = dashboard(&store).routes(rules.clone()).router().unwrap();
 
     let page = get(&router, "/destinations/a").await;
     page.assert(200, &["&lt;i&gt;.*", "region: north", "X-Api-Key: ***", "earlier route", "Also sent to b"]);
     assert!(!page.body.contains("other.*"));
     assert!(crawl(&router, "/", "").await.contains("/destinations/..~2F~3Cb~3E"));
 
-    let router = dashboard(&store).routes(routes).hide_payloads(true).router().unwrap();
+    let router = dashboard(&store).routes(rules).hide_payloads(true).router().unwrap();
     get(&router, "/destinations/a").await.assert(200, &["region: ***"]);
 }
 
