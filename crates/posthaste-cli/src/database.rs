@@ -2,9 +2,7 @@
 //! [`Target::connect_to`].
 
 mod credentials;
-mod extras;
 mod handle;
-mod inbox;
 mod mysql;
 mod pools;
 mod postgres;
@@ -13,14 +11,15 @@ mod settings;
 mod sqlite;
 mod url;
 
+use std::path::PathBuf;
+
 use posthaste::dialect::{MySqlTable, RESTORE_MIGRATION, missing_rows};
 use posthaste::fan_out::branch_table;
-use posthaste::{Admin, Error, ErrorKind, Migration};
+use posthaste::{Error, ErrorKind, Migration};
 use posthaste_connect::pool::read_url;
 
 pub(crate) use self::credentials::Credentials;
-pub(crate) use self::extras::{Extras, PartitionRequest};
-pub(crate) use self::handle::Database;
+pub(crate) use self::handle::{Database, Kind};
 pub(crate) use self::pools::Pools;
 pub(crate) use self::producer::{Inputs, Submission};
 pub(crate) use self::settings::{Layout, ListenArgs, Period, SchemaArgs, Settings};
@@ -110,35 +109,26 @@ impl Target {
     /// Validates the URL, table name and settings without connecting.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.require_url()?;
-        self.migrations().map(|_| ())
+        self.offline().map(drop)
     }
 
-    /// All migrations. Does not connect.
-    pub(crate) fn migrations(&self) -> Result<Vec<Migration>, Failure> {
-        match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
-            None | Some(DatabaseUrl::Sqlite(_)) => {
-                self.check_sqlite()?;
-                Ok(sqlite::unopened(&self.table)?.migration_sql())
-            }
-            // The stores connect lazily.
-            Some(_) => Ok(self.connect(false)?.admin.migration_sql()),
+    /// A database that connects only when it is used, and creates no file. Without a URL, it prints SQLite's SQL.
+    pub(crate) fn offline(&self) -> Result<Database, Failure> {
+        let path = match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
+            None => PathBuf::from("outbox.db"),
+            Some(DatabaseUrl::Sqlite(path)) => path,
+            Some(_) => return self.connect(false),
+        };
+        self.check_sqlite()?;
+        Ok(sqlite::unopened(&path, &self.table)?)
+    }
+
+    /// The SQLite file, if it does not exist.
+    pub(crate) fn missing_file(&self) -> Option<PathBuf> {
+        match DatabaseUrl::parse(self.url.as_deref()?) {
+            Ok(DatabaseUrl::Sqlite(path)) if !path.exists() => Some(path),
+            _ => None,
         }
-    }
-
-    /// The script that creates an SQLite outbox.
-    pub(crate) fn sqlite_script(&self) -> Result<String, Failure> {
-        self.settings.check_supported(SQLITE)?;
-        Ok(sqlite::unopened(&self.table)?.schema_script()?)
-    }
-
-    /// The script that creates an index of an SQLite outbox, if the addition is one.
-    pub(crate) fn sqlite_index_script(&self, addition: &str) -> Result<Option<String>, Failure> {
-        Ok(sqlite::unopened(&self.table)?.posthaste_index_sql(addition))
-    }
-
-    /// The script that drops the outbox from SQLite. It opens no file.
-    pub(crate) fn sqlite_uninstall_script(&self, destinations: &[String]) -> Result<String, Failure> {
-        Ok(sqlite::unopened(&self.table)?.uninstall_sql_for(destinations))
     }
 
     pub(crate) fn require_url(&self) -> Result<&str, Failure> {

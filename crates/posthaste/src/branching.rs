@@ -1,13 +1,12 @@
 //! What a store provides for fan-out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::admin::{Admin, Migration, RelayInfo};
+use crate::admin::{Admin, RelayInfo};
 use crate::diagnostics::Diagnose;
 use crate::error::{Error, ErrorKind};
 use crate::record::{Record, SOURCE_POSITION};
@@ -27,35 +26,6 @@ pub trait Branching: Store + Admin {
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if the branch can have no table.
     fn branch(&self, destination: &str) -> Result<Branch, Error>;
-
-    /// The destinations whose branch is in the database's catalog. With the default, `None`, only the branches that the outbox
-    /// has recorded are found.
-    #[doc(hidden)]
-    async fn posthaste_existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
-        Ok(None)
-    }
-
-    /// Migrates a destination's branch. A store with privileges gives a new branch those of the outbox, and adds a note about
-    /// each thing that it could not give.
-    #[doc(hidden)]
-    async fn posthaste_migrate_branch(
-        &self,
-        destination: &str,
-        _notes: &mut Vec<String>,
-    ) -> Result<Vec<Migration>, Error> {
-        self.branch(destination)?.admin.migrate().await
-    }
-
-    /// Shortens the leases that a step of the database's clock has extended, as a renewal does. It is for callers that wait
-    /// for other relays without a lease of their own. `own_period` is the caller's lease setting.
-    #[doc(hidden)]
-    async fn posthaste_shorten_leases(&self, _own_period: Duration) -> Result<(), Error> {
-        Ok(())
-    }
-
-    /// Logs [`Admin::warnings`] at the start of a relay, unless they were logged or returned to a caller before.
-    #[doc(hidden)]
-    async fn posthaste_log_warnings(&self) {}
 
     /// Makes these names known as destinations, as a relay's first lease does. Idempotent.
     async fn register(&self, names: &[String]) -> Result<(), Error>;
@@ -77,12 +47,12 @@ pub trait Branching: Store + Admin {
 impl FanOutSupport {
     /// Declares that this store supports fan-out.
     pub fn new(store: impl Branching) -> Self {
-        Self(Arc::new(Arc::new(store) as Arc<dyn Branching>))
+        Self { store: Arc::new(Arc::new(store) as Arc<dyn Branching>), backend: None }
     }
 
     /// The store.
     pub fn store(self) -> Arc<dyn Branching> {
-        self.0.downcast_ref().cloned().unwrap_or_else(|| unreachable!("only `new` creates it"))
+        self.store.downcast_ref().cloned().unwrap_or_else(|| unreachable!("it always holds a `Branching`"))
     }
 }
 

@@ -90,12 +90,12 @@ mod wake;
 
 pub use addition::Addition;
 pub use admin::{
-    Admin, Count, DeadSelection, DestinationInfo, Expiry, ListFilter, MessageDetails, MessageInfo, Migration,
-    Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
+    Admin, CleanerReport, Count, DeadSelection, DestinationInfo, Expiry, ListFilter, MessageDetails,
+    MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
 };
 /// The attribute for implementing [`Publisher`] and the other async traits of this crate.
 pub use async_trait::async_trait;
-pub use cleaner::{Cleaner, CleanerReport};
+pub use cleaner::Cleaner;
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use diagnostics::{Diagnose, DiagnoseOptions, Finding, Severity};
 #[cfg(feature = "diesel-2")]

@@ -9,4 +9,8 @@ use std::sync::Arc;
 // The content is erased, because `Branching` extends the two traits that return this.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct FanOutSupport(pub(crate) Arc<dyn Any + Send + Sync>);
+pub struct FanOutSupport {
+    pub(crate) store: Arc<dyn Any + Send + Sync>,
+    /// The same store as a `Backend`, if it is one of Posthaste's own.
+    pub(crate) backend: Option<Arc<dyn Any + Send + Sync>>,
+}

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use posthaste::dialect::{MySqlTable, PostgresTable, SqliteTable, mysql_error, postgres_error, sqlite_error};
+use posthaste::internal::backend::downcast;
+use posthaste_mysql::MySqlStore;
+use posthaste_postgres::PostgresStore;
+use posthaste_sqlite::SqliteStore;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 use tokio_postgres::SimpleQueryMessage;
 
 use super::dialect::{Dialect, owned};
-use crate::database::{DatabaseUrl, Extras, Target};
+use crate::database::Target;
 use crate::failure::Failure;
 
 const OPERATION: &str = "adopting";
@@ -50,31 +54,22 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) async fn open(target: &Target) -> Result<Self, Failure> {
-        let database = target.open_unchecked()?;
-        let (link, dialect, schema) = match (&database.extras, DatabaseUrl::parse(target.require_url()?)?) {
-            (Some(Extras::Postgres(store)), _) => {
-                let outbox = store.resolved_name().await?;
-                let schema = outbox.schema().to_owned();
-                (Link::Postgres(store.client().await?, outbox), Dialect::Postgres, Some(schema))
-            }
-            (Some(Extras::MySql(store)), _) => {
-                let outbox = MySqlTable::parse(&target.table)?;
-                let schema = outbox.database().map(str::to_owned);
-                (Link::MySql(store.client().await?, outbox), Dialect::MySql, schema)
-            }
-            (None, DatabaseUrl::Sqlite(path)) => {
-                let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)
-                    .and_then(|connection| {
-                        connection.busy_timeout(Duration::from_secs(5)).map(|()| connection)
-                    })
-                    .map_err(Fault::from)?;
-                (
-                    Link::Sqlite(connection, SqliteTable::new(&target.table)?),
-                    Dialect::Sqlite,
-                    Some(String::new()),
-                )
-            }
-            (None, _) => unreachable!("only SQLite has no extras"),
+        let backend = target.open_unchecked()?.backend;
+        let (link, dialect, schema) = if let Some(store) = downcast::<PostgresStore>(&*backend) {
+            let outbox = store.resolved_name().await?;
+            let schema = outbox.schema().to_owned();
+            (Link::Postgres(store.client().await?, outbox), Dialect::Postgres, Some(schema))
+        } else if let Some(store) = downcast::<MySqlStore>(&*backend) {
+            let outbox = MySqlTable::parse(&target.table)?;
+            let schema = outbox.database().map(str::to_owned);
+            (Link::MySql(store.client().await?, outbox), Dialect::MySql, schema)
+        } else if let Some(store) = downcast::<SqliteStore>(&*backend) {
+            let connection = Connection::open_with_flags(store.path(), OpenFlags::SQLITE_OPEN_READ_WRITE)
+                .and_then(|connection| connection.busy_timeout(Duration::from_secs(5)).map(|()| connection))
+                .map_err(Fault::from)?;
+            (Link::Sqlite(connection, SqliteTable::new(&target.table)?), Dialect::Sqlite, Some(String::new()))
+        } else {
+            unreachable!("a target opens one of these stores")
         };
         let mut session = Self { link, dialect, path: schema.into_iter().collect() };
         session.execute(&owned(dialect.settings())).await?;

@@ -10,7 +10,7 @@ use super::CommandFuture;
 use super::periodic::{Pass, Schedule, Stopped};
 use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
-use crate::database::{Database, Extras, Target};
+use crate::database::{Database, Kind, Target};
 use crate::durations;
 use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
@@ -106,7 +106,7 @@ async fn clean(
     pass: &mut Pass,
 ) -> Result<bool, Failure> {
     let database = target.open_unchecked()?;
-    let is_mysql = matches!(database.extras, Some(Extras::MySql(_)));
+    let is_mysql = database.kind == Kind::MySql;
     if args.lock_name.is_some() && !is_mysql {
         return Err(
             Failure::bad_input("--lock-name is for MySQL").hint("omit it; this database needs no lock")
@@ -153,7 +153,7 @@ async fn clean_inbox(
 ) -> Result<(), Failure> {
     let mut deleted = 0;
     while !stopped.initialized() {
-        let batch = database.inbox.delete_expired(period, BATCH_ROWS).await.map_err(inbox_failure)?;
+        let batch = database.backend.expire_inbox(period, BATCH_ROWS).await.map_err(inbox_failure)?;
         deleted += batch;
         pass.fields["inbox_entries"] = json!(deleted);
         // A batch can be short because rows are locked.

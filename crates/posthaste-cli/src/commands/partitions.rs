@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use posthaste::CleanerReport;
-use posthaste_postgres::PartitionReport;
+use posthaste::internal::partitions::{Keep, PartitionChanges, PartitionRequest};
 use serde_json::json;
 
 use super::CommandFuture;
 use super::periodic::{Pass, Schedule, Stopped};
 use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
-use crate::database::{PartitionRequest, Period, Target};
-use crate::durations::{self, OrForever};
+use crate::database::{Database, Kind, Period, Target};
+use crate::durations;
 use crate::failure::{Failure, diagnostic, warn};
 use crate::logging::LogArgs;
 use crate::outboxes::batch::Missing;
@@ -29,7 +28,7 @@ pub(crate) struct Args {
     /// How long to keep a partition after it ends; 0 or `forever` drops none [default: 7d; MySQL: forever]
     #[arg(long, value_name = "TIME", value_parser = retention)]
     #[arg(allow_hyphen_values = true)]
-    retention: Option<OrForever>,
+    retention: Option<Keep>,
 
     /// Also drop partitions that contain dead messages (always the case on MySQL)
     #[arg(long)]
@@ -113,7 +112,7 @@ async fn maintain(
     is_one_of_many: bool,
     pass: &mut Pass,
 ) -> Result<bool, Failure> {
-    describe(&PartitionReport::default(), &CleanerReport::default(), pass);
+    describe(&PartitionChanges::default(), pass);
     let mut skip = |failure: Failure| {
         if !is_one_of_many {
             return Err(failure);
@@ -122,35 +121,36 @@ async fn maintain(
         pass.fields["skipped"] = json!(failure.text());
         Ok(true)
     };
-    let Some(extras) = target.open().await?.extras else {
+    let Database { backend, kind, .. } = target.open().await?;
+    if kind == Kind::Sqlite {
         return skip(Failure::bad_input("this kind of database has no partitions").hint(
-            "partitions are for PostgreSQL and MySQL; elsewhere `posthaste purge` and --retain delete old messages",
+            "partitions are for PostgreSQL and MySQL; elsewhere the relay's --retain deletes old messages",
         ));
-    };
-    let existing = extras.partitioned_by().await;
+    }
+    let existing = backend.partition_period().await;
     // A table that is not partitioned is refused as invalid input.
     let existing = match existing {
         Err(error) if error.kind() == posthaste::ErrorKind::InvalidInput => return skip(error.into()),
         existing => existing?,
     };
-    let Some(period) = args.partition.or(existing) else {
+    let Some(period) = args.partition.map(Into::into).or(existing) else {
         return Err(Failure::bad_input("the table has no partition from which to infer the period")
             .hint("pass --partition day or --partition month"));
     };
     let request = PartitionRequest {
         period,
         lookahead: args.lookahead.filter(|lookahead| !lookahead.is_zero()),
-        retention: args.retention,
+        retention: args.retention.unwrap_or(Keep::Default),
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
         allow_blocking: args.allow_blocking,
     };
-    let (mut changes, copies) = extras.maintain_partitions(&request).await?;
-    if copies.report.yielded {
+    let mut changes = backend.update_partitions(&request).await?;
+    if changes.copies.report.yielded {
         changes.postponed.push("deleting expired copies".to_owned());
     }
-    describe(&changes, &copies.report, pass);
-    if let Some(error) = copies.error {
+    describe(&changes, pass);
+    if let Some(error) = changes.copies.error.take() {
         if args.schedule.once {
             return Err(error.into());
         }
@@ -169,7 +169,8 @@ async fn maintain(
     Ok(changes.postponed.is_empty())
 }
 
-fn describe(changes: &PartitionReport, copies: &CleanerReport, pass: &mut Pass) {
+fn describe(changes: &PartitionChanges, pass: &mut Pass) {
+    let copies = &changes.copies.report;
     let deleted = copies.processed + copies.dead;
     pass.fields =
         json!({ "deleted": deleted, "dead": copies.dead, "locked": copies.locked, "skipped": null });
@@ -195,11 +196,11 @@ fn describe(changes: &PartitionReport, copies: &CleanerReport, pass: &mut Pass) 
     }
 }
 
-fn needs_blocking(report: &PartitionReport) -> bool {
+fn needs_blocking(report: &PartitionChanges) -> bool {
     report.postponed.iter().any(|change| change == posthaste_mysql::PartitionReport::BLOCKING_SPLIT)
 }
 
-fn postponed(report: &PartitionReport) -> Failure {
+fn postponed(report: &PartitionChanges) -> Failure {
     if needs_blocking(report) {
         return Failure::failed(BLOCKING_SPLIT).hint(ALLOW_BLOCKING);
     }
@@ -211,11 +212,11 @@ fn postponed(report: &PartitionReport) -> Failure {
         .hint("run it again")
 }
 
-fn retention(text: &str) -> Result<OrForever, String> {
+fn retention(text: &str) -> Result<Keep, String> {
     if matches!(text, "forever" | "off") {
-        return Ok(OrForever(None));
+        return Ok(Keep::Forever);
     }
     let duration =
         durations::parse_delay_or_zero(text).map_err(|error| format!("{error}; or use forever"))?;
-    Ok(OrForever((!duration.is_zero()).then_some(duration)))
+    Ok(if duration.is_zero() { Keep::Forever } else { Keep::For(duration) })
 }

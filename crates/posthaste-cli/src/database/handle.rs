@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use posthaste::fan_out::{Branches, Tables};
+use posthaste::internal::backend::Backend;
 use posthaste::internal::schema::{INBOX, OUTBOX};
 use posthaste::{
     Admin, Diagnose, DueRecords, Error, ErrorKind, Keys, Lane, ReadRequest, RelayId, Scan, Store,
 };
 
-use super::extras::Extras;
-use super::inbox::InboxRetention;
 use super::producer::Producer;
 use crate::failure::{Failure, warn};
 
@@ -23,25 +22,30 @@ pub(crate) struct Database {
     /// The checks of `posthaste doctor`.
     pub(crate) diagnostics: Arc<dyn Diagnose>,
     pub(crate) producer: Arc<dyn Producer>,
-    pub(crate) inbox: Arc<dyn InboxRetention>,
-    /// `None` for SQLite.
-    pub(crate) extras: Option<Extras>,
+    /// The outbox's own table.
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) kind: Kind,
+}
+
+/// A kind of database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Sqlite,
+    Postgres,
+    MySql,
 }
 
 impl Database {
-    pub(super) fn new<S: Store + Admin + Diagnose + Producer + InboxRetention + 'static>(
-        store: Arc<S>,
-        extras: Option<Extras>,
-    ) -> Self {
+    pub(super) fn new(store: Arc<impl Backend + Diagnose + Producer>, kind: Kind) -> Self {
         let branches = Arc::new(Branches::new(store.clone()));
         Self {
             admin: branches.clone(),
             branches,
             diagnostics: store.clone(),
             producer: store.clone(),
-            inbox: store.clone(),
+            backend: store.clone(),
             store,
-            extras,
+            kind,
         }
     }
 

@@ -9,8 +9,7 @@ use posthaste::dialect::mysql_error;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 
 use super::credentials::Credentials;
-use super::extras::Extras;
-use super::handle::Database;
+use super::handle::{Database, Kind};
 use super::pools::Pools;
 use super::producer::{Driver, Producer, Submission, is_message_error, redacted_failure};
 use super::settings::{Layout, Period, Settings};
@@ -45,7 +44,7 @@ pub(super) fn open(
         Some(pools) => pools.mysql_store(options)?,
         None => MySqlStore::new(options)?,
     });
-    Ok(Database::new(store.clone(), Some(Extras::MySql(store))))
+    Ok(Database::new(store, Kind::MySql))
 }
 
 #[async_trait]

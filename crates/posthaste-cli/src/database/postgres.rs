@@ -10,8 +10,7 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use tokio_postgres::IsolationLevel;
 
 use super::credentials::Credentials;
-use super::extras::Extras;
-use super::handle::Database;
+use super::handle::{Database, Kind};
 use super::pools::Pools;
 use super::producer::{Driver, Producer, Submission, is_message_error, redacted_failure};
 use super::settings::{Period, Settings};
@@ -48,7 +47,7 @@ pub(super) fn open(
         Some(pools) => pools.postgres_store(options)?,
         None => PostgresStore::new(options)?,
     });
-    Ok(Database::new(store.clone(), Some(Extras::Postgres(store))))
+    Ok(Database::new(store, Kind::Postgres))
 }
 
 #[async_trait]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use posthaste::Migration;
+use posthaste::internal::partitions;
 use posthaste_connect::pasted::unquote;
 
 use super::url::DatabaseUrl;
@@ -97,6 +98,15 @@ impl Period {
         match self {
             Self::Day => posthaste_mysql::Partition::Day,
             Self::Month => posthaste_mysql::Partition::Month,
+        }
+    }
+}
+
+impl From<Period> for partitions::Period {
+    fn from(period: Period) -> Self {
+        match period {
+            Period::Day => Self::Day,
+            Period::Month => Self::Month,
         }
     }
 }

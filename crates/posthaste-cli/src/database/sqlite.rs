@@ -9,7 +9,7 @@ use posthaste::{Error, ErrorKind};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
-use super::handle::Database;
+use super::handle::{Database, Kind};
 use super::pools::Pools;
 use super::producer::{Producer, Submission, WRITE_FAILED};
 use crate::failure::Failure;
@@ -29,7 +29,7 @@ pub(super) fn open(
         let text = format!("there is no database file {}", path.display());
         return Err(Error::new(ErrorKind::NotMigrated, text).into());
     }
-    Ok(Database::new(Arc::new(store), None))
+    Ok(Database::new(Arc::new(store), Kind::Sqlite))
 }
 
 /// A store whose file need not exist.
@@ -44,9 +44,10 @@ pub(crate) fn store(
     }
 }
 
-/// A store for generating SQL. It would open its file only at the first operation.
-pub(super) fn unopened(table: &str) -> Result<SqliteStore, Error> {
-    SqliteStore::open("outbox.db", SqliteOptions::default().table(table))
+/// A database whose file need not exist, and is not created.
+pub(super) fn unopened(path: &Path, table: &str) -> Result<Database, Error> {
+    let store = SqliteStore::open(path, SqliteOptions::default().table(table).create(false))?;
+    Ok(Database::new(Arc::new(store), Kind::Sqlite))
 }
 
 #[async_trait]

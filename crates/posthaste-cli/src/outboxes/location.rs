@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::lock::lock;
 use super::outbox::{Outbox, identity, url};
-use crate::database::{DatabaseUrl, Extras, Target};
+use crate::database::{DatabaseUrl, Target};
 use crate::failure::Failure;
 
 /// How long to wait for a server's answer. A slow server must not delay the outboxes on other servers.
@@ -28,25 +28,16 @@ pub(super) struct Location {
 /// Asks the server where a table is. Returns `None` for SQLite, or if the server does not answer.
 pub(super) async fn locate(target: &Target) -> Option<Location> {
     url(target).filter(|url| !matches!(url, DatabaseUrl::Sqlite(_)))?;
-    let extras = target.open_unchecked().ok()?.extras?;
-    let asking = async {
-        match &extras {
-            Extras::Postgres(store) => store.locate().await,
-            Extras::MySql(store) => store.locate().await,
-        }
-    };
-    let (server, schema) = timeout(TIMEOUT, asking).await.ok()?.ok()?;
+    let backend = target.open_unchecked().ok()?.backend;
+    let (server, schema) = timeout(TIMEOUT, backend.locate()).await.ok()?.ok()?;
     Some(Location { server, table: identity(target, Some(&schema))?.table })
 }
 
 /// Whether two targets whose servers describe themselves alike are on one server. Returns `None` if one does not answer.
 pub(crate) async fn confirm_same_server(target: &Target, other: &Target) -> Option<bool> {
-    let extras = |target: &Target| target.open_unchecked().ok()?.extras;
-    let (Extras::MySql(store), Extras::MySql(other)) = (extras(target)?, extras(other)?) else {
-        // PostgreSQL's description has its start time in microseconds.
-        return Some(true);
-    };
-    match timeout(TIMEOUT, store.shares_server_with(&other)).await.ok()? {
+    let store = target.open_unchecked().ok()?.backend;
+    let other = other.open_unchecked().ok()?.backend;
+    match timeout(TIMEOUT, store.shares_server_with(&*other)).await.ok()? {
         Ok(is_same) => Some(is_same),
         Err(error) if error.kind() == ErrorKind::Unavailable => None,
         // If the server refuses named locks, the description is the only evidence.

@@ -1,18 +1,19 @@
 //! Lists and spells the tables of any kind of database.
 
-use std::path::PathBuf;
+use std::sync::Arc;
 
 use posthaste::Error;
 use posthaste::dialect::{MySqlTable, PostgresTable, SqliteTable};
+use posthaste::internal::backend::Backend;
 use posthaste_runtime::internal::{Catalog, Pattern, catalog_filters};
-use posthaste_sqlite::{SqliteOptions, SqliteStore};
+use posthaste_sqlite::SqliteOptions;
 
-use crate::database::{DatabaseUrl, Extras, Target, sqlite_store};
+use crate::database::{Database, DatabaseUrl, Kind, Target, sqlite_store};
 use crate::failure::Failure;
 
-pub(super) enum Server {
-    Sqlite(PathBuf, SqliteStore),
-    Remote(Extras),
+pub(super) struct Server {
+    backend: Arc<dyn Backend>,
+    kind: Kind,
 }
 
 impl Server {
@@ -20,71 +21,48 @@ impl Server {
     pub(super) fn open(target: &Target) -> Result<Self, Failure> {
         if let DatabaseUrl::Sqlite(path) = DatabaseUrl::parse(target.require_url()?)? {
             let store = sqlite_store(&path, SqliteOptions::default(), target.pools.as_ref())?;
-            return Ok(Self::Sqlite(path, store));
+            return Ok(Self { backend: Arc::new(store), kind: Kind::Sqlite });
         }
-        let database = target.open_unchecked()?;
-        database
-            .extras
-            .map(Self::Remote)
-            .ok_or_else(|| Failure::failed("this database cannot list its tables"))
+        let Database { backend, kind, .. } = target.open_unchecked()?;
+        Ok(Self { backend, kind })
     }
 
     pub(super) async fn catalog(&self, patterns: &[Pattern]) -> Result<Catalog, Error> {
         let (schemas, tables) = catalog_filters(patterns);
-        let (default_schema, rows) = self.list(&schemas, &tables).await?;
+        let (default_schema, rows) = self.backend.list_tables(&schemas, &tables).await?;
         Ok(Catalog::new(default_schema, rows))
     }
 
     /// The default schema and its tables.
     pub(super) async fn own_tables(&self) -> Result<(String, Vec<String>), Error> {
-        let (schema, rows) = self.list("^$", ".").await?;
+        let (schema, rows) = self.backend.list_tables("^$", ".").await?;
         Ok((schema, rows.into_iter().filter_map(|(_, table)| table).collect()))
-    }
-
-    /// The default schema, and the schemas and tables that match two regular expressions. The default schema always
-    /// matches, and so does every table of SQLite.
-    async fn list(
-        &self,
-        schemas: &str,
-        tables: &str,
-    ) -> Result<(String, Vec<(String, Option<String>)>), Error> {
-        Ok(match self {
-            Self::Sqlite(path, store) => {
-                let tables = if path.exists() { store.list_tables().await? } else { Vec::new() };
-                let rows = tables.into_iter().map(Some).chain([None]).map(|table| (String::new(), table));
-                (String::new(), rows.collect())
-            }
-            Self::Remote(Extras::Postgres(store)) => store.list_tables(schemas, tables).await?,
-            Self::Remote(Extras::MySql(store)) => store.list_tables(schemas, tables).await?,
-        })
     }
 
     /// A value of `--table` without its schema and quotes.
     pub(super) fn unqualified(&self, table: &str) -> Result<String, Error> {
-        Ok(match self {
-            Self::Sqlite(..) => table.to_owned(),
-            Self::Remote(Extras::Postgres(_)) => PostgresTable::parse(table)?.derived(""),
-            Self::Remote(Extras::MySql(_)) => MySqlTable::parse(table)?.derived(""),
+        Ok(match self.kind {
+            Kind::Sqlite => table.to_owned(),
+            Kind::Postgres => PostgresTable::parse(table)?.derived(""),
+            Kind::MySql => MySqlTable::parse(table)?.derived(""),
         })
     }
 
     /// The name of a side table. It fails if the store does not accept the schema's or the table's name.
     pub(super) fn derived(&self, schema: &str, table: &str, suffix: &str) -> Result<String, Error> {
-        Ok(match self {
-            Self::Sqlite(..) => SqliteTable::new(table)?.derived(suffix),
-            Self::Remote(Extras::Postgres(_)) => PostgresTable::new(schema, table)?.derived(suffix),
-            Self::Remote(Extras::MySql(_)) => {
-                MySqlTable::parse(&self.spell(Some(schema), table))?.derived(suffix)
-            }
+        Ok(match self.kind {
+            Kind::Sqlite => SqliteTable::new(table)?.derived(suffix),
+            Kind::Postgres => PostgresTable::new(schema, table)?.derived(suffix),
+            Kind::MySql => MySqlTable::parse(&self.spell(Some(schema), table))?.derived(suffix),
         })
     }
 
     /// A table as `--table` takes it.
     pub(super) fn spell(&self, schema: Option<&str>, table: &str) -> String {
-        let quote = match self {
-            Self::Sqlite(..) => return table.to_owned(),
-            Self::Remote(Extras::Postgres(_)) => "\"",
-            Self::Remote(Extras::MySql(_)) => "`",
+        let quote = match self.kind {
+            Kind::Sqlite => return table.to_owned(),
+            Kind::Postgres => "\"",
+            Kind::MySql => "`",
         };
         let parts = schema.into_iter().chain([table]).map(|part| {
             if part.contains('.') || part.starts_with(quote) {

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use posthaste::dialect::MySqlTable;
-use posthaste::dialect::checks::Routine;
-use posthaste::internal::schema::{LISTING, foreign_routine};
+use posthaste::internal::schema::{LISTING, Routine, foreign_routine};
 use posthaste::{Addition, Error, ErrorKind};
 
 use crate::connection::{Purpose, Session, first, get};
@@ -39,7 +38,7 @@ pub(crate) async fn status(table: &Table) -> Result<Addition, Error> {
 }
 
 /// The state as a migration sees it: any procedure that works is current.
-pub(crate) async fn state(table: &Table) -> Result<Routine, Error> {
+async fn state(table: &Table) -> Result<Routine, Error> {
     let mut session = table.session(Purpose::Other, LISTING).await?;
     let found = find(table, &mut session).await;
     Ok(match table.finish(session, LISTING, found).await? {
@@ -47,6 +46,30 @@ pub(crate) async fn state(table: &Table) -> Result<Routine, Error> {
         Procedure::Known(state) => state,
         Procedure::Unlisted => Routine::Missing,
     })
+}
+
+/// Why a migration by this user would not install the procedure, if that is known.
+pub(crate) async fn obstacle(table: &Table) -> Result<Option<Error>, Error> {
+    let name = table.name.qualified("enqueue");
+    match state(table).await? {
+        Routine::Foreign => Ok(Some(foreign_routine(&name))),
+        Routine::Missing if !may_create_routines(table).await => {
+            let text = format!(
+                "this user cannot see or create the procedure {name}; creating it needs CREATE ROUTINE on the \
+                 database {}",
+                table.database
+            );
+            Ok(Some(Error::new(ErrorKind::PermissionDenied, text)))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns `false` only if no grant of this user allows it in any database.
+async fn may_create_routines(table: &Table) -> bool {
+    let Ok(rows) = table.query(Purpose::Other, LISTING, "SHOW GRANTS").await else { return true };
+    let mut grants = rows.iter().filter_map(|row| row.get_opt::<String, _>(0)?.ok());
+    grants.any(|grant| grant.contains("CREATE ROUTINE") || grant.contains("ALL PRIVILEGES"))
 }
 
 /// Whether this user can tell that Posthaste's procedure does not exist.

@@ -313,6 +313,16 @@ impl Definition {
     }
 }
 
+/// Describes one of [`Definition::changes`] with its effect on producers.
+pub(crate) fn with_impact(change: &str) -> String {
+    let impact = match change {
+        _ if change.ends_with(COPY_MARKER) => "producers wait until it is done",
+        _ if change.starts_with("ADD INDEX") => "reads the whole table",
+        _ => "changes no row",
+    };
+    format!("{change} ({impact})")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

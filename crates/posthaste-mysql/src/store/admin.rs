@@ -2,8 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
-use posthaste::internal::follow::{Existing, Started};
-use posthaste::internal::ops::Overdue;
+use posthaste::internal::backend::{self, Backend};
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -17,7 +16,7 @@ use crate::maintenance::cleanup::{self, Cleanup};
 use crate::maintenance::partitions;
 use crate::ops::diagnostics::Diagnostics;
 use crate::ops::repair::Change;
-use crate::ops::{dead_letters, destinations, follow, inspect, search, stats};
+use crate::ops::{dead_letters, destinations, inspect, search, stats};
 use crate::schema::{additions, relay_health};
 use crate::store::handle::MySqlStore;
 use crate::store::jobs::Jobs;
@@ -51,7 +50,7 @@ impl Admin for MySqlStore {
     }
 
     fn branching(&self) -> Option<FanOutSupport> {
-        Some(FanOutSupport::new(self.clone()))
+        Some(backend::support(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -118,20 +117,12 @@ impl Admin for MySqlStore {
         search::scan(&self.0.table, &self.0.order, request).await
     }
 
-    async fn posthaste_follow(&self, existing: Existing) -> Result<Started, Error> {
-        follow::start(self.0.table.clone(), self.0.order.clone(), existing).await
-    }
-
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         self.0.repairer.repair(action, targets).await
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
         stats::count_enqueued(&self.0.table, mark).await
-    }
-
-    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
-        self.0.repairer.revisions().await
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
@@ -143,11 +134,7 @@ impl Admin for MySqlStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        Ok(self.posthaste_overdue(rows, true).await?.age)
-    }
-
-    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked).await
+        Ok(self.overdue(rows, true).await?.age)
     }
 
     async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {

@@ -5,21 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use posthaste::dialect::ExpiredCopies;
-use posthaste::dialect::checks::Routine;
-use posthaste::internal::grants::GrantRequest;
 use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
+use posthaste::internal::partitions::ExpiredCopies;
 use posthaste::internal::schema::INBOX;
 use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 
+use crate::fan_out;
 use crate::maintenance::cleanup::{self, Cleanup, CleanupReport};
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition, Payload};
 use crate::pool::MySqlPool;
-use crate::schema::{additions, enqueue_procedure, layout, relay_health, uninstall};
+use crate::schema::{enqueue_procedure, relay_health};
 use crate::store::jobs::Jobs;
-use crate::{fan_out, grants};
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share its connections, and so can the stores of a
 /// [`MySqlPool`].
@@ -140,28 +138,10 @@ impl MySqlStore {
         self.0.schema.rewrites_payloads().await
     }
 
-    /// A repeatable script that creates the index of an addition, if it is an index.
-    #[doc(hidden)]
-    pub fn posthaste_index_sql(&self, addition: &str) -> Option<String> {
-        additions::index_sql(&self.0.table, addition)
-    }
-
-    /// Fails if a migration would refuse to create the outbox on this server's engine.
-    #[doc(hidden)]
-    pub async fn posthaste_check_engine(&self) -> Result<(), Error> {
-        self.0.schema.check_engine().await
-    }
-
     /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons
     /// and must be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
     pub fn enqueue_procedure_sql(&self) -> String {
         enqueue_procedure::repeatable_sql(&self.0.table)
-    }
-
-    /// The state of the procedure `<table>_enqueue`. A migration changes it unless it is current or foreign.
-    #[doc(hidden)]
-    pub async fn enqueue_procedure_state(&self) -> Result<Routine, Error> {
-        enqueue_procedure::state(&self.0.table).await
     }
 
     /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration
@@ -169,25 +149,6 @@ impl MySqlStore {
     /// not include them.
     pub fn relay_health_sql(&self) -> String {
         relay_health::repeatable_sql(&self.0.table)
-    }
-
-    /// Statements that fail if another table has the outbox's name. `CREATE TABLE IF NOT EXISTS` would accept it.
-    #[doc(hidden)]
-    pub fn foreign_table_check_sql(&self) -> String {
-        layout::refuse_foreign_table(&self.0.table.name)
-    }
-
-    /// A script that drops the outbox with its messages, side tables and procedure. An adopted table keeps its rows,
-    /// and loses only what was added to it.
-    #[doc(hidden)]
-    pub fn uninstall_sql(&self) -> String {
-        self.uninstall_sql_for(&[])
-    }
-
-    /// As [`uninstall_sql`](Self::uninstall_sql), for an outbox that is known to have tables for these destinations.
-    #[doc(hidden)]
-    pub fn uninstall_sql_for(&self, destinations: &[String]) -> String {
-        uninstall::script(&self.0.table.name, destinations)
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
@@ -276,8 +237,7 @@ impl MySqlStore {
     }
 
     /// As [`maintain_partitions`](Self::maintain_partitions), and also returns the result for the tables without partitions.
-    #[doc(hidden)]
-    pub async fn maintain_tables(
+    pub(super) async fn maintain_tables(
         &self,
         plan: &PartitionPlan,
     ) -> Result<(PartitionReport, ExpiredCopies), Error> {
@@ -309,23 +269,6 @@ impl MySqlStore {
     ) -> Result<(), Error> {
         let messages = ["partition maintenance finished", "partition maintenance failed"];
         repeat_until(every, stop, messages, || self.maintain_partitions(plan)).await
-    }
-
-    /// The statements that give roles their privileges on the outbox and its branches.
-    #[doc(hidden)]
-    pub async fn grant_statements(&self, request: &GrantRequest) -> Result<Vec<String>, Error> {
-        // A grant on a missing procedure fails. An outbox that is not migrated yet will get one.
-        let is_migrated = request.is_online
-            && self.0.schema.pending_migrations().await.is_ok_and(|pending| pending.is_empty());
-        let lacks_procedure = is_migrated && enqueue_procedure::is_known_absent(&self.0.table).await?;
-        let has_procedure = request.includes_enqueue && !lacks_procedure;
-
-        let mut statements = grants::script::statements(&self.0.table, request, has_procedure).await?;
-        for destination in &request.branches {
-            let branch = self.open_branch(destination)?;
-            statements.extend(grants::script::statements(&branch.0.table, request, false).await?);
-        }
-        Ok(statements)
     }
 
     /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.

@@ -2,6 +2,7 @@
 //! methods, and `relay.rs`, `admin.rs` and `fan_out.rs` implement its traits. `discovery.rs` finds outboxes by pattern.
 
 mod admin;
+mod backend;
 mod discovery;
 mod fan_out;
 mod handle;

@@ -13,6 +13,7 @@ mod row_security;
 pub(crate) mod scripts;
 pub(crate) mod search_path;
 mod sequence;
+pub(crate) mod survey;
 pub(crate) mod wake_trigger;
 
 pub(crate) use lock::MigrationLock;

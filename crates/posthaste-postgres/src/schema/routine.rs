@@ -1,6 +1,6 @@
 //! Classifies installed functions.
 
-use posthaste::dialect::checks::Routine;
+use posthaste::internal::schema::Routine;
 use tokio_postgres::Row;
 
 /// Classifies a function by its body. The body contains `marker` if the function keeps working after the outbox is

@@ -1,7 +1,7 @@
 //! The optional trigger that wakes an idle relay after a plain `INSERT`.
 
 use posthaste::dialect::PostgresTable;
-use posthaste::dialect::checks::Routine;
+use posthaste::internal::schema::Routine;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 

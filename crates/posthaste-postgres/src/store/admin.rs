@@ -3,8 +3,7 @@
 use async_trait::async_trait;
 use posthaste::dialect::checks;
 use posthaste::fan_out::FanOutSupport;
-use posthaste::internal::follow::{Existing, Started};
-use posthaste::internal::ops::Overdue;
+use posthaste::internal::backend::{self, Backend};
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
@@ -18,14 +17,14 @@ use super::handle::PostgresStore;
 use super::jobs::Jobs;
 use crate::maintenance::partitions::PartitionPlan;
 use crate::ops::diagnostics::Diagnostics;
-use crate::ops::{dead_letters, destinations, follow, inspect, repair, search, stats};
+use crate::ops::{dead_letters, destinations, inspect, repair, search, stats};
 use crate::schema::{additions, scripts};
 
 #[async_trait]
 impl Admin for PostgresStore {
     /// Also creates the first partitions of a new partitioned outbox.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        self.posthaste_check_engine().await?;
+        self.check_engine().await?;
         let jobs = self.jobs().await?;
         let applied = jobs.schema.migrate(&ALL_VERSIONS).await?;
         if !applied.is_empty()
@@ -51,7 +50,7 @@ impl Admin for PostgresStore {
     }
 
     fn branching(&self) -> Option<FanOutSupport> {
-        Some(FanOutSupport::new(self.clone()))
+        Some(backend::support(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -122,10 +121,6 @@ impl Admin for PostgresStore {
         search::scan(self.table().await?, request).await
     }
 
-    async fn posthaste_follow(&self, existing: Existing) -> Result<Started, Error> {
-        follow::start(self.jobs().await?.table.clone(), existing).await
-    }
-
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         repair::repair(self.table().await?, self.waker(), action, targets).await
     }
@@ -133,10 +128,6 @@ impl Admin for PostgresStore {
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
         let jobs = self.jobs().await?;
         stats::count_enqueued(&jobs.table, &jobs.sequence, mark).await
-    }
-
-    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
-        repair::revisions(self.table().await?).await
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
@@ -148,11 +139,7 @@ impl Admin for PostgresStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        Ok(self.posthaste_overdue(rows, true).await?.age)
-    }
-
-    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        stats::overdue(self.table().await?, rows, has_blocked).await
+        Ok(self.overdue(rows, true).await?.age)
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {

@@ -6,24 +6,22 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use posthaste::dialect::checks::Routine;
-use posthaste::dialect::{ExpiredCopies, PostgresTable};
+use posthaste::dialect::PostgresTable;
 use posthaste::fan_out::OpenBranches;
-use posthaste::internal::grants::GrantRequest;
 use posthaste::internal::maintenance::Retention;
 use posthaste::internal::other_engine::OtherEngine;
+use posthaste::internal::partitions::ExpiredCopies;
 use posthaste::internal::schema::INBOX;
-use posthaste::{Cleaner, Error, ErrorKind, Inbox, Migration, Outbox, Waker};
+use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 
 use super::jobs::Jobs;
 use crate::connection::Purpose;
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport, run_periodically};
 use crate::options::{Partition, PostgresOptions};
 use crate::pool::PostgresPool;
-use crate::schema::additions::{enqueue_function, index_sql, relay_health};
-use crate::schema::{scripts, search_path};
+use crate::schema::additions::{enqueue_function, relay_health};
+use crate::schema::search_path;
 use crate::table::Table;
-use crate::{fan_out, grants};
 
 /// An outbox in PostgreSQL 13 or later. Clones share its connections, and so can the stores of a [`PostgresPool`].
 ///
@@ -181,60 +179,10 @@ impl PostgresStore {
         enqueue_function::sql(&self.offline_name())
     }
 
-    /// Fails if a relation has the name of a side table that a new outbox needs.
-    #[doc(hidden)]
-    pub async fn check_names_are_free(&self) -> Result<(), Error> {
-        self.jobs().await?.schema.check_names_are_free().await
-    }
-
-    /// A repeatable script that creates the index of an addition, if it is an index.
-    #[doc(hidden)]
-    pub fn posthaste_index_sql(&self, addition: &str) -> Option<String> {
-        index_sql(&self.offline_name(), addition)
-    }
-
-    /// Fails if the outbox does not exist, and the server's engine cannot keep its guarantees.
-    #[doc(hidden)]
-    pub async fn posthaste_check_engine(&self) -> Result<(), Error> {
-        let engine = self.0.configured.other_engine().await?;
-        let Some(refusal) = engine.and_then(OtherEngine::refusal) else { return Ok(()) };
-        let exists = async { self.jobs().await?.schema.has_outbox().await };
-        match exists.await {
-            Ok(true) => Ok(()),
-            Err(error) if error.kind() == ErrorKind::Unavailable => Err(error),
-            // Such an engine may not support the catalog queries.
-            Ok(false) | Err(_) => Err(refusal),
-        }
-    }
-
-    /// The state of the function `<table>_enqueue`. A migration changes it unless it is current or foreign.
-    #[doc(hidden)]
-    pub async fn enqueue_function_state(&self) -> Result<Routine, Error> {
-        Ok(enqueue_function::load_state(self.table().await?).await?.overall())
-    }
-
     /// The SQL that applies [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration tools.
     /// It can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
     pub fn relay_health_sql(&self) -> String {
         relay_health::sql(&self.offline_name())
-    }
-
-    /// A migration's SQL in a block that does nothing if the migration is recorded, so that it can be run again.
-    #[doc(hidden)]
-    pub fn repeatable_sql(&self, migration: &Migration) -> String {
-        scripts::repeatable(&self.offline_name(), migration)
-    }
-
-    /// A script that drops the outbox with its messages, side tables and functions.
-    #[doc(hidden)]
-    pub fn uninstall_sql(&self) -> String {
-        self.uninstall_sql_for(&[])
-    }
-
-    /// As [`uninstall_sql`](Self::uninstall_sql), for an outbox that is known to have tables for these destinations.
-    #[doc(hidden)]
-    pub fn uninstall_sql_for(&self, destinations: &[String]) -> String {
-        scripts::uninstall(&self.offline_name(), destinations)
     }
 
     /// Creates future partitions and drops expired ones, each in its own transaction.
@@ -265,8 +213,7 @@ impl PostgresStore {
     }
 
     /// As [`maintain_partitions`](Self::maintain_partitions), and also returns the result for the tables without partitions.
-    #[doc(hidden)]
-    pub async fn maintain_tables(
+    pub(super) async fn maintain_tables(
         &self,
         plan: &PartitionPlan,
         stopping: &AtomicBool,
@@ -324,19 +271,6 @@ impl PostgresStore {
         run_periodically(plan.check_every, stop, &stopping, run, on_result).await
     }
 
-    /// The statements that give roles their privileges on the outbox and its branches.
-    #[doc(hidden)]
-    pub async fn grant_statements(&self, request: &GrantRequest) -> Result<Vec<String>, Error> {
-        let connected = if request.is_online { Some(self.table().await?) } else { None };
-        let outbox = self.offline_name();
-        let mut statements = grants::script::statements(&outbox, connected, request).await?;
-        for destination in &request.branches {
-            let branch = fan_out::table_of(&outbox, destination)?;
-            statements.extend(grants::script::statements(&branch, connected, request).await?);
-        }
-        Ok(statements)
-    }
-
     /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
     ///
     /// # Errors
@@ -361,6 +295,11 @@ impl PostgresStore {
     /// The engine that a connection has found, if that is not PostgreSQL.
     pub(super) fn other_engine(&self) -> Option<OtherEngine> {
         self.0.configured.connections().other_engine()
+    }
+
+    /// The table as configured, which needs no query of the search path.
+    pub(super) fn configured(&self) -> &Table {
+        &self.0.configured
     }
 
     pub(super) fn options(&self) -> &PostgresOptions {

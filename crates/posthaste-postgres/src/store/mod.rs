@@ -4,6 +4,7 @@
 //! implement the core's traits.
 
 mod admin;
+mod backend;
 mod discovery;
 mod fan_out;
 mod handle;

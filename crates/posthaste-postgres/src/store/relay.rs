@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use posthaste::dialect::Selection;
 use posthaste::fan_out::FanOutSupport;
+use posthaste::internal::backend;
 use posthaste::internal::refused_outcome;
 use posthaste::{
     BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
@@ -68,7 +69,7 @@ impl Store for PostgresStore {
     }
 
     fn fan_out(&self) -> Option<FanOutSupport> {
-        Some(FanOutSupport::new(self.clone()))
+        Some(backend::support(self.clone()))
     }
 
     async fn rung(&self) {

@@ -2,8 +2,7 @@
 
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
-use posthaste::internal::follow::{Existing, Started};
-use posthaste::internal::ops::Overdue;
+use posthaste::internal::backend::{self, Backend};
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -12,7 +11,6 @@ use posthaste::{
     StoredReport,
 };
 
-use super::follow;
 use super::handle::SqliteStore;
 use crate::ops::{destinations, diagnostics, repair, search};
 use crate::schema::{self, additions};
@@ -41,7 +39,7 @@ impl Admin for SqliteStore {
     }
 
     fn branching(&self) -> Option<FanOutSupport> {
-        Some(FanOutSupport::new(self.clone()))
+        Some(backend::support(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -98,10 +96,6 @@ impl Admin for SqliteStore {
         self.run(move |jobs, session| search::scan(&jobs.table, &jobs.inspector, session, &request)).await
     }
 
-    async fn posthaste_follow(&self, existing: Existing) -> Result<Started, Error> {
-        follow::start(self.clone(), existing).await
-    }
-
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let targets = targets.to_vec();
         self.run_checkpointed(move |jobs, session| {
@@ -112,10 +106,6 @@ impl Admin for SqliteStore {
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
         self.run(move |jobs, session| jobs.statistics.count_enqueued(session, mark)).await
-    }
-
-    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
-        self.run(|jobs, session| repair::revisions(&jobs.table, session)).await
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
@@ -129,11 +119,7 @@ impl Admin for SqliteStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        Ok(self.posthaste_overdue(rows, true).await?.age)
-    }
-
-    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked)).await
+        Ok(self.overdue(rows, true).await?.age)
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {

@@ -3,22 +3,14 @@
 use posthaste::Error;
 use rusqlite::Connection;
 
-use super::SqliteStore;
+use crate::connection::Session;
 use crate::error;
 
 const OPERATION: &str = "finding outboxes";
 
-impl SqliteStore {
-    /// Lists the tables in the file.
-    #[doc(hidden)]
-    pub async fn list_tables(&self) -> Result<Vec<String>, Error> {
-        self.run(|_, session| {
-            session.read(OPERATION, |connection| {
-                names(connection).map_err(|source| error::map(OPERATION, source))
-            })
-        })
-        .await
-    }
+/// Lists the tables in the file.
+pub(super) fn tables(session: &mut Session) -> Result<Vec<String>, Error> {
+    session.read(OPERATION, |connection| names(connection).map_err(|source| error::map(OPERATION, source)))
 }
 
 fn names(connection: &Connection) -> rusqlite::Result<Vec<String>> {

@@ -14,7 +14,6 @@ use super::jobs::Jobs;
 use crate::connection::{Connections, Purpose, Session, Settings};
 use crate::options::SqliteOptions;
 use crate::table::Table;
-use crate::{error, schema};
 
 /// An outbox in an SQLite database.
 ///
@@ -102,36 +101,6 @@ impl SqliteStore {
     #[doc(hidden)]
     pub async fn checkpoint(&self) {
         self.connections().checkpoint().await;
-    }
-
-    /// Fails if an object has a name that a new outbox needs.
-    #[doc(hidden)]
-    pub async fn check_names_are_free(&self) -> Result<(), Error> {
-        self.run(|jobs, session| schema::check_names_are_free(&jobs.table, session.connection())).await
-    }
-
-    /// A script that creates the current schema, and changes nothing if it exists.
-    #[doc(hidden)]
-    pub fn schema_script(&self) -> Result<String, Error> {
-        schema::script(self.jobs.table.name()).map_err(|source| error::map("printing the schema", source))
-    }
-
-    /// A repeatable script that creates the index of an addition, if it is an index.
-    #[doc(hidden)]
-    pub fn posthaste_index_sql(&self, addition: &str) -> Option<String> {
-        schema::additions::index_sql(&self.jobs.table, addition)
-    }
-
-    /// A script that drops the outbox with its messages and side tables.
-    #[doc(hidden)]
-    pub fn uninstall_sql(&self) -> String {
-        self.uninstall_sql_for(&[])
-    }
-
-    /// As [`uninstall_sql`](Self::uninstall_sql), for an outbox that is known to have tables for these destinations.
-    #[doc(hidden)]
-    pub fn uninstall_sql_for(&self, destinations: &[String]) -> String {
-        schema::uninstall::script(self.jobs.table.name(), destinations)
     }
 
     /// The store of a branch, on this store's connections.

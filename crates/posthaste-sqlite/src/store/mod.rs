@@ -1,6 +1,7 @@
 //! The public store type. It builds the jobs, and runs each call on a connection's thread.
 
 mod admin;
+mod backend;
 mod discovery;
 mod fan_out;
 mod follow;

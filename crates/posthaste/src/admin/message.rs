@@ -11,7 +11,7 @@ use crate::record::Lane;
 /// The state of a message, as an operator sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Pending, and may be published now.
+    /// Pending and due. No earlier message of its key blocks it.
     Ready,
     /// Pending, but delayed, in backoff, or blocked by an earlier message of its key.
     Waiting,

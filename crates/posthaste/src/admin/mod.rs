@@ -1,6 +1,7 @@
 //! The administrative interface of a store.
 
 mod action;
+mod cleaned;
 mod entry;
 #[doc(hidden)]
 pub mod follow;
@@ -15,8 +16,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 pub use self::action::Action;
+pub use self::cleaned::{CleanerReport, ExpiredCopies};
 pub use self::entry::{CANCELLED, Entry};
-use self::follow::{Existing, Started};
 pub use self::message::{MessageDetails, MessageInfo, State};
 pub use self::overdue::Overdue;
 pub use self::scan::{Enqueued, ScanPage, ScanRequest, Source, Target};
@@ -144,25 +145,6 @@ pub trait Admin: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// As [`oldest_overdue_age`](Self::oldest_overdue_age), but it also tells whether the age is a lower bound. Unless
-    /// `has_blocked` is set, it may leave the unscheduled messages to [`Stats::oldest_ready_age`].
-    #[doc(hidden)]
-    async fn posthaste_overdue(&self, rows: u32, _has_blocked: bool) -> Result<Overdue, Error> {
-        Ok(Overdue { age: self.oldest_overdue_age(rows).await?, examined: 0, is_partial: true })
-    }
-
-    /// The revision of each lane of this table, in the order of the lanes. Each repair of a lane increases it. Default: none.
-    #[doc(hidden)]
-    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
-        Ok(Vec::new())
-    }
-
-    /// Starts to follow the rows that commit in this table, for `posthaste tail`.
-    #[doc(hidden)]
-    async fn posthaste_follow(&self, _existing: Existing) -> Result<Started, Error> {
-        Err(unsupported("watching messages"))
-    }
-
     /// About how many messages open transactions have enqueued, if they are so many that they slow the relays' reads down.
     /// It can be a lower bound. Default: `None`.
     async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {
@@ -248,7 +230,7 @@ pub struct Count {
 /// Statistics of an outbox.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Stats {
-    /// Messages that may be published now.
+    /// Messages that are due, and that no earlier message of their key blocks.
     pub ready: Count,
     /// Messages that are delayed, in backoff or blocked.
     pub waiting: Count,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The result of [`Admin::posthaste_overdue`](crate::Admin::posthaste_overdue).
+/// The oldest overdue message that a bounded search has found.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Overdue {
     /// How long the oldest of the examined messages has been overdue.

@@ -10,6 +10,7 @@ use crate::admin::{Admin, Migration, Stats};
 use crate::diagnostics::{DiagnoseOptions, Finding};
 use crate::error::{Error, ErrorKind};
 use crate::fan_out::{Branches, Tables, diagnose_branches};
+use crate::internal::schema::Routine;
 use crate::ops::{Health, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
@@ -207,24 +208,6 @@ pub async fn relay_health(admin: &dyn Admin) -> Finding {
             MIGRATE,
         ),
     }
-}
-
-/// The state of a routine that `migrate` installs.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Routine {
-    /// It writes to this outbox.
-    Current,
-    /// It writes to this outbox, but would not follow a rename or a copy.
-    Outdated,
-    /// It was renamed or copied, and follows the outbox at some cost.
-    Moved,
-    /// It writes to another outbox, or to none.
-    Broken,
-    /// It does not exist, or only in part.
-    Missing,
-    /// A user's own routine has its name.
-    Foreign,
 }
 
 /// Checks the routine that `name` describes.

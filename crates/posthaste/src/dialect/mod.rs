@@ -7,8 +7,6 @@ pub mod checks;
 #[doc(hidden)]
 pub mod growth;
 
-#[doc(hidden)]
-pub use crate::cleaner::ExpiredCopies;
 pub use crate::headers::{headers_from_json, key_from_bytes};
 #[doc(hidden)]
 pub use crate::outbox::postgres_trigger_error;

@@ -12,6 +12,7 @@ use crate::admin::{Admin, Migration, Stats, unsupported};
 use crate::branching::{Branch, Branching, Transfer};
 use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
+use crate::internal::backend;
 use crate::record::{Lane, Position};
 use crate::store::{Outcome, RecordRef, RelayId, SettleRequest, Settlement};
 
@@ -42,7 +43,7 @@ impl Branches {
         &self.tables
     }
 
-    /// Creates or upgrades the tables of a destination's branch, and gives it the outbox's search indexes. The first relay that
+    /// Creates or upgrades the tables of a destination's branch, and gives it the outbox's optional additions. The first relay that
     /// needs the branch puts it into use.
     ///
     /// A new branch also gets the outbox's grants, except those of producers and consumers. If this user may not give them, it
@@ -71,23 +72,20 @@ impl Branches {
         outbox.paused().await?;
 
         let branch = outbox.branch(destination)?;
-        let applied = outbox.posthaste_migrate_branch(destination, notes).await?;
+        let applied = match backend::of_store(outbox) {
+            Some(backend) => backend.migrate_branch(destination, notes).await?,
+            None => branch.admin.migrate().await?,
+        };
         if !applied.is_empty() {
             // The name of a table does not always reveal its destination.
             self.record(Milestone::Created, destination).await?;
         }
 
-        for addition in self.missing_indexes(destination).await? {
-            branch.admin.apply_addition(&addition).await?;
+        let table = Table::of_branch(branch, false);
+        for addition in table.missing_optional_additions(self.outbox()).await? {
+            table.admin.apply_addition(&addition).await?;
         }
         Ok(applied)
-    }
-
-    /// The outbox's indexes that [`create`](Self::create) would apply to a destination's branch.
-    #[doc(hidden)]
-    pub async fn missing_indexes(&self, destination: &str) -> Result<Vec<String>, Error> {
-        let table = Table::of_branch(self.open(destination)?, false);
-        table.missing_indexes(self.outbox()).await
     }
 
     /// The destinations whose branch is in use, sorted by name.
@@ -178,9 +176,10 @@ impl Branches {
         if let Some(relay) = relays.iter().chain(&stats.relays).find(|relay| relay.lease_left.is_some()) {
             // If the relay died and the clock then stepped back, its lease is too long, and no other relay may be left to
             // shorten it.
-            self.support()?.posthaste_shorten_leases(Duration::MAX).await?;
-            if !is_gone && let Some(support) = branch.store.fan_out() {
-                support.store().posthaste_shorten_leases(Duration::MAX).await?;
+            let backends =
+                [backend::of_admin(self.outbox()), backend::of_store(&*branch.store).filter(|_| !is_gone)];
+            for backend in backends.into_iter().flatten() {
+                backend.shorten_leases(Duration::MAX).await?;
             }
             return Err(refuse(format!(
                 "the relay {} is running; stop the relays of this outbox first",

@@ -33,7 +33,7 @@ pub(crate) async fn diagnose_branches(
         }
 
         problems.retain(|problem| !findings.contains(problem));
-        for name in table.missing_indexes(tables.outbox()).await.unwrap_or_default() {
+        for name in table.missing_optional_additions(tables.outbox()).await.unwrap_or_default() {
             let message = format!("it lacks {name}, which the outbox has");
             let fix = format!("run `posthaste migrate --add {name}`");
             problems.push(Finding::warning("indexes", message, fix));

@@ -8,6 +8,8 @@ use crate::admin::{Admin, Entry, Expiry, MessageDetails, PurgeReport, ScanReques
 use crate::branching::{Branch, Transfer};
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::internal::backend::{self, Backend};
+use crate::internal::schema::is_for_branches;
 
 /// The outbox's own table or a branch, with its side tables.
 ///
@@ -34,6 +36,11 @@ impl Table {
         self.branch.as_ref()
     }
 
+    /// Its store, if that is one of Posthaste's own.
+    pub fn backend(&self) -> Option<Arc<dyn Backend>> {
+        backend::of_admin(&*self.admin)
+    }
+
     /// The destination whose copies it holds, or `None` for the outbox's own table.
     pub fn destination(&self) -> Option<&str> {
         self.branch.as_ref().map(|branch| branch.destination.as_str())
@@ -44,13 +51,13 @@ impl Table {
         self.is_in_use
     }
 
-    /// Whether an addition of the outbox belongs on this table. Producers write only to the outbox's own table.
+    /// Whether an addition of the outbox belongs on this table.
     pub(crate) fn takes(&self, addition: &str) -> bool {
-        self.branch.is_none() || ![Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE].contains(&addition)
+        self.branch.is_none() || is_for_branches(addition)
     }
 
-    /// The optional indexes that the outbox has and this table lacks.
-    pub(crate) async fn missing_indexes(&self, outbox: &dyn Admin) -> Result<Vec<String>, Error> {
+    /// The missing additions that a migration of this table would not apply by itself.
+    pub(crate) async fn missing_optional_additions(&self, outbox: &dyn Admin) -> Result<Vec<String>, Error> {
         let mut missing = self.missing_additions(outbox).await?;
         missing.retain(|name| name != Addition::RELAY_HEALTH);
         Ok(missing)

@@ -10,6 +10,7 @@ use super::table::Table;
 use crate::admin::{Admin, Stats};
 use crate::branching::Branching;
 use crate::error::{Error, ErrorKind};
+use crate::internal::backend;
 use crate::support::FanOutSupport;
 
 /// The message tables of one outbox, as its database has them. Every administrative action gets its tables from here.
@@ -204,7 +205,9 @@ impl Tables {
     /// The destinations whose branch is in the catalog.
     async fn existing(&self) -> Result<BTreeSet<String>, Error> {
         let Some(branching) = &self.branching else { return Ok(BTreeSet::new()) };
-        let existing = if let Some(existing) = branching.posthaste_existing_branches().await? {
+        let existing = if let Some(backend) = backend::of_store(&**branching)
+            && let Some(existing) = backend.existing_branches().await?
+        {
             existing
         } else {
             let known = branching.stats(Some(0)).await?.destinations;

@@ -1,6 +1,7 @@
 //! Code that Posthaste's own crates share. It is not public API, and may change in any release.
 
 pub mod address;
+pub mod backend;
 pub mod backoff;
 pub mod branch;
 pub mod escape;
@@ -10,6 +11,7 @@ pub mod maintenance;
 pub mod ops;
 mod options;
 pub mod other_engine;
+pub mod partitions;
 pub mod repertoire;
 pub mod routes;
 pub mod schema;

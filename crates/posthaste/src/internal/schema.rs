@@ -1,6 +1,6 @@
-//! The schema versions of the PostgreSQL and MySQL stores, and the checks before a schema change.
+//! Schema versions, and what the stores tell `posthaste migrate`.
 
-use crate::{Addition, Admin, Error, ErrorKind};
+use crate::{Addition, Admin, Error, ErrorKind, Migration};
 
 /// The migration that creates the outbox.
 pub const OUTBOX: i64 = 1;
@@ -13,8 +13,85 @@ pub const NEWEST: i64 = DESTINATIONS;
 /// Every migration.
 pub const ALL_VERSIONS: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
 
+/// The additions that every migration tries to apply.
+pub const AUTOMATIC: [&str; 2] = [Addition::RELAY_HEALTH, Addition::ENQUEUE_FUNCTION];
+
 /// The operation that errors name while additions are inspected.
 pub const LISTING: &str = "listing schema additions";
+
+/// The state of a routine that `migrate` installs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Routine {
+    /// It writes to this outbox.
+    Current,
+    /// It writes to this outbox, but would not follow a rename or a copy.
+    Outdated,
+    /// It was renamed or copied, and follows the outbox at some cost.
+    Moved,
+    /// It writes to another outbox, or to none.
+    Broken,
+    /// It does not exist, or only in part.
+    Missing,
+    /// A user's own routine has its name.
+    Foreign,
+}
+
+/// What a migration would find, besides the pending migrations and the missing additions.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// The changes that adopt an existing table, each with its effect on producers.
+    pub adoption: Vec<String>,
+    /// The routines that a migration would replace.
+    pub outdated_routines: Vec<&'static str>,
+    /// A migration that restores rows without which relays still work.
+    pub optional_restore: Option<Migration>,
+    /// Why a migration could not install the enqueue routine.
+    pub routine_obstacle: Option<Error>,
+    /// The additions that would block producers while the table is copied.
+    pub blocking_additions: Vec<&'static str>,
+}
+
+/// What the script that creates an outbox contains.
+#[derive(Debug, Clone, Copy)]
+pub struct ScriptOptions<'a> {
+    pub is_inbox_only: bool,
+    pub includes_enqueue: bool,
+    pub is_portable: bool,
+    /// The additions that were asked for.
+    pub additions: &'a [String],
+}
+
+impl ScriptOptions<'_> {
+    /// Joins the scripts of the selected migrations and additions.
+    pub fn compose(
+        self,
+        mut migrations: Vec<Migration>,
+        addition_script: impl Fn(&str) -> Option<String>,
+    ) -> String {
+        migrations.retain(|migration| !self.is_inbox_only || migration.version == INBOX);
+        let mut scripts: Vec<_> = migrations
+            .iter()
+            .map(|Migration { version, name, sql }| format!("-- {version}: {name}\n{}\n", sql.trim_end()))
+            .collect();
+        if self.is_inbox_only {
+            return scripts.join("\n");
+        }
+
+        let titled = |name: &str| addition_script(name).map(|sql| format!("-- {name}\n{sql}"));
+        scripts.extend(titled(Addition::RELAY_HEALTH));
+        if self.includes_enqueue {
+            scripts.extend(addition_script(Addition::ENQUEUE_FUNCTION));
+        }
+        let others = self.additions.iter().map(String::as_str).filter(|name| !AUTOMATIC.contains(name));
+        scripts.extend(others.filter_map(titled));
+        scripts.join("\n")
+    }
+}
+
+/// Whether an addition of an outbox belongs on its branches too. Producers write only to the outbox's own table.
+pub fn is_for_branches(addition: &str) -> bool {
+    ![Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE].contains(&addition)
+}
 
 /// Checks the newest applied migration.
 ///

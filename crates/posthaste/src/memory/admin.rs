@@ -9,12 +9,13 @@ use super::ops::{repair, scan};
 use super::row::{Row, RowKey, Status};
 use super::table::Table;
 use crate::admin::{
-    Admin, Count, DeadSelection, Expiry, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Overdue,
-    Purge, PurgeReport, Purged, State, Stats,
+    Admin, Count, DeadSelection, Expiry, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Purge,
+    PurgeReport, Purged, State, Stats,
 };
 use crate::error::Error;
 use crate::health::StoredReport;
 use crate::id::MessageId;
+use crate::internal::backend;
 use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use crate::ops::{self, Action};
 use crate::support::FanOutSupport;
@@ -31,7 +32,7 @@ impl Admin for MemoryStore {
     }
 
     fn branching(&self) -> Option<FanOutSupport> {
-        Some(FanOutSupport::new(self.clone()))
+        Some(backend::support(self.clone()))
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -115,10 +116,6 @@ impl Admin for MemoryStore {
         self.table().leases.set_paused(destination, paused, self.clock.now())
     }
 
-    async fn posthaste_revisions(&self) -> Result<Vec<i64>, Error> {
-        Ok(self.table().revisions.clone())
-    }
-
     async fn end_backoff(&self) -> Result<(), Error> {
         self.table().revisions.iter_mut().for_each(|revision| *revision += 1);
         Ok(())
@@ -131,10 +128,6 @@ impl Admin for MemoryStore {
         let pending = table.rows.values().filter(|row| row.status == Status::Pending);
         let first_of_key = pending.filter(|row| row.record.key().is_none_or(|key| keys.insert(key)));
         Ok(first_of_key.filter_map(|row| now.duration_since(row.first_due()).ok()).max())
-    }
-
-    async fn posthaste_overdue(&self, rows: u32, _has_blocked: bool) -> Result<Overdue, Error> {
-        Ok(Overdue { age: self.oldest_overdue_age(rows).await?, ..Overdue::default() })
     }
 
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {

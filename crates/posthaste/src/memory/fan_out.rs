@@ -1,7 +1,6 @@
 //! The [`Branching`] implementation.
 
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -25,11 +24,6 @@ impl Branching for MemoryStore {
     fn branch(&self, destination: &str) -> Result<Branch, Error> {
         let store = self.branch_store(destination);
         Ok(Branch::new(destination, format!("branch of {destination}"), Arc::new(store.clone()), store.waker))
-    }
-
-    async fn posthaste_shorten_leases(&self, _own_period: Duration) -> Result<(), Error> {
-        self.table().leases.shorten(self.clock.now());
-        Ok(())
     }
 
     async fn register(&self, names: &[String]) -> Result<(), Error> {

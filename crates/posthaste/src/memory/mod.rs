@@ -1,6 +1,7 @@
 //! The in-memory store: the simplest implementation of the store traits.
 
 mod admin;
+mod backend;
 mod enqueue;
 mod fan_out;
 mod fetch;

@@ -9,6 +9,7 @@ use super::row::{Status, is_older};
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched, Page, ReadRequest};
 use crate::health::RelayReport;
+use crate::internal::backend;
 use crate::store::{
     BeginAttempt, LeaseRequest, Leases, Outcome, RecordRef, RelayId, SettleReport, SettleRequest, Store,
     UpkeepReport, UpkeepRequest,
@@ -110,6 +111,6 @@ impl Store for MemoryStore {
     }
 
     fn fan_out(&self) -> Option<FanOutSupport> {
-        Some(FanOutSupport::new(self.clone()))
+        Some(backend::support(self.clone()))
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::fan_out::Table;
+use crate::internal::backend::Backend;
 use crate::{Admin, Count, Error, Stats};
 
 /// The threshold of the alert `PosthasteLag`.
@@ -56,27 +58,44 @@ impl Lag {
 /// # Errors
 /// The store fails.
 pub async fn lag(admin: &dyn Admin, stats: &Stats) -> Result<Lag, Error> {
-    read(admin, stats, FIRST_ROWS).await
+    if pending(stats) == 0 {
+        return Ok(Lag::of_ready(stats));
+    }
+
+    // A store divides the rows among its lanes, so only a search without a limit is sure to examine every message.
+    let is_counted = !stats.ready.capped && !stats.waiting.capped;
+    let is_small = is_counted && pending(stats) <= u64::from(MAX_ROWS);
+    let overdue = admin.oldest_overdue_age(if is_small { u32::MAX } else { MAX_ROWS }).await?;
+
+    let age = overdue.max(stats.oldest_ready_age).unwrap_or_default();
+    Ok(Lag { age, capped: !is_small && stats.waiting != Count::default() })
 }
 
-/// Reads the lag from every pending message.
-pub(super) async fn exact_lag(admin: &dyn Admin, stats: &Stats) -> Result<Lag, Error> {
-    read(admin, stats, u32::MAX).await
+/// Reads the lag of one table. With `is_exact`, it examines every pending message.
+pub(super) async fn of_table(table: &Table, stats: &Stats, is_exact: bool) -> Result<Lag, Error> {
+    match table.backend() {
+        Some(backend) => search(&*backend, stats, if is_exact { u32::MAX } else { FIRST_ROWS }).await,
+        None => lag(&*table.admin, stats).await,
+    }
 }
 
-async fn read(admin: &dyn Admin, stats: &Stats, mut rows: u32) -> Result<Lag, Error> {
-    let pending = stats.ready.count + stats.waiting.count;
-    if pending == 0 {
+fn pending(stats: &Stats) -> u64 {
+    stats.ready.count + stats.waiting.count
+}
+
+/// Examines `rows` messages, and more if they do not determine the lag.
+async fn search(backend: &dyn Backend, stats: &Stats, mut rows: u32) -> Result<Lag, Error> {
+    if pending(stats) == 0 {
         return Ok(Lag::of_ready(stats));
     }
 
     let has_blocked = stats.blocked != Count::default();
-    let mut overdue = admin.posthaste_overdue(rows, has_blocked).await?;
+    let mut overdue = backend.overdue(rows, has_blocked).await?;
     // A store divides the rows among its lanes, so it examines far fewer if a few lanes hold the messages.
     while overdue.is_partial && rows < u32::MAX {
         let Some(factor @ 2..) = u64::from(MAX_ROWS).checked_div(overdue.examined) else { break };
         rows = (u64::from(rows) * factor).try_into().unwrap_or(u32::MAX);
-        match admin.posthaste_overdue(rows, has_blocked).await {
+        match backend.overdue(rows, has_blocked).await {
             Ok(wider) => overdue = wider,
             Err(error) => {
                 tracing::debug!(%error, "cannot examine more messages, so the lag is a lower bound");
@@ -85,9 +104,6 @@ async fn read(admin: &dyn Admin, stats: &Stats, mut rows: u32) -> Result<Lag, Er
         }
     }
 
-    // A store that does not report what it examined is assumed to have examined as many messages as requested.
-    let is_counted = !stats.ready.capped && !stats.waiting.capped;
-    let is_trusted = overdue.examined == 0 && is_counted && pending <= u64::from(rows);
     let age = overdue.age.max(stats.oldest_ready_age).unwrap_or_default();
-    Ok(Lag { age, capped: overdue.is_partial && !is_trusted })
+    Ok(Lag { age, capped: overdue.is_partial })
 }

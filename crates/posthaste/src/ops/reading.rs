@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::counts::CountLimit;
-use super::lag::{Lag, exact_lag, lag};
+use super::lag::{self, Lag};
 use super::merge;
 use crate::fan_out::{COPIER, Table, Tables, has_relay};
 use crate::{Count, DEFAULT_DESTINATION, DestinationInfo, Error, Stats};
@@ -92,11 +92,7 @@ impl Reading {
             if let Some(limit) = limit {
                 limit.complete(table, stats).await?;
             }
-            let lag = if limit.is_some() {
-                lag(&*table.admin, stats).await
-            } else {
-                exact_lag(&*table.admin, stats).await
-            };
+            let lag = lag::of_table(table, stats, limit.is_none()).await;
             let lag = table.named(lag).unwrap_or_else(|error| {
                 lag_error = Some(error.to_string());
                 Lag::after_error(stats)

@@ -12,7 +12,7 @@ use super::shares::shares;
 use crate::addition::Addition;
 use crate::admin::{
     Action, Admin, Count, DeadSelection, Enqueued, Expiry, ListFilter, MessageDetails, MessageInfo,
-    Migration, Mode, Overdue, Purge, PurgeReport, Purged, ScanPage, ScanRequest, Stats, Target,
+    Migration, Mode, Purge, PurgeReport, Purged, ScanPage, ScanRequest, Stats, Target,
 };
 use crate::error::{Error, ErrorKind};
 use crate::fan_out::{Branches, MARKER_PREFIX, Tables};
@@ -200,15 +200,11 @@ impl Admin for Branches {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<Duration>, Error> {
-        Ok(self.posthaste_overdue(rows, true).await?.age)
-    }
-
-    async fn posthaste_overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        let mut total = Overdue::default();
+        let mut oldest = None;
         for table in self.tables().recent().await? {
-            total = total.merge(table.named(table.admin.posthaste_overdue(rows, has_blocked).await)?);
+            oldest = oldest.max(table.named(table.admin.oldest_overdue_age(rows).await)?);
         }
-        Ok(total)
+        Ok(oldest)
     }
 
     async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {

@@ -18,8 +18,8 @@ use super::snapshot::{Summary, Wait};
 use super::stranded::StrandedWatch;
 use crate::dialect::checks::to_warning;
 use crate::error::Error;
+use crate::internal::backend;
 use crate::store::RelayId;
-use crate::support::FanOutSupport;
 
 /// The longest time between two attempts to build the parts.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -129,9 +129,8 @@ fn warn_about_short_retries(parts: &[Arc<Shared>]) {
 
 /// Lets the stores warn about their setup, unless the relay is stopped first.
 async fn log_warnings(parts: &[Arc<Shared>]) {
-    let stores: Vec<_> =
-        parts.iter().filter_map(|part| part.store.fan_out()).map(FanOutSupport::store).collect();
-    let logging = join_all(stores.iter().map(|store| store.posthaste_log_warnings()));
+    let stores: Vec<_> = parts.iter().filter_map(|part| backend::of_store(&*part.store)).collect();
+    let logging = join_all(stores.iter().map(|store| store.log_warnings()));
     let mut stop = parts[0].stop_requests();
     tokio::select! {
         biased;

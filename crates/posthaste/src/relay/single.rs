@@ -9,6 +9,7 @@ use crate::admin::RelayInfo;
 use crate::branching::Branching;
 use crate::error::Error;
 use crate::fan_out::{COPIER, Identity, is_mover, is_mover_into, stranded_fix};
+use crate::internal::backend;
 
 /// A lease that ends this soon is not worth another query.
 const MAX_UNCHECKED_LEASE: Duration = Duration::from_mins(1);
@@ -79,8 +80,10 @@ impl Single {
 
     /// Makes sure that a dead relay's lease expires while this relay renews none on the outbox.
     pub(super) async fn shorten_leases(&self, relays: &[RelayInfo]) -> Result<(), Error> {
-        if relays.iter().any(|relay| relay.lease_left > Some(MAX_UNCHECKED_LEASE)) {
-            self.source.posthaste_shorten_leases(self.lease).await?;
+        if relays.iter().any(|relay| relay.lease_left > Some(MAX_UNCHECKED_LEASE))
+            && let Some(backend) = backend::of_store(&*self.source)
+        {
+            backend.shorten_leases(self.lease).await?;
         }
         Ok(())
     }

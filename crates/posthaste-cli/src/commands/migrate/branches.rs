@@ -7,7 +7,7 @@ use posthaste::internal::schema::OUTBOX;
 use posthaste::ops::shell_quote;
 
 use crate::config::{Configuration, check_destination_name, parse_routes};
-use crate::database::{Database, Target};
+use crate::database::Database;
 use crate::failure::{Failure, diagnostic};
 
 pub(super) const FIRST_BRANCHES: &str = "if relays with --to are running, first restart them with --to-name NAME, where NAME is \
@@ -41,7 +41,7 @@ fn name(text: &str) -> Result<String, String> {
 /// The branches to create and to remove in one outbox.
 pub(super) struct Wanted {
     pub(super) names: BTreeSet<String>,
-    removed: Vec<String>,
+    pub(super) removed: Vec<String>,
 }
 
 impl BranchArgs {
@@ -63,7 +63,7 @@ impl BranchArgs {
 
 impl Wanted {
     /// The wanted branches and those that the outbox has.
-    async fn all(&self, database: &Database) -> Result<BTreeSet<String>, Failure> {
+    pub(super) async fn with_existing(&self, database: &Database) -> Result<BTreeSet<String>, Failure> {
         let tables = match database.tables().readable().await {
             // The migration of the outbox itself reports these.
             Err(error) if error.kind() != ErrorKind::Unavailable => Vec::new(),
@@ -73,90 +73,35 @@ impl Wanted {
         Ok(self.names.iter().cloned().chain(existing).collect())
     }
 
-    /// Says what running relays need, if the wanted branches are the outbox's first.
-    pub(super) async fn note_first_branches(&self, database: &Database) {
-        if !self.names.is_empty() && database.tables().all().await.is_ok_and(|tables| tables.len() == 1) {
-            diagnostic("note", FIRST_BRANCHES);
-        }
+    /// Whether the wanted branches are the outbox's first.
+    pub(super) async fn are_first(&self, database: &Database) -> bool {
+        !self.names.is_empty() && database.tables().all().await.is_ok_and(|tables| tables.len() == 1)
     }
 
-    /// A line for each addition that a branch would get because the outbox has it.
-    pub(super) async fn inherited(&self, target: &Target) -> Result<Vec<String>, Failure> {
-        let Ok(database) = target.open_unchecked() else { return Ok(Vec::new()) };
-        let mut lines = Vec::new();
-        for name in self.all(&database).await? {
-            let indexes = missing_indexes(&database, &name).await;
-            lines.extend(indexes.iter().map(|index| format!("would add {index} to the branch of {name}")));
-        }
-        Ok(lines)
+    /// The warning about a branch whose table was dropped, unless it is being removed.
+    pub(super) fn dropped_warning(&self, name: &str) -> Option<String> {
+        let fix = format!("run `posthaste migrate --remove-branch {name}`");
+        let stays = self.removed.iter().all(|removed| removed != name);
+        stays.then(|| format!("the branch of {name} is still in use, but has no table; {fix}"))
+    }
+}
+
+/// Takes a branch out of use. Returns `false` if it was not in use.
+pub(super) async fn remove(database: &Database, name: &str) -> Result<bool, Failure> {
+    if !database.branches.remove(name).await? {
+        diagnostic("warning", &format!("the destination {name} has no branch in use"));
+        return Ok(false);
     }
 
-    /// A line for each branch that has pending migrations.
-    pub(super) async fn pending(&self, target: &Target, verb: &str) -> Result<Vec<String>, Failure> {
-        let line = |name: &String| format!("{verb} the branch of {name}");
-        // An SQLite file that does not exist cannot be opened.
-        let Ok(database) = target.open_unchecked() else { return Ok(self.names.iter().map(line).collect()) };
-        let mut lines = Vec::new();
-        for name in self.all(&database).await? {
-            let pending = database.branches.open(&name)?.admin.pending_migrations().await?;
-            lines.extend((!pending.is_empty()).then(|| line(&name)));
-        }
-        Ok(lines)
+    if !is_dropped(database, name).await {
+        let table = shell_quote(&database.branches.open(name)?.table);
+        let text = format!(
+            "the tables of the branch of {name} keep the published messages until they expire; \
+             `posthaste migrate --print --uninstall --table {table}` prints the SQL that drops them"
+        );
+        diagnostic("note", &text);
     }
-
-    /// Removes and migrates the branches, and returns a line for each change.
-    pub(super) async fn apply(&self, database: &Database) -> Result<Vec<String>, Failure> {
-        let branches = &database.branches;
-        let mut lines = Vec::new();
-        for name in &self.removed {
-            if branches.remove(name).await? {
-                lines.push(format!("removed the branch of {name}"));
-                if is_dropped(database, name).await {
-                    continue;
-                }
-                let table = shell_quote(&branches.open(name)?.table);
-                let command = format!("posthaste migrate --print --uninstall --table {table}");
-                diagnostic(
-                    "note",
-                    &format!(
-                        "its tables keep the published messages until they expire; `{command}` prints the SQL that drops them"
-                    ),
-                );
-            } else {
-                diagnostic("warning", &format!("the destination {name} has no branch in use"));
-            }
-        }
-        self.note_first_branches(database).await;
-
-        let mut printed = BTreeSet::new();
-        for name in self.all(database).await? {
-            // Someone who removes one dropped branch does not want the others back.
-            if !self.removed.is_empty() && !self.names.contains(&name) && is_dropped(database, &name).await {
-                let fix = format!("run `posthaste migrate --remove-branch {name}`");
-                diagnostic(
-                    "warning",
-                    &format!("the branch of {name} is still in use, but has no table; {fix}"),
-                );
-                continue;
-            }
-
-            let failed = |error| Failure::from(error).at(format_args!("the branch of {name}"));
-            let indexes = missing_indexes(database, &name).await;
-            let mut notes = Vec::new();
-            let applied = branches.create_with_notes(&name, &mut notes).await;
-            for note in notes.into_iter().filter(|note| printed.insert(note.clone())) {
-                diagnostic("note", &note);
-            }
-            let applied = applied.map_err(failed)?;
-            let branch = branches.open(&name)?;
-            if let Some(first) = applied.first() {
-                let verb = if first.version == OUTBOX { "created" } else { "upgraded" };
-                lines.push(format!("{verb} the branch of {name} in {}", branch.table));
-            }
-            lines.extend(indexes.iter().map(|index| format!("added {index} to the branch of {name}")));
-        }
-        Ok(lines)
-    }
+    Ok(true)
 }
 
 /// Whether the table of a branch is known to be missing.
@@ -165,16 +110,10 @@ async fn is_dropped(database: &Database, destination: &str) -> bool {
     branch.admin.pending_migrations().await.is_ok_and(|pending| pending.iter().any(|it| it.version == OUTBOX))
 }
 
-/// The indexes that the outbox has and a branch lacks. Errors are ignored, because migrating the branch reports them.
-async fn missing_indexes(database: &Database, destination: &str) -> Vec<String> {
-    database.branches.missing_indexes(destination).await.unwrap_or_default()
-}
-
 /// Refuses to create an outbox beside the branches of an earlier one, whose messages its relays would publish.
 pub(super) async fn check_leftovers(database: &Database) -> Result<(), Failure> {
-    let pending = database.admin.pending_migrations().await.unwrap_or_default();
     // An outbox that has lost only its migration history still has its destinations.
-    if pending.iter().all(|migration| migration.version != OUTBOX) || database.store.paused().await.is_ok() {
+    if database.store.paused().await.is_ok() {
         return Ok(());
     }
     let tables = database.tables().readable().await.unwrap_or_default();

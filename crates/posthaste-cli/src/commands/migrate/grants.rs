@@ -10,7 +10,7 @@ use posthaste::internal::text::is_invisible;
 use super::branches::BranchArgs;
 use super::plan::creates_outbox;
 use crate::config::Configuration;
-use crate::database::{Database, DatabaseUrl, Extras, Target};
+use crate::database::{Database, DatabaseUrl, Kind, Target};
 use crate::failure::{Failure, diagnostic, warn};
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes, confirm_same_server};
@@ -100,10 +100,9 @@ impl Grants<'_> {
             return Ok(None);
         }
         let database = outbox.target.open_unchecked()?;
-        let Some(extras) = &database.extras else { return Ok(None) };
         let branches = self.branches.wanted(&outbox.name, config)?.names;
 
-        let server = locate(extras, self.grantees.iter().any(|(role, _)| *role != Role::Migrator)).await;
+        let server = locate(&database, self.grantees.iter().any(|(role, _)| *role != Role::Migrator)).await;
         let has_only_inbox = server.is_some() && !self.needs_outbox() && database.has_only_inbox().await?;
         let mut request = GrantRequest {
             grantees: self.grantees.to_vec(),
@@ -131,20 +130,13 @@ impl Grants<'_> {
             }
         }
 
-        let statements = match extras {
-            Extras::Postgres(store) => {
-                self.note_ownership();
-                store.grant_statements(&request).await?
-            }
-            Extras::MySql(store) => {
-                let statements = store.grant_statements(&request).await?;
-                if statements.iter().any(|statement| statement.contains(".* TO ") && statement.contains('\\'))
-                {
-                    diagnostic("note", ONE_PATTERN);
-                }
-                statements
-            }
-        };
+        let statements = database.backend.grant_statements(&request).await?;
+        if database.kind == Kind::Postgres {
+            self.note_ownership();
+        } else if statements.iter().any(|statement| statement.contains(".* TO ") && statement.contains('\\'))
+        {
+            diagnostic("note", ONE_PATTERN);
+        }
         Ok(Some(Script { outbox: outbox.clone(), server, statements }))
     }
 
@@ -165,11 +157,8 @@ impl Grants<'_> {
 }
 
 /// Identifies the server, or warns that it cannot be reached if the grants depend on its branches.
-async fn locate(extras: &Extras, needs_branches: bool) -> Option<String> {
-    let located = match extras {
-        Extras::Postgres(store) => store.locate().await,
-        Extras::MySql(store) => store.locate().await,
-    };
+async fn locate(database: &Database, needs_branches: bool) -> Option<String> {
+    let located = database.backend.locate().await;
     if needs_branches && let Err(error) = &located {
         warn(&format!("the database cannot be read, so {BRANCHES_UNKNOWN}: {error}"));
     }

@@ -1,168 +1,291 @@
 //! What a migration has to do. Nothing here changes the database.
 
-use posthaste::dialect::checks::Routine;
-use posthaste::internal::schema::{OUTBOX, foreign_routine};
-use posthaste::{Addition, Admin, DiagnoseOptions, Migration, Severity};
-use posthaste_sqlite::SqliteOptions;
+use std::collections::BTreeSet;
 
-use crate::database::{Database, DatabaseUrl, Extras, SchemaArgs, Target, sqlite_store};
-use crate::failure::{Failure, note, warn};
+use posthaste::internal::schema::{AUTOMATIC, Survey, is_for_branches};
+use posthaste::{Addition, DiagnoseOptions, Migration, Severity};
 
-/// The additions that `migrate` applies without being asked, and that `--print` can print.
-pub(super) const AUTOMATIC: [&str; 2] = [Addition::RELAY_HEALTH, Addition::ENQUEUE_FUNCTION];
-
-pub(super) const SEQUENCE_IMPACT: &str =
-    "locks and copies the table; producers and relays wait until it is done";
+use super::branches::{FIRST_BRANCHES, Wanted, check_leftovers};
+use super::step::{Change, Step, Tense};
+use crate::database::{Database, SchemaArgs, Target};
+use crate::failure::{Failure, diagnostic, outbox_prefix, sanitize, warn};
+use crate::output::print_line;
 
 /// The name of the migration that creates the outbox.
 const OUTBOX_MIGRATION: &str = "outbox";
 
-/// One line for each change that `migrate` would make. It fails where the migration is known to be refused.
-pub(super) async fn preview(
-    target: &Target,
-    additions: &[String],
-    options: &SchemaArgs,
-) -> Result<Vec<String>, Failure> {
-    if let DatabaseUrl::Sqlite(path) = DatabaseUrl::parse(target.require_url()?)? {
-        target.check()?;
-        let store = sqlite_store(&path, SqliteOptions::default().table(&target.table).create(false), None)?;
-        let pending = store.pending_migrations().await?;
-        if !path.exists() {
-            let mut lines = vec![format!("would create the file {}", path.display())];
-            lines.extend(describe("would apply", &pending));
-            let names =
-                with_automatic(additions).into_iter().filter(|name| name != Addition::ENQUEUE_FUNCTION);
-            lines.extend(names.map(|name| format!("would add {name}")));
-            return Ok(lines);
+/// The state that an outbox should have.
+#[derive(Clone, Copy)]
+pub(super) struct Goal<'a> {
+    pub(super) target: &'a Target,
+    /// The additions that the command line or the file names.
+    pub(super) additions: &'a [String],
+    /// The schema options on the command line.
+    pub(super) options: &'a SchemaArgs,
+    /// `None` with `--inbox-only`.
+    pub(super) branches: Option<&'a Wanted>,
+}
+
+/// The steps that lead to a goal, in their order.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+    /// Why the migration must not start.
+    pub(super) refusal: Option<Failure>,
+    pub(super) is_inbox_only: bool,
+    /// The additions that were asked for. A failure to apply one of them fails the migration.
+    pub(super) named: Vec<String>,
+    /// Notes and warnings for whoever migrates, each with its label.
+    remarks: Vec<(&'static str, String)>,
+    /// Describes a side table that was dropped after its migration. No step restores it.
+    damage: Option<String>,
+}
+
+impl Plan {
+    pub(super) async fn load(database: &Database, goal: Goal<'_>) -> Result<Self, Failure> {
+        let plan = Planner::run(database, goal).await?;
+        // A concurrent migration may have created the tables between two queries. They then look like someone else's.
+        if plan.refusal.is_some() { Planner::run(database, goal).await } else { Ok(plan) }
+    }
+
+    pub(super) fn print_remarks(&self) {
+        for (label, text) in &self.remarks {
+            diagnostic(label, text);
         }
-        if pending.first().is_some_and(|first| first.version == OUTBOX) {
-            store.check_names_are_free().await?;
+    }
+
+    /// Prints steps of this plan, or that there are none.
+    pub(super) fn report(&self, steps: &[Step], tense: Tense) -> Result<(), Failure> {
+        let mut lines: Vec<_> = steps.iter().map(|step| sanitize(&step.describe(tense))).collect();
+        if let Some(damage) = &self.damage {
+            warn(damage);
+            lines.push("no migration is pending, but the outbox is incomplete".to_owned());
+        } else if lines.is_empty() {
+            lines.push("up to date".to_owned());
         }
+
+        // Each of many outboxes gets one line. A preview is for reading, so it keeps a line for each step.
+        let prefix = outbox_prefix();
+        if !prefix.is_empty() && tense != Tense::Planned {
+            lines = vec![lines.join(", ")];
+        }
+        Ok(lines.iter().try_for_each(|line| print_line(format_args!("{prefix}{line}")))?)
     }
-    let database = target.open_unchecked()?;
-    let schema = &target.settings.schema;
-    check_engine(&database, schema).await?;
-    let mut pending = database.admin.pending_migrations().await?;
-    schema.retain_selected(&mut pending);
-    let mut lines = describe("would apply", &pending);
-    if schema.inbox_only {
-        return Ok(lines);
+}
+
+struct Planner<'a> {
+    database: &'a Database,
+    goal: Goal<'a>,
+    /// Whether the database is an SQLite file that does not exist, and so cannot be queried.
+    lacks_file: bool,
+    plan: Plan,
+}
+
+impl<'a> Planner<'a> {
+    async fn run(database: &'a Database, goal: Goal<'a>) -> Result<Plan, Failure> {
+        let missing_file = goal.target.missing_file();
+        let plan = Plan {
+            is_inbox_only: goal.branches.is_none(),
+            named: goal.additions.to_vec(),
+            ..Plan::default()
+        };
+        let mut planner = Self { database, goal, lacks_file: missing_file.is_some(), plan };
+        planner.require(missing_file.map(Change::CreateFile));
+
+        let pending = planner.plan_migrations().await?;
+        let Some(branches) = goal.branches else { return Ok(planner.plan) };
+
+        let survey = database.backend.survey().await;
+        let survey = planner.or_refuse(survey.map_err(Failure::from));
+        let checked = planner.check_table(&pending, &survey).await;
+        planner.or_refuse(checked);
+
+        planner.plan_side_effects(&pending, &survey);
+        let additions = planner.plan_additions(&pending, survey).await?;
+        planner.plan_branches(branches, &additions).await?;
+
+        if planner.plan.steps.is_empty() {
+            planner.plan.damage = find_damage(database).await;
+        }
+        Ok(planner.plan)
     }
-    let changes = adoption_changes(&database).await?;
-    let is_new = creates_outbox(&pending) && changes.is_empty();
-    match &database.extras {
-        _ if !creates_outbox(&pending) => check_existing(&database, schema, options).await?,
-        Some(Extras::Postgres(store)) => store.check_names_are_free().await?,
-        // This fails if the table to adopt is not partitioned.
-        Some(extras) if !is_new && schema.partition.is_some() => _ = extras.partitioned_by().await?,
-        _ => {}
+
+    fn require(&mut self, changes: impl IntoIterator<Item = Change>) {
+        self.plan.steps.extend(changes.into_iter().map(Step::required));
     }
-    if schema.partition.is_some() && !pending.is_empty() {
-        lines.push("would create the first partitions".to_owned());
+
+    /// Keeps a failure as the plan's refusal. `--check` can then still say what is pending.
+    fn or_refuse<T: Default>(&mut self, result: Result<T, Failure>) -> T {
+        result.unwrap_or_else(|failure| {
+            self.plan.refusal.get_or_insert(failure);
+            T::default()
+        })
     }
-    lines.extend(changes.iter().map(|change| format!("would alter {}: {change}", target.table)));
-    let routine = routine_state(&database).await?;
-    for name in missing_additions(&*database.admin, &with_automatic(additions)).await? {
-        match name.as_str() {
-            Addition::ENQUEUE_FUNCTION if routine == Routine::Foreign => {
-                let error = foreign_routine(&format!("{}_enqueue", target.table));
-                if additions.contains(&name) {
-                    return Err(error.into());
-                }
-                warn(&error.to_string());
+
+    async fn plan_migrations(&mut self) -> Result<Vec<Migration>, Failure> {
+        let backend = &self.database.backend;
+        // On an unsuitable engine, the errors of the other queries would not name the cause.
+        if !self.plan.is_inbox_only {
+            backend.check_engine().await?;
+        }
+        let mut pending = backend.pending_migrations().await?;
+        self.goal.target.settings.schema.retain_selected(&mut pending);
+        self.require(pending.iter().cloned().map(Change::Migrate));
+        Ok(pending)
+    }
+
+    /// Checks that a new outbox can be created, or that an existing table has the wanted partitions.
+    async fn check_table(&mut self, pending: &[Migration], survey: &Survey) -> Result<(), Failure> {
+        let backend = &self.database.backend;
+        let partition = self.goal.target.settings.schema.partition;
+        if self.lacks_file {
+            return Ok(());
+        }
+
+        if creates_outbox(pending) {
+            check_leftovers(self.database).await?;
+            backend.check_names_are_free().await?;
+            if partition.is_some() && !survey.adoption.is_empty() {
+                // This fails if the table to adopt is not partitioned.
+                backend.partition_period().await?;
             }
-            // A new table is created with a sequence.
-            Addition::SEQUENCE if is_new => {}
-            Addition::SEQUENCE => lines.push(format!("would add {name} ({SEQUENCE_IMPACT})")),
-            _ => lines.push(format!("would add {name}")),
+            return Ok(());
         }
-    }
-    if needs_update(routine) {
-        lines.push(format!("would update {}", Addition::ENQUEUE_FUNCTION));
-    }
-    Ok(lines)
-}
 
-/// Refuses a new outbox on an unsuitable engine. It must precede other queries, whose errors would not name the cause.
-pub(super) async fn check_engine(database: &Database, schema: &SchemaArgs) -> Result<(), Failure> {
-    match &database.extras {
-        Some(extras) if !schema.inbox_only => Ok(extras.check_engine().await?),
-        _ => Ok(()),
+        if let Some(wanted) = partition
+            && backend.partition_period().await?.is_some_and(|existing| existing != wanted.into())
+        {
+            return Err(Failure::bad_input("the outbox already exists with a different partition period")
+                .hint("`posthaste partitions --partition LENGTH` sets the period of new partitions"));
+        }
+        if self.goal.options.lanes.is_some() || self.goal.options.payload.is_some() {
+            let text = "the outbox already exists; --payload and --lanes apply only when it is created";
+            self.plan.remarks.push(("note", text.to_owned()));
+        }
+        Ok(())
     }
-}
 
-fn with_automatic(additions: &[String]) -> Vec<String> {
-    let mut names = [&AUTOMATIC.map(str::to_owned), additions].concat();
-    names.sort();
-    names.dedup();
-    names
+    /// Adds what the store does together with the migrations.
+    fn plan_side_effects(&mut self, pending: &[Migration], survey: &Survey) {
+        let target = self.goal.target;
+        let is_listed = |restore: &Migration| pending.iter().any(|migration| migration.name == restore.name);
+        let restore = survey.optional_restore.clone().filter(|restore| !is_listed(restore));
+        self.plan.steps.extend(restore.map(Change::Migrate).map(Step::optional));
+
+        if target.settings.schema.partition.is_some() && creates_outbox(pending) {
+            self.require([Change::CreatePartitions]);
+        }
+        let alter = |clause: &String| Change::Alter { table: target.table.clone(), clause: clause.clone() };
+        self.require(survey.adoption.iter().map(alter));
+
+        let updates = survey.outdated_routines.iter().copied().map(Change::UpdateRoutine);
+        self.plan.steps.extend(updates.map(Step::optional));
+    }
+
+    /// Adds the missing additions. Returns all that the outbox will have.
+    async fn plan_additions(
+        &mut self,
+        pending: &[Migration],
+        mut survey: Survey,
+    ) -> Result<Vec<String>, Failure> {
+        let is_new = creates_outbox(pending) && survey.adoption.is_empty();
+        let mut resulting = Vec::new();
+        for Addition { name, applied, .. } in self.offered_additions().await? {
+            let is_required = self.goal.additions.contains(&name);
+            if !applied && !is_required && !AUTOMATIC.contains(&name.as_str()) {
+                continue;
+            }
+            resulting.push(name.clone());
+            // A new table is created with a sequence.
+            if applied || (is_new && name == Addition::SEQUENCE) {
+                continue;
+            }
+
+            if let Some(obstacle) = survey.routine_obstacle.take_if(|_| name == Addition::ENQUEUE_FUNCTION) {
+                if !is_required {
+                    self.plan
+                        .remarks
+                        .push(("warning", format!("{obstacle}; only SQL producers use this routine")));
+                    continue;
+                }
+                self.plan.refusal.get_or_insert(obstacle.into());
+            }
+
+            let is_blocking = survey.blocking_additions.contains(&name.as_str());
+            let step = Step { change: Change::Add { addition: name.clone(), is_blocking }, is_required };
+            self.plan.steps.push(step);
+        }
+        Ok(resulting)
+    }
+
+    /// The store's additions, sorted by name.
+    async fn offered_additions(&mut self) -> Result<Vec<Addition>, Failure> {
+        if self.lacks_file {
+            let wanted: BTreeSet<_> =
+                self.goal.additions.iter().map(String::as_str).chain(AUTOMATIC).collect();
+            let for_sqlite = wanted
+                .into_iter()
+                .filter(|name| ![Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE].contains(name));
+            return Ok(for_sqlite.map(|name| Addition::new(name, false)).collect());
+        }
+
+        let offered = self.database.backend.additions().await.map_err(Failure::from);
+        let mut offered = if self.goal.additions.is_empty() { self.or_refuse(offered) } else { offered? };
+        offered.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(offered)
+    }
+
+    async fn plan_branches(&mut self, wanted: &Wanted, of_outbox: &[String]) -> Result<(), Failure> {
+        self.require(wanted.removed.iter().cloned().map(Change::RemoveBranch));
+        if wanted.are_first(self.database).await {
+            self.plan.remarks.push(("note", FIRST_BRANCHES.to_owned()));
+        }
+
+        for destination in wanted.with_existing(self.database).await? {
+            let branch = self.database.branches.open(&destination)?;
+            let failed = |error| Failure::from(error).at(format_args!("the branch of {destination}"));
+            let pending = branch.admin.pending_migrations().await.map_err(failed)?;
+            let is_new = creates_outbox(&pending);
+
+            // Someone who removes one dropped branch does not want it or the others back.
+            if is_new && !wanted.removed.is_empty() && !wanted.names.contains(&destination) {
+                self.plan.remarks.extend(wanted.dropped_warning(&destination).map(|text| ("warning", text)));
+                continue;
+            }
+
+            let present = if is_new {
+                vec![Addition::new(Addition::RELAY_HEALTH, true)]
+            } else {
+                branch.admin.additions().await.map_err(failed)?
+            };
+            if !pending.is_empty() {
+                self.require([Change::MigrateBranch {
+                    destination: destination.clone(),
+                    table: branch.table,
+                    is_new,
+                }]);
+            }
+            for addition in of_outbox.iter().filter(|name| is_for_branches(name)) {
+                if !present.contains(&Addition::new(addition, true)) {
+                    let change =
+                        Change::AddToBranch { destination: destination.clone(), addition: addition.clone() };
+                    self.plan
+                        .steps
+                        .push(Step { change, is_required: self.goal.additions.contains(addition) });
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn creates_outbox(migrations: &[Migration]) -> bool {
     migrations.iter().any(|migration| migration.name == OUTBOX_MIGRATION)
 }
 
-pub(super) fn describe(state: &str, migrations: &[Migration]) -> Vec<String> {
-    migrations.iter().map(|migration| format!("{state} {}: {}", migration.version, migration.name)).collect()
-}
-
-pub(super) async fn missing_additions(admin: &dyn Admin, wanted: &[String]) -> Result<Vec<String>, Failure> {
-    if wanted.is_empty() {
-        return Ok(Vec::new());
-    }
-    let offered = admin.additions().await?.into_iter();
-    let missing = offered.filter(|addition| !addition.applied && wanted.contains(&addition.name));
-    Ok(missing.map(|addition| addition.name).collect())
-}
-
-/// The changes that adopt an existing table, each with its effect on producers.
-pub(super) async fn adoption_changes(database: &Database) -> Result<Vec<String>, Failure> {
-    let Some(Extras::MySql(store)) = &database.extras else { return Ok(Vec::new()) };
-    let describe = |change: &String| {
-        let impact = match change {
-            _ if change.ends_with("/* copies the whole table */") => "producers wait until it is done",
-            _ if change.starts_with("ADD INDEX") => "reads the whole table",
-            _ => "changes no row",
-        };
-        format!("{change} ({impact})")
-    };
-    Ok(store.changes_to_adopt().await?.iter().map(describe).collect())
-}
-
-/// The state of the enqueue routine. SQLite has none to change.
-pub(super) async fn routine_state(database: &Database) -> Result<Routine, Failure> {
-    let Some(extras) = &database.extras else { return Ok(Routine::Current) };
-    Ok(extras.enqueue_function_state().await?)
-}
-
-/// Whether a migration would update an enqueue routine that still works.
-pub(super) fn needs_update(state: Routine) -> bool {
-    matches!(state, Routine::Outdated | Routine::Moved)
-}
-
-/// Warns of a side table that was dropped after its migration. If there is one, returns the result to print.
-pub(super) async fn warn_of_missing_tables(database: &Database) -> Option<String> {
+async fn find_damage(database: &Database) -> Option<String> {
     let findings = database.diagnostics.diagnose(&DiagnoseOptions::default()).await;
     let found =
         findings.into_iter().find(|it| it.check == "side_tables" && it.severity == Severity::Error)?;
-    warn(&format!("{}; {}", found.message, found.fix?));
-    Some("no migration is pending, but the outbox is incomplete".to_owned())
-}
-
-/// Compares the settings for a new outbox with one that exists. `options` are those from the command line.
-pub(super) async fn check_existing(
-    database: &Database,
-    schema: &SchemaArgs,
-    options: &SchemaArgs,
-) -> Result<(), Failure> {
-    if let (Some(extras), Some(wanted)) = (&database.extras, schema.partition)
-        && extras.partitioned_by().await?.is_some_and(|existing| existing != wanted)
-    {
-        return Err(Failure::bad_input("the outbox already exists with a different partition period")
-            .hint("`posthaste partitions --partition` sets the period of new partitions"));
-    }
-    if options.lanes.is_some() || options.payload.is_some() {
-        note("the outbox already exists; --payload and --lanes apply only when it is created");
-    }
-    Ok(())
+    Some(format!("{}; {}", found.message, found.fix?))
 }

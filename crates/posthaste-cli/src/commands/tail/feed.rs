@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use posthaste::fan_out::Table;
 use posthaste::internal::follow::{Arrival, Existing, Polled, Started};
 use posthaste::ops::Entry;
+use posthaste::ops::store::unsupported;
 use posthaste::{Error, ErrorKind, MessageDetails, MessageId};
 
 use crate::database::Database;
@@ -104,7 +105,8 @@ impl Feed {
             if self.tables.contains_key(&name) {
                 continue;
             }
-            let started = table.named(table.admin.posthaste_follow(existing).await)?;
+            let backend = table.backend().ok_or_else(|| unsupported("watching messages"))?;
+            let started = table.named(backend.follow(existing).await)?;
             self.tables.insert(name, Followed { table, started, existing });
         }
         self.polls_until_refresh = REFRESH_POLLS;

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use crate::config::Configuration;
 use crate::database::Database;
+use crate::database::Kind;
 use crate::failure::Failure;
 use crate::outboxes::{Outbox, Outboxes};
 
@@ -79,7 +80,7 @@ fn opener(open: impl Fn() -> Result<Database, Failure>) -> impl Fn() -> Result<A
             return Ok(Arc::clone(admin));
         }
         let database = open().map_err(|failure| Error::new(ErrorKind::Unavailable, failure.text()))?;
-        let is_sqlite = database.extras.is_none();
+        let is_sqlite = database.kind == Kind::Sqlite;
         Ok(if is_sqlite { database.admin } else { kept.get_or_init(|| database.admin).clone() })
     }
 }

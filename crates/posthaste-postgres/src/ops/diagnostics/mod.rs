@@ -2,10 +2,11 @@
 
 mod vacuum;
 
-use posthaste::dialect::checks::{self, Encryption, Routine, incomplete, or_incomplete};
+use posthaste::dialect::checks::{self, Encryption, incomplete, or_incomplete};
 use posthaste::dialect::growth::{self, LARGE_TABLE_ROWS, Size};
 use posthaste::dialect::quote;
 use posthaste::fan_out::is_branch_table;
+use posthaste::internal::schema::Routine;
 use posthaste::internal::sweep::Sweeper;
 use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use posthaste_connect::Verification;

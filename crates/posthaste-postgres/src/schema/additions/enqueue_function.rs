@@ -1,9 +1,8 @@
 //! The SQL function `<table>_enqueue`, for producers in other languages.
 
 use posthaste::Error;
-use posthaste::dialect::checks::Routine;
 use posthaste::dialect::{PostgresTable, quote};
-use posthaste::internal::schema::{LISTING, foreign_routine};
+use posthaste::internal::schema::{LISTING, Routine, foreign_routine};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 

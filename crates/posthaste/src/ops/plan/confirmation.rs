@@ -3,7 +3,6 @@
 use super::Plan;
 use crate::Error;
 use crate::admin::Action;
-use crate::fan_out::Tables;
 
 /// A cancellation and the redrive that undoes it each increase the revision of the message's lane.
 const REVISIONS_OF_AN_UNDONE_CANCELLATION: i64 = 2;
@@ -54,9 +53,8 @@ impl Plan {
         let mut revisions = Vec::new();
         if self.action == Action::Cancel {
             for table in &self.tables {
-                // The store itself is asked, because a wrapper need not forward a hidden method.
-                let unwrapped = Tables::new(table.admin.clone());
-                revisions.extend(table.named(unwrapped.outbox().posthaste_revisions().await)?);
+                let Some(backend) = table.backend() else { continue };
+                revisions.extend(table.named(backend.revisions().await)?);
             }
         }
         Ok(revisions)

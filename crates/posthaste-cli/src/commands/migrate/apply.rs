@@ -1,0 +1,181 @@
+//! Performs the steps of a plan.
+
+use std::collections::BTreeSet;
+
+use posthaste::internal::schema::AUTOMATIC;
+use posthaste::{Addition, Admin, Error, ErrorKind, Migration};
+
+use super::branches;
+use super::plan::Plan;
+use super::print::JSON_LAYOUT_NOTE;
+use super::step::{BLOCKING, Change, Step, Tense};
+use crate::database::Database;
+use crate::failure::{Failure, diagnostic, note, warn};
+
+const REINSTALLED: &str = "the enqueue routine was missing or broken, and is now installed; check that producers may \
+    execute it, and reapply SECURITY DEFINER or SET if you had added them";
+
+/// Applies a plan, and prints the steps that it has performed, also if a later one fails.
+pub(super) async fn run(database: &Database, plan: &Plan) -> Result<(), Failure> {
+    announce_adoption(plan);
+
+    let mut run =
+        Run { database, plan, applied: None, new_branches: BTreeSet::new(), notes: BTreeSet::new() };
+    let mut done = Vec::new();
+    let result = run.perform_all(&mut done).await;
+    if result.is_ok() || !done.is_empty() {
+        plan.report(&done, Tense::Done)?;
+    }
+    result?;
+
+    if !plan.is_inbox_only {
+        database.print_warnings().await;
+        if database.backend.changes_payloads().await.unwrap_or_default() {
+            diagnostic("note", JSON_LAYOUT_NOTE);
+        }
+    }
+    Ok(())
+}
+
+/// Lists the changes to an existing table before they start, because they can take a long time.
+fn announce_adoption(plan: &Plan) {
+    let changes = plan.steps.iter().filter_map(|step| match &step.change {
+        Change::Alter { table, clause } => Some((table, clause)),
+        _ => None,
+    });
+    for (index, (table, clause)) in changes.enumerate() {
+        if index == 0 {
+            note(&format!("adopting the existing table {table}, online where the server supports it:"));
+        }
+        note(&format!("  {clause}"));
+    }
+}
+
+struct Run<'a> {
+    database: &'a Database,
+    plan: &'a Plan,
+    /// The migrations that the store has applied, once it has been called.
+    applied: Option<Vec<Migration>>,
+    /// The destinations whose branch this run has migrated.
+    new_branches: BTreeSet<String>,
+    /// The notes that have been printed.
+    notes: BTreeSet<String>,
+}
+
+impl Run<'_> {
+    async fn perform_all(&mut self, done: &mut Vec<Step>) -> Result<(), Failure> {
+        for step in &self.plan.steps {
+            if self.perform(&step.change).await? {
+                done.push(step.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if a concurrent run has made the change, or if an optional one has failed with a warning.
+    async fn perform(&mut self, change: &Change) -> Result<bool, Failure> {
+        match change {
+            Change::Migrate(migration) => {
+                Ok(self.migrate().await?.iter().any(|it| it.name == migration.name))
+            }
+            Change::CreateFile(_) | Change::CreatePartitions | Change::Alter { .. } => {
+                Ok(!self.migrate().await?.is_empty())
+            }
+            Change::UpdateRoutine(name) => self.update_routine(name).await,
+            Change::Add { addition, is_blocking } => self.add_to_outbox(addition, *is_blocking).await,
+            Change::RemoveBranch(destination) => branches::remove(self.database, destination).await,
+            Change::MigrateBranch { destination, .. } => {
+                self.migrate_branch(destination).await.map_err(in_branch(destination))
+            }
+            Change::AddToBranch { destination, addition } => {
+                let branch = self.database.branches.open(destination)?;
+                let was_included = self.new_branches.contains(destination);
+                self.add(&*branch.admin, addition, was_included).await.map_err(in_branch(destination))
+            }
+        }
+    }
+
+    /// Migrates the outbox, unless this run has done so. That one call performs several steps.
+    async fn migrate(&mut self) -> Result<&[Migration], Error> {
+        let backend = &self.database.backend;
+        let applied = match self.applied.take() {
+            Some(applied) => applied,
+            None if self.plan.is_inbox_only => backend.migrate_only_inbox().await?,
+            None => backend.migrate().await?,
+        };
+        Ok(self.applied.insert(applied))
+    }
+
+    async fn update_routine(&mut self, name: &str) -> Result<bool, Failure> {
+        self.migrate().await?;
+        let backend = &self.database.backend;
+        if self.is_named(name) {
+            backend.apply_addition(name).await?;
+        }
+
+        let is_outdated = backend.survey().await?.outdated_routines.contains(&name);
+        if is_outdated {
+            warn(&format!(
+                "{name} works, but could not be updated; run `posthaste migrate` as its owner, with CREATE on its \
+                 schema and USAGE on information_schema"
+            ));
+        }
+        Ok(!is_outdated)
+    }
+
+    async fn add_to_outbox(&self, name: &str, is_blocking: bool) -> Result<bool, Failure> {
+        if is_blocking {
+            note(&format!("adding {name} {BLOCKING}"));
+        }
+
+        let was_current = !self.plan.steps.iter().any(|step| matches!(step.change, Change::Migrate(_)));
+        let has_migrated = self.applied.as_ref().is_some_and(|applied| was_current || !applied.is_empty());
+        let is_added =
+            self.add(&*self.database.backend, name, has_migrated && AUTOMATIC.contains(&name)).await?;
+
+        if is_added && was_current && name == Addition::ENQUEUE_FUNCTION {
+            diagnostic("note", REINSTALLED);
+        }
+        Ok(is_added)
+    }
+
+    /// Applies an addition. `was_included` means that this run's migration of the table has already tried to.
+    async fn add(&self, table: &dyn Admin, name: &str, was_included: bool) -> Result<bool, Error> {
+        let error = match table.apply_addition(name).await {
+            Ok(has_changed) => return Ok(has_changed || was_included),
+            Err(error) => error,
+        };
+
+        match name {
+            _ if self.is_named(name) || !AUTOMATIC.contains(&name) => return Err(error),
+            _ if error.kind() == ErrorKind::NotMigrated => warn(&error.to_string()),
+            Addition::RELAY_HEALTH => warn(&format!(
+                "{error}. The tables are ready; relays work without it; run `posthaste migrate` again later"
+            )),
+            _ => warn(&format!("{error}. The tables are ready; only SQL producers use this routine")),
+        }
+        Ok(false)
+    }
+
+    async fn migrate_branch(&mut self, destination: &str) -> Result<bool, Error> {
+        let mut notes = Vec::new();
+        let applied = self.database.branches.create_with_notes(destination, &mut notes).await;
+        for note in notes.into_iter().filter(|note| self.notes.insert(note.clone())) {
+            diagnostic("note", &note);
+        }
+
+        let has_changed = !applied?.is_empty();
+        if has_changed {
+            self.new_branches.insert(destination.to_owned());
+        }
+        Ok(has_changed)
+    }
+
+    fn is_named(&self, addition: &str) -> bool {
+        self.plan.named.iter().any(|name| name == addition)
+    }
+}
+
+fn in_branch(destination: &str) -> impl Fn(Error) -> Failure {
+    move |error| Failure::from(error).at(format_args!("the branch of {destination}"))
+}

@@ -1,0 +1,177 @@
+//! The interface for Posthaste's own crates.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use posthaste::internal::backend::{Backend, Listing, downcast};
+use posthaste::internal::follow::{Existing, Started};
+use posthaste::internal::grants::GrantRequest;
+use posthaste::internal::ops::Overdue;
+use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
+use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
+use posthaste::{Addition, Admin, Error, Migration};
+use tokio::time::{Instant, sleep};
+
+use super::discovery;
+use super::handle::MySqlStore;
+use crate::maintenance::partitions::{PartitionPlan, PartitionReport};
+use crate::ops::{follow, stats};
+use crate::options::Partition;
+use crate::schema::{additions, enqueue_procedure, layout, relay_health, uninstall};
+use crate::{fan_out, grants};
+
+/// How long `posthaste partitions` waits for another maintainer, whose plan may differ from its own.
+const MAINTAINER_TIMEOUT: Duration = Duration::from_mins(1);
+const MAINTAINER_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[async_trait]
+impl Backend for MySqlStore {
+    async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        self.0.leaser.shorten_leases(own_period).await
+    }
+
+    async fn log_warnings(&self) {
+        self.0.warnings.log_once().await;
+    }
+
+    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
+        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked).await
+    }
+
+    async fn revisions(&self) -> Result<Vec<i64>, Error> {
+        self.0.repairer.revisions().await
+    }
+
+    async fn follow(&self, existing: Existing) -> Result<Started, Error> {
+        follow::start(self.0.table.clone(), self.0.order.clone(), existing).await
+    }
+
+    async fn expire_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
+        self.purge_inbox(older_than, limit).await
+    }
+
+    async fn existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
+        fan_out::existing(&self.0.table).await.map(Some)
+    }
+
+    async fn list_tables(&self, schemas: &str, tables: &str) -> Result<Listing, Error> {
+        discovery::list_tables(&self.0.table, schemas, tables).await
+    }
+
+    async fn locate(&self) -> Result<(String, String), Error> {
+        discovery::locate(&self.0.table).await
+    }
+
+    async fn shares_server_with(&self, other: &dyn Backend) -> Result<bool, Error> {
+        let Some(other) = downcast::<Self>(other) else { return Ok(false) };
+        discovery::shares_server_with(&self.0.table, &other.0.table).await
+    }
+
+    async fn changes_payloads(&self) -> Result<bool, Error> {
+        self.rewrites_payloads().await
+    }
+
+    async fn check_engine(&self) -> Result<(), Error> {
+        self.0.schema.check_engine().await
+    }
+
+    async fn survey(&self) -> Result<Survey, Error> {
+        Ok(Survey {
+            adoption: self
+                .changes_to_adopt()
+                .await?
+                .iter()
+                .map(|change| layout::with_impact(change))
+                .collect(),
+            routine_obstacle: enqueue_procedure::obstacle(&self.0.table).await?,
+            blocking_additions: vec![Addition::SEQUENCE],
+            ..Survey::default()
+        })
+    }
+
+    async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
+        self.migrate_inbox().await
+    }
+
+    async fn migrate_branch(
+        &self,
+        destination: &str,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
+        let jobs = self.open_branch(destination)?.0;
+        let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(&self.0.table), notes).await?;
+        relay_health::add_or_warn(&jobs.table, &jobs.catalog, jobs.options.migration_timeout).await;
+        Ok(applied)
+    }
+
+    fn schema_script(&self, mut options: ScriptOptions<'_>) -> Result<String, Error> {
+        // The uninstall script could not drop the procedure of a branch without knowing its name.
+        options.includes_enqueue &= !self.0.table.is_branch;
+        let script = options.compose(self.migration_sql(), |name| self.addition_script(name));
+        if options.is_portable && !options.is_inbox_only {
+            return Ok(format!("{}\n{script}", layout::refuse_foreign_table(&self.0.table.name)));
+        }
+        Ok(script)
+    }
+
+    fn addition_script(&self, name: &str) -> Option<String> {
+        match name {
+            Addition::RELAY_HEALTH => Some(self.relay_health_sql()),
+            Addition::ENQUEUE_FUNCTION => {
+                Some(format!("DELIMITER //\n{} //\nDELIMITER ;\n", self.enqueue_procedure_sql()))
+            }
+            _ => additions::index_sql(&self.0.table, name),
+        }
+    }
+
+    fn uninstall_script(&self, destinations: &[String]) -> String {
+        uninstall::script(&self.0.table.name, destinations)
+    }
+
+    async fn grant_statements(&self, request: &GrantRequest) -> Result<Vec<String>, Error> {
+        // A grant on a missing procedure fails. An outbox that is not migrated yet will get one.
+        let is_migrated = request.is_online
+            && self.0.schema.pending_migrations().await.is_ok_and(|pending| pending.is_empty());
+        let lacks_procedure = is_migrated && enqueue_procedure::is_known_absent(&self.0.table).await?;
+        let has_procedure = request.includes_enqueue && !lacks_procedure;
+
+        let mut statements = grants::script::statements(&self.0.table, request, has_procedure).await?;
+        for destination in &request.branches {
+            let branch = self.open_branch(destination)?;
+            statements.extend(grants::script::statements(&branch.0.table, request, false).await?);
+        }
+        Ok(statements)
+    }
+
+    async fn partition_period(&self) -> Result<Option<Period>, Error> {
+        Ok(self.partitioned_by().await?.map(|partition| match partition {
+            Partition::Day => Period::Day,
+            Partition::Month => Period::Month,
+        }))
+    }
+
+    async fn update_partitions(&self, request: &PartitionRequest) -> Result<PartitionChanges, Error> {
+        let mut plan = PartitionPlan::new(match request.period {
+            Period::Day => Partition::Day,
+            Period::Month => Partition::Month,
+        });
+        plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
+        plan.retention = request.retention.or(plan.retention);
+        plan.lock_name.clone_from(&request.lock_name);
+        plan.allow_blocking = request.allow_blocking;
+
+        let deadline = Instant::now() + MAINTAINER_TIMEOUT;
+        let (mut report, mut copies) = self.maintain_tables(&plan).await?;
+        while !report.ours && Instant::now() < deadline {
+            sleep(MAINTAINER_POLL_INTERVAL).await;
+            (report, copies) = self.maintain_tables(&plan).await?;
+        }
+
+        let PartitionReport { ours: has_lock, created, dropped, kept, mut postponed } = report;
+        if !has_lock {
+            postponed.push("everything".to_owned());
+        }
+        Ok(PartitionChanges { created, dropped, kept, postponed, copies })
+    }
+}

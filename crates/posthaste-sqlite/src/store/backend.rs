@@ -1,0 +1,79 @@
+//! The interface for Posthaste's own crates.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use posthaste::Error;
+use posthaste::fan_out::destinations_of;
+use posthaste::internal::backend::{Backend, Listing};
+use posthaste::internal::follow::{Existing, Started};
+use posthaste::internal::ops::Overdue;
+use posthaste::internal::schema::ScriptOptions;
+
+use super::handle::SqliteStore;
+use super::{discovery, follow};
+use crate::ops::{destinations, repair};
+use crate::{error, fan_out, schema};
+
+#[async_trait]
+impl Backend for SqliteStore {
+    async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
+        self.run(move |jobs, session| jobs.leaser.shorten_leases(session, own_period)).await
+    }
+
+    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
+        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked)).await
+    }
+
+    async fn revisions(&self) -> Result<Vec<i64>, Error> {
+        self.run(|jobs, session| repair::revisions(&jobs.table, session)).await
+    }
+
+    async fn follow(&self, existing: Existing) -> Result<Started, Error> {
+        follow::start(self.clone(), existing).await
+    }
+
+    async fn expire_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
+        self.purge_inbox(older_than, limit).await
+    }
+
+    async fn existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
+        // SQLite ignores the case of a table's name.
+        let outbox = self.jobs.table.name().as_str().to_ascii_lowercase();
+        let tables = self.run(|jobs, session| fan_out::tables(&jobs.table, session)).await?;
+        let registered =
+            |owner: String| self.run(move |jobs, session| destinations::names(&jobs.table, session, &owner));
+        destinations_of(&outbox, &tables, registered).await.map(Some)
+    }
+
+    async fn list_tables(&self, _schemas: &str, _tables: &str) -> Result<Listing, Error> {
+        let tables = if self.path().exists() {
+            self.run(|_, session| discovery::tables(session)).await?
+        } else {
+            Vec::new()
+        };
+        let rows = tables.into_iter().map(Some).chain([None]).map(|table| (String::new(), table));
+        Ok((String::new(), rows.collect()))
+    }
+
+    async fn check_names_are_free(&self) -> Result<(), Error> {
+        self.run(|jobs, session| schema::check_names_are_free(&jobs.table, session.connection())).await
+    }
+
+    fn schema_script(&self, options: ScriptOptions<'_>) -> Result<String, Error> {
+        let tables = schema::script(self.jobs.table.name())
+            .map_err(|source| error::map("printing the schema", source))?;
+        let indexes = options.compose(Vec::new(), |name| self.addition_script(name));
+        let separator = if indexes.is_empty() { "" } else { "\n" };
+        Ok(format!("-- The outbox for SQLite.\n\n{tables}{separator}{indexes}"))
+    }
+
+    fn addition_script(&self, name: &str) -> Option<String> {
+        schema::additions::index_sql(&self.jobs.table, name)
+    }
+
+    fn uninstall_script(&self, destinations: &[String]) -> String {
+        schema::uninstall::script(self.jobs.table.name(), destinations)
+    }
+}

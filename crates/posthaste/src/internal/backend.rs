@@ -1,0 +1,180 @@
+//! The one interface through which Posthaste's crates reach what only its own stores can do.
+//!
+//! A store hands it out inside its [`FanOutSupport`]. So a user's wrapper that forwards [`Store::fan_out`] and
+//! [`Admin::branching`] forwards this too, and the public traits need no hidden methods.
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use super::grants::GrantRequest;
+use super::partitions::{PartitionChanges, PartitionRequest, Period};
+use super::schema::{ScriptOptions, Survey};
+use crate::admin::follow::{Existing, Started};
+use crate::admin::{Admin, Migration, Overdue, unsupported};
+use crate::branching::Branching;
+use crate::error::Error;
+use crate::store::Store;
+use crate::support::FanOutSupport;
+
+/// A store's own schema, and the schemas and tables that a search has found. A schema is listed as `(schema, None)`,
+/// and a table as `(schema, Some(table))`.
+pub type Listing = (String, Vec<(String, Option<String>)>);
+
+/// One of Posthaste's own stores. Each call covers one table, without its branches, unless it says otherwise.
+///
+/// The defaults suit a store that lacks the feature.
+#[async_trait]
+pub trait Backend: Branching + Any {
+    // For relays.
+
+    /// Shortens the leases that a step of the database's clock has extended, as a renewal does. It is for callers that
+    /// wait for other relays without a lease of their own. `own_period` is the caller's lease setting.
+    async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error>;
+
+    /// Logs [`Admin::warnings`], unless they were logged or returned to a caller before.
+    async fn log_warnings(&self) {}
+
+    // For operators.
+
+    /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
+    /// set, it may leave out the unscheduled messages.
+    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error>;
+
+    /// The revision of each lane, in the order of the lanes. Each repair of a lane increases it.
+    async fn revisions(&self) -> Result<Vec<i64>, Error>;
+
+    /// Starts to follow the rows that commit.
+    async fn follow(&self, _existing: Existing) -> Result<Started, Error> {
+        Err(unsupported("watching messages"))
+    }
+
+    /// Deletes up to `limit` of the oldest expired inbox entries, and returns their number. It needs no outbox.
+    async fn expire_inbox(&self, _older_than: Duration, _limit: usize) -> Result<usize, Error> {
+        Ok(0)
+    }
+
+    // The catalog.
+
+    /// The destinations whose branch is in the catalog, or `None` if there is no catalog.
+    async fn existing_branches(&self) -> Result<Option<BTreeSet<String>>, Error> {
+        Ok(None)
+    }
+
+    /// The schemas and tables whose names match two regular expressions, without system schemas and partitions. The
+    /// store's own schema always matches, and so does every table of SQLite.
+    async fn list_tables(&self, _schemas: &str, _tables: &str) -> Result<Listing, Error> {
+        Err(unsupported("listing tables"))
+    }
+
+    /// The running server's description of itself, whichever address leads to it, and the store's schema.
+    async fn locate(&self) -> Result<(String, String), Error> {
+        Err(unsupported("identifying the server"))
+    }
+
+    /// Whether a store whose server has the same description reaches the same server. The caller sets the time limit.
+    async fn shares_server_with(&self, _other: &dyn Backend) -> Result<bool, Error> {
+        Ok(true)
+    }
+
+    /// Whether the type of the payload column rewrites what producers store.
+    async fn changes_payloads(&self) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    // Migrations.
+
+    /// Fails if the outbox does not exist, and the server's engine cannot keep its guarantees.
+    async fn check_engine(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Fails if an object has a name that a new outbox needs.
+    async fn check_names_are_free(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Finds out what [`Admin::migrate`] would do besides the pending migrations.
+    async fn survey(&self) -> Result<Survey, Error> {
+        Ok(Survey::default())
+    }
+
+    /// Migrates the inbox of a database that has no outbox.
+    async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
+        Err(unsupported("an inbox without an outbox"))
+    }
+
+    /// Migrates a destination's branch. A new branch gets the privileges of the outbox. Each privilege that cannot be
+    /// given adds a line to `notes`.
+    async fn migrate_branch(
+        &self,
+        destination: &str,
+        _notes: &mut Vec<String>,
+    ) -> Result<Vec<Migration>, Error> {
+        self.branch(destination)?.admin.migrate().await
+    }
+
+    // Printed SQL.
+
+    /// A repeatable script that creates the outbox.
+    fn schema_script(&self, _options: ScriptOptions<'_>) -> Result<String, Error> {
+        Err(unsupported("printing the schema"))
+    }
+
+    /// A repeatable script that applies an addition, if there is one.
+    fn addition_script(&self, _name: &str) -> Option<String> {
+        None
+    }
+
+    /// A script that drops the outbox with its branches. It is known to have branches for `destinations`.
+    fn uninstall_script(&self, _destinations: &[String]) -> String {
+        String::new()
+    }
+
+    /// The statements that give roles their privileges on the outbox and its branches.
+    async fn grant_statements(&self, _request: &GrantRequest) -> Result<Vec<String>, Error> {
+        Err(unsupported("grants"))
+    }
+
+    // Partitions.
+
+    /// The period of the newest partition, if there is one. It fails if the table is not partitioned.
+    async fn partition_period(&self) -> Result<Option<Period>, Error> {
+        Err(unsupported("partitions"))
+    }
+
+    /// Creates future partitions, drops expired ones, and deletes the expired messages of the branches.
+    async fn update_partitions(&self, _request: &PartitionRequest) -> Result<PartitionChanges, Error> {
+        Err(unsupported("partitions"))
+    }
+}
+
+/// What a backend returns from [`Store::fan_out`] and [`Admin::branching`].
+pub fn support(store: impl Backend) -> FanOutSupport {
+    let backend: Arc<dyn Backend> = Arc::new(store);
+    let store: Arc<dyn Branching> = backend.clone();
+    FanOutSupport { store: Arc::new(store), backend: Some(Arc::new(backend)) }
+}
+
+/// The backend behind a store or its wrapper. Other people's stores have none.
+pub fn of_store(store: &dyn Store) -> Option<Arc<dyn Backend>> {
+    unwrap(store.fan_out()?)
+}
+
+/// As [`of_store`], for the administrative interface.
+pub fn of_admin(admin: &dyn Admin) -> Option<Arc<dyn Backend>> {
+    unwrap(admin.branching()?)
+}
+
+/// The store, if it has this type.
+pub fn downcast<S: Backend>(backend: &dyn Backend) -> Option<&S> {
+    (backend as &dyn Any).downcast_ref()
+}
+
+fn unwrap(support: FanOutSupport) -> Option<Arc<dyn Backend>> {
+    // A wrapper may have put our store into `FanOutSupport::new`, so the store itself is asked.
+    support.store().fan_out()?.backend?.downcast_ref().cloned()
+}
