@@ -9,6 +9,7 @@ mod connection;
 mod error;
 mod fan_out;
 mod grants;
+mod history;
 mod lease;
 mod maintenance;
 mod ops;

@@ -45,6 +45,7 @@
 mod connection;
 mod error;
 mod fan_out;
+mod history;
 mod lease;
 mod maintenance;
 mod ops;

@@ -78,6 +78,7 @@ impl Change {
                     Some(plan) => plan,
                     None => cx.app.operations.plan(repair, |_| {}).await?,
                 };
+                plan.set_author(format!("{} in the dashboard", cx.actor.user));
                 if plan.total() > BATCH_ROWS as u64 {
                     // Leaves a record in case the process ends between two batches.
                     cx.actor.log(&cx.app.settings, self, 0, None, "dashboard bulk change started");

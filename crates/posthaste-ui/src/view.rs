@@ -5,6 +5,7 @@ pub(crate) mod charts;
 pub(crate) mod destinations;
 pub(crate) mod filters;
 pub(crate) mod format;
+pub(crate) mod history;
 pub(crate) mod layout;
 pub(crate) mod messages;
 pub(crate) mod payload;

@@ -35,6 +35,10 @@ impl Addition {
     /// adds it if it gets the lock at once.
     pub const RELAY_HEALTH: &'static str = "relay-health";
 
+    /// The name of the column that keeps each message's last ten failed attempts and repairs. `posthaste show` and the
+    /// dashboard list them.
+    pub const HISTORY: &'static str = "history";
+
     /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
     pub fn new(name: impl Into<String>, applied: bool) -> Self {
         Self { name: name.into(), applied }

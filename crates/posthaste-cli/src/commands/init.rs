@@ -39,7 +39,8 @@ const HEADER: &str =
 
 const MIGRATE: &str = r#"[migrate]
 # With these indexes, a search by key, id or time does not read the whole table.
-add = ["aggregate-index", "idempotency-key-index", "time-index"]"#;
+# With history, `show` and the dashboard list a message's failed attempts and repairs.
+add = ["aggregate-index", "idempotency-key-index", "time-index", "history"]"#;
 
 const BINARY_LAYOUT: &str = r#"
 # MySQL's JSON layout rounds numbers, and cannot be converted later.

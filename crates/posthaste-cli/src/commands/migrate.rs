@@ -73,6 +73,7 @@ pub(crate) struct Args {
 
     /// Also add an optional index, column or routine.
     ///
+    /// `history` keeps each message's last ten failed attempts and repairs.
     /// Indexes are built without blocking producers, except on SQLite. Adding `sequence` blocks producers. Older
     /// versions of Posthaste keep working with these additions.
     #[arg(long, value_name = "NAME", value_parser = ADDITIONS, value_delimiter = ',', conflicts_with = "inbox_only")]
@@ -93,7 +94,7 @@ The command is safe to repeat and to run concurrently. It creates a missing SQLi
 --partition, --payload and --lanes apply only when the outbox is created.
 
 The table [migrate] of the --config file can set add, payload, partition, lanes and wake_trigger. With --print, \
-the script then also creates the indexes in add.
+the script then also creates the indexes and the history in add.
 
 Two additions are installed without --add:
   relay-health      the column in which relays report outages
@@ -129,13 +130,14 @@ Examples:
   posthaste migrate --print > migrations/0042_outbox.sql
   posthaste migrate --print --portable --uninstall --table billing.events";
 
-const ADDITIONS: [&str; 6] = [
+const ADDITIONS: [&str; 7] = [
     Addition::AGGREGATE_INDEX,
     Addition::IDEMPOTENCY_KEY_INDEX,
     Addition::TIME_INDEX,
     Addition::ENQUEUE_FUNCTION,
     Addition::SEQUENCE,
     Addition::RELAY_HEALTH,
+    Addition::HISTORY,
 ];
 
 impl Args {
@@ -170,6 +172,7 @@ pub(crate) fn run<'a>(
             let grants = Grants {
                 grantees: &args.grant,
                 branches: &args.branches,
+                wants_history: args.additions().iter().any(|name| name == Addition::HISTORY),
                 includes_enqueue: !args.no_enqueue_function,
                 is_portable: args.portable,
             };

@@ -175,7 +175,19 @@ async fn select(database: &Database, repair: &Repair) -> Result<Plan, Failure> {
     };
     let plan = Operations::new(database.admin.clone()).plan(repair, progress).await;
     spinner.finish_and_clear();
-    Ok(plan?)
+
+    let mut plan = plan?;
+    plan.set_author(author());
+    Ok(plan)
+}
+
+/// The operating system's user and host, for the messages' histories.
+fn author() -> String {
+    let user = whoami::username().unwrap_or_else(|_| "unknown".to_owned());
+    match whoami::hostname() {
+        Ok(host) => format!("{user}@{host}"),
+        Err(_) => user,
+    }
 }
 
 /// The name and the report of each outbox in which messages match.

@@ -1,4 +1,6 @@
-//! `posthaste show`: one message with its headers and payload.
+//! `posthaste show`: one message with its headers, payload and history.
+
+mod history;
 
 use std::collections::BTreeMap;
 
@@ -6,6 +8,7 @@ use posthaste::ops::{Entry, Search};
 use posthaste::{MessageDetails, State};
 use serde::Serialize;
 
+use self::history::{EntryJson, History};
 use super::CommandFuture;
 use super::filter::{self, FilterArgs, Timeout, not_found};
 use super::message::{InfoJson, key_text, remark, state_style};
@@ -37,6 +40,10 @@ headers, idempotency_key, blocked_by (the earlier message of its key that it wai
 the payload as `payload` (its text) or `payload_base64` (where it is not UTF-8). A tombstone \
 has neither. With fan-out, destinations[] has the fields of `list --json` for each destination. The other fields describe one \
 copy, chosen by its state in this order: dead, waiting, ready, published.
+
+If the addition `history` is installed, the last ten failed attempts and repairs are listed, the oldest first. With \
+--json, they are in history[], also for each of destinations[]. Each has the fields at, event, error, attempt, \
+duration_seconds, relay, destination, by and database_user.
 
 Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057
@@ -98,6 +105,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             output.json_of(outbox, &DetailsJson::new(message))?;
         } else {
             print(&mut output, outbox, message)?;
+            message.histories.iter().try_for_each(|history| history.print(&mut output))?;
         }
         Ok(output.finish()?)
     })
@@ -108,6 +116,10 @@ struct Message {
     details: MessageDetails,
     /// The copies in branches.
     copies: Vec<Entry>,
+    /// The destination of the copy that `details` describes.
+    destination: Option<String>,
+    /// One for each copy whose table keeps a history.
+    histories: Vec<History>,
 }
 
 impl Message {
@@ -128,9 +140,35 @@ impl Message {
             None => database.admin.show(info.id).await?,
         };
         let Some(details) = details else { return Ok(None) };
+
+        let mut histories = Vec::new();
+        for table in &tables {
+            let destination = table.destination().map(str::to_owned);
+            if copies.iter().any(|copy| copy.destination == destination) {
+                histories
+                    .extend(table.history(info.id).await?.map(|entries| History { destination, entries }));
+            }
+        }
+
+        let destination = destination.clone();
         copies.retain(|entry| entry.destination.is_some());
-        Ok(Some(Self { details, copies }))
+        Ok(Some(Self { details, copies, destination, histories }))
     }
+
+    fn history_json(&self, destination: Option<&str>) -> Option<Vec<EntryJson<'_>>> {
+        self.histories
+            .iter()
+            .find(|history| history.destination.as_deref() == destination)
+            .map(History::to_json)
+    }
+}
+
+#[derive(Serialize)]
+struct CopyJson<'a> {
+    #[serde(flatten)]
+    info: InfoJson<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<Vec<EntryJson<'a>>>,
 }
 
 #[derive(Serialize)]
@@ -145,11 +183,18 @@ struct DetailsJson<'a> {
     #[serde(flatten)]
     payload: PayloadFields<'a>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    destinations: Vec<InfoJson<'a>>,
+    destinations: Vec<CopyJson<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<Vec<EntryJson<'a>>>,
 }
 
 impl<'a> DetailsJson<'a> {
-    fn new(Message { details: message, copies }: &'a Message) -> Self {
+    fn new(found: &'a Message) -> Self {
+        let message = &found.details;
+        let copy = |entry: &'a Entry| CopyJson {
+            info: InfoJson::of(entry),
+            history: found.history_json(entry.destination.as_deref()),
+        };
         Self {
             info: InfoJson::new(&message.info),
             lane: message.lane.0,
@@ -158,7 +203,8 @@ impl<'a> DetailsJson<'a> {
             idempotency_key: message.idempotency_key.as_deref(),
             blocked_by: message.blocked_by.map(|id| id.to_string()),
             payload: PayloadFields::new(message.payload.as_deref()),
-            destinations: copies.iter().map(InfoJson::of).collect(),
+            destinations: found.copies.iter().map(copy).collect(),
+            history: found.history_json(found.destination.as_deref()),
         }
     }
 }
@@ -166,7 +212,7 @@ impl<'a> DetailsJson<'a> {
 fn print(
     output: &mut Output,
     outbox: Option<&str>,
-    Message { details: message, copies }: &Message,
+    Message { details: message, copies, .. }: &Message,
 ) -> std::io::Result<()> {
     let info = &message.info;
     let mut table = Table::new();

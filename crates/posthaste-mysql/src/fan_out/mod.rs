@@ -13,7 +13,7 @@ use crate::connection::{Purpose, Session};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
 use crate::table::Table;
 
-pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize, Error> {
+pub(crate) async fn transfer(table: &Table, transfer: &Transfer, with_history: bool) -> Result<usize, Error> {
     let branches = transfer.copies.keys().map(|name| Ok(table_of(table, name)?.qualified("")));
     let branches: Vec<_> = branches.collect::<Result<_, Error>>()?;
     let operation = format!("moving messages into {}", branches.join(", "));
@@ -22,7 +22,7 @@ pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize
     loop {
         attempts += 1;
         let mut session = table.session(Purpose::Settle, &operation).await?;
-        let script = Script::new(table, &session, transfer, &branches, escapes_headers)?;
+        let script = Script::new(table, &session, transfer, &branches, escapes_headers, with_history)?;
         let mut moved = run(table, &mut session, &script).await;
         // A connection with uploads does not return to the pool. Closing it frees the uploaded values.
         if !script.has_uploads() {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use posthaste::fan_out::Transfer;
 use posthaste::internal::branch::copy_headers;
+use posthaste::internal::history::COLUMN;
 use posthaste::internal::stored_report::ascii_json;
 use posthaste::{Error, ErrorKind, Record};
 use uuid::Uuid;
@@ -38,6 +39,7 @@ pub(super) struct Script {
     is_mariadb: bool,
     /// Whether headers are written in ASCII, with JSON escapes.
     escapes_headers: bool,
+    with_history: bool,
     uploads: usize,
     statements: Vec<String>,
 }
@@ -59,12 +61,14 @@ impl Script {
         transfer: &Transfer,
         branches: &[String],
         escapes_headers: bool,
+        with_history: bool,
     ) -> Result<Self, Error> {
         let mut script = Self {
             sql: Sql::new(&table.name),
             max_packet: session.max_packet().saturating_sub(PACKET_MARGIN),
             is_mariadb: session.server().is_mariadb,
             escapes_headers,
+            with_history,
             uploads: 0,
             statements: Vec::new(),
         };
@@ -179,6 +183,7 @@ impl Script {
 
     fn insert(&mut self, branch: &str, rows: &str, headers: Option<Literal>, payload: Option<Literal>) {
         let insert = self.sql.insert.bind(&[
+            ("history", Literal::raw(if self.with_history { format!(", {COLUMN}") } else { String::new() })),
             ("branch", Literal::raw(branch)),
             ("copies", Literal::raw(format!("{KEY_COLUMNS}, {COPY_COLUMNS}{rows}"))),
             ("headers", headers.unwrap_or_else(|| Literal::raw("v.headers"))),

@@ -8,7 +8,7 @@ use posthaste::{Addition, Admin, Error, ErrorKind};
 use crate::connection::{Purpose, get};
 use crate::error::Failure;
 use crate::schema::catalog::Catalog;
-use crate::schema::{enqueue_procedure, layout, relay_health, sequence};
+use crate::schema::{enqueue_procedure, history, layout, relay_health, sequence};
 use crate::table::{Order, Table};
 
 struct Index {
@@ -64,6 +64,7 @@ pub(crate) async fn list(table: &Table, catalog: &Catalog) -> Result<Vec<Additio
     additions.push(enqueue_procedure::status(table).await?);
     additions.push(Addition::new(Addition::SEQUENCE, Order::decode(&rows) == Order::Sequence));
     additions.push(relay_health::status(table, catalog).await?);
+    additions.push(Addition::new(Addition::HISTORY, crate::history::is_installed(table).await?));
     Ok(additions)
 }
 
@@ -75,7 +76,7 @@ pub(crate) async fn apply(
     timeout: Duration,
     name: &str,
 ) -> Result<bool, Error> {
-    let others = [Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE, Addition::RELAY_HEALTH];
+    let others = [Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE, Addition::RELAY_HEALTH, Addition::HISTORY];
     check_addition(store, name, &[&INDEXES.map(|index| index.addition)[..], &others].concat()).await?;
     if name == Addition::ENQUEUE_FUNCTION {
         return enqueue_procedure::add(table, timeout).await;
@@ -86,12 +87,20 @@ pub(crate) async fn apply(
     if list(table, catalog).await?.contains(&Addition::new(name, true)) {
         return Ok(false);
     }
+    add_to_table(table, name).await
+}
+
+/// Adds an index, the sequence or the history to the message table. It retries while the table is locked.
+pub(crate) async fn add_to_table(table: &Table, name: &str) -> Result<bool, Error> {
     let index = INDEXES.iter().find(|index| index.addition == name);
-    let grants =
-        if index.is_some() { "ALTER" } else { "CREATE, ALTER, SELECT, INSERT, UPDATE and LOCK TABLES" };
+    let grants = if name == Addition::SEQUENCE {
+        "CREATE, ALTER, SELECT, INSERT, UPDATE and LOCK TABLES"
+    } else {
+        "ALTER"
+    };
     let grants = format!("{grants} on {}", table.name);
     for _ in 0..MAX_ATTEMPTS {
-        let failure = match alter_table(table, index).await {
+        let failure = match alter_table(table, name, index).await {
             Ok(changed) => return Ok(changed),
             Err(failure) => failure,
         };
@@ -110,9 +119,11 @@ pub(crate) async fn apply(
     Err(Error::new(ErrorKind::Unavailable, text))
 }
 
-/// Adds the index, or the sequence if `index` is `None`.
-async fn alter_table(table: &Table, index: Option<&Index>) -> Result<bool, Failure> {
+async fn alter_table(table: &Table, name: &str, index: Option<&Index>) -> Result<bool, Failure> {
     let mut session = table.connections.dedicated(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
+    if name == Addition::HISTORY {
+        return history::add(table, &mut session).await.map(|()| true);
+    }
     let Some(index) = index else {
         return sequence::add(table, &mut session).await;
     };

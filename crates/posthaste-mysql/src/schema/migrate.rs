@@ -15,10 +15,11 @@ use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
 use crate::grants::inherit;
 use crate::options::MySqlOptions;
+use crate::schema::alter::alter;
 use crate::schema::catalog::{Catalog, foreign_side_table};
-use crate::schema::enqueue_procedure;
 use crate::schema::layout::{self, Definition};
 use crate::schema::restore::LaneRows;
+use crate::schema::{enqueue_procedure, history};
 use crate::table::value::{int, text};
 use crate::table::{OrderCache, Table, statements};
 
@@ -29,9 +30,6 @@ const MAX_DURATION: Duration = Duration::from_hours(24);
 
 /// The row format that lets a settle update a row in place. The outbox works without it.
 const ROW_FORMAT: &str = " ROW_FORMAT=REDUNDANT";
-
-/// The algorithms of `ALTER TABLE`, least disruptive first.
-const ALGORITHMS: [&str; 3] = ["ALGORITHM=INSTANT", "ALGORITHM=INPLACE, LOCK=NONE", "ALGORITHM=COPY"];
 
 statements! { struct Sql { applied_migrations, record_migration } }
 
@@ -139,6 +137,7 @@ impl Schema {
             self.apply(session, migration).await?;
             // This migration creates the last table.
             if let Some(origin) = origin.filter(|_| migration.version == DESTINATIONS) {
+                history::inherit(session, origin, &self.table).await?;
                 notes.extend(inherit::apply(session, origin, &self.table).await?);
             }
             session.query(&self.record_sql(migration.version, &migration.name)).await?;
@@ -209,29 +208,7 @@ impl Schema {
         let Some(definition) = self.catalog.definition(session).await? else { return Ok(()) };
         definition.check(&self.table.name)?;
         for change in definition.changes(self.options.lanes) {
-            self.alter(session, &change).await?;
-        }
-        Ok(())
-    }
-
-    /// Applies one change with the least disruptive algorithm that the server accepts. Warns before it copies the
-    /// table.
-    async fn alter(&self, session: &mut Session, change: &str) -> Result<(), Failure> {
-        for algorithm in ALGORITHMS {
-            let statement = format!("ALTER TABLE {} {change}, {algorithm}", self.table.name);
-            if algorithm == ALGORITHMS[2] {
-                tracing::warn!(statement, "this copies the whole table; producers wait until it is done");
-            } else {
-                tracing::info!(statement, "adopting the outbox table");
-            }
-            match session.query(&statement).await {
-                // 1845, 1846: the algorithm is not supported; 1221: not for this statement.
-                Err(failure)
-                    if algorithm != ALGORITHMS[2] && matches!(failure.code(), Some(1845 | 1846 | 1221)) => {}
-                // 1060, 1061: an interrupted migration has already added the column or index.
-                Err(failure) if matches!(failure.code(), Some(1060 | 1061)) => return Ok(()),
-                other => return other.map(drop),
-            }
+            alter(&self.table, session, &change).await?;
         }
         Ok(())
     }

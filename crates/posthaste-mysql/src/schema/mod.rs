@@ -5,8 +5,10 @@
 //! `relay_health.rs` and `sequence.rs` implement one each. `uninstall.rs` removes all of it.
 
 pub(crate) mod additions;
+mod alter;
 mod catalog;
 pub(crate) mod enqueue_procedure;
+pub(crate) mod history;
 pub(crate) mod layout;
 mod migrate;
 pub(crate) mod relay_health;

@@ -3,6 +3,7 @@
 
 use posthaste::dialect::MySqlTable;
 use posthaste::fan_out::branch_table;
+use posthaste::internal::history;
 use posthaste::ops::CANCELLED;
 
 use crate::schema::additions;
@@ -43,7 +44,7 @@ fn expand(table: &MySqlTable, branches: &[MySqlTable], placeholder: &str) -> Str
         "name:" => script_literal(&table.derived(suffix)),
         "is:" => layout::catalog_condition(table, suffix),
         "database" => layout::catalog_database(table),
-        "columns" => literals(layout::added_columns()),
+        "columns" => literals(layout::added_columns().chain([history::COLUMN])),
         "indexes" => {
             literals(["posthaste_ready", "posthaste_held"].into_iter().chain(additions::index_names()))
         }

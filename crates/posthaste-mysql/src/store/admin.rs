@@ -46,6 +46,10 @@ impl Admin for MySqlStore {
     }
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
+        // MariaDB can add the column without copying the table only before it is adopted.
+        if name == posthaste::Addition::HISTORY && !self.changes_to_adopt().await?.is_empty() {
+            return additions::add_to_table(&self.0.table, name).await;
+        }
         additions::apply(self, &self.0.table, &self.0.catalog, self.0.options.migration_timeout, name).await
     }
 

@@ -7,10 +7,11 @@ use async_trait::async_trait;
 use posthaste::internal::backend::{Backend, Listing, downcast};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::GrantRequest;
+use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
-use posthaste::{Addition, Admin, Error, Migration};
+use posthaste::{Addition, Admin, Error, MessageId, Migration};
 use tokio::time::{Instant, sleep};
 
 use super::discovery;
@@ -18,8 +19,8 @@ use super::handle::MySqlStore;
 use crate::maintenance::partitions::{PartitionPlan, PartitionReport};
 use crate::ops::{follow, stats};
 use crate::options::Partition;
-use crate::schema::{additions, enqueue_procedure, layout, relay_health, uninstall};
-use crate::{fan_out, grants};
+use crate::schema::{self, additions, enqueue_procedure, layout, relay_health, uninstall};
+use crate::{fan_out, grants, history};
 
 /// How long `posthaste partitions` waits for another maintainer, whose plan may differ from its own.
 const MAINTAINER_TIMEOUT: Duration = Duration::from_mins(1);
@@ -33,6 +34,18 @@ impl Backend for MySqlStore {
 
     async fn log_warnings(&self) {
         self.0.warnings.log_once().await;
+    }
+
+    async fn keeps_history(&self) -> Result<bool, Error> {
+        history::is_kept(&self.0.table).await
+    }
+
+    async fn record_attempts(&self, attempts: Vec<FailedAttempt>) -> Result<(), Error> {
+        history::record_attempts(&self.0.table, &attempts).await
+    }
+
+    async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
+        history::load(&self.0.table, id).await
     }
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
@@ -77,6 +90,10 @@ impl Backend for MySqlStore {
     }
 
     async fn survey(&self) -> Result<Survey, Error> {
+        let mut blocking_additions = vec![Addition::SEQUENCE];
+        if schema::history::is_blocking(&self.0.table).await? {
+            blocking_additions.push(Addition::HISTORY);
+        }
         Ok(Survey {
             adoption: self
                 .changes_to_adopt()
@@ -85,7 +102,7 @@ impl Backend for MySqlStore {
                 .map(|change| layout::with_impact(change))
                 .collect(),
             routine_obstacle: enqueue_procedure::obstacle(&self.0.table).await?,
-            blocking_additions: vec![Addition::SEQUENCE],
+            blocking_additions,
             ..Survey::default()
         })
     }
@@ -121,6 +138,7 @@ impl Backend for MySqlStore {
             Addition::ENQUEUE_FUNCTION => {
                 Some(format!("DELIMITER //\n{} //\nDELIMITER ;\n", self.enqueue_procedure_sql()))
             }
+            Addition::HISTORY => Some(schema::history::repeatable_sql(&self.0.table)),
             _ => additions::index_sql(&self.0.table, name),
         }
     }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use posthaste::Error;
 use posthaste::fan_out::{Branch, Branching, Transfer};
+use posthaste::internal::backend::branches_keep_history;
+use posthaste::internal::history::may_have_caused;
 
 use crate::connection::Purpose;
-use crate::fan_out;
 use crate::ops::stats;
 use crate::store::handle::MySqlStore;
+use crate::{fan_out, history};
 
 #[async_trait]
 impl Branching for MySqlStore {
@@ -29,6 +31,13 @@ impl Branching for MySqlStore {
     }
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
-        fan_out::transfer(&self.0.table, transfer).await
+        let table = &self.0.table;
+        if history::is_kept(table).await? && branches_keep_history(self, transfer).await? {
+            match fan_out::transfer(table, transfer, true).await {
+                Err(error) if may_have_caused(&error) => table.history.forget(),
+                moved => return moved,
+            }
+        }
+        fan_out::transfer(table, transfer, false).await
     }
 }

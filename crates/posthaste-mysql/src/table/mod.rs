@@ -18,6 +18,7 @@ use mysql_async::Row;
 use posthaste::Error;
 use posthaste::dialect::MySqlTable;
 use posthaste::fan_out::is_branch_table;
+use posthaste::internal::history::Presence;
 use tokio::time::Instant;
 
 pub(crate) use self::order::{Order, OrderCache, RELOAD_INTERVAL};
@@ -41,6 +42,7 @@ pub(crate) struct Table {
     /// The time limit for one statement or short transaction.
     pub(crate) timeout: Duration,
     pub(crate) sql: SharedSql,
+    pub(crate) history: Presence,
     backfill: Mutex<Backfill>,
 }
 
@@ -68,7 +70,17 @@ impl Table {
         let sql = SharedSql::new(&name);
         let backfill = Mutex::default();
         let is_branch = is_branch_table(&name.derived(""));
-        Ok(Self { name, configured, is_branch, database, connections, timeout, sql, backfill })
+        Ok(Self {
+            name,
+            configured,
+            is_branch,
+            database,
+            connections,
+            timeout,
+            sql,
+            history: Presence::default(),
+            backfill,
+        })
     }
 
     /// The values that identify a side table in `information_schema`, or the outbox itself for an empty suffix.

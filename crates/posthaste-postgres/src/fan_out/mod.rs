@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use posthaste::dialect::PostgresTable;
 use posthaste::fan_out::{Transfer, branch_pattern, branch_table, destinations_of};
+use posthaste::internal::history::COLUMN;
 use posthaste::{Error, Record};
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
@@ -37,13 +38,16 @@ async fn names(table: &Table, sql: &str, params: Params<'_>) -> Result<Vec<Strin
     Ok(rows.iter().map(|row| text(row.get(0))).collect())
 }
 
-pub(crate) async fn transfer(table: &Table, transfer: &Transfer) -> Result<usize, Error> {
+pub(crate) async fn transfer(table: &Table, transfer: &Transfer, with_history: bool) -> Result<usize, Error> {
+    let history = if with_history { format!("{COLUMN},") } else { String::new() };
+    let insert = include_str!("insert.sql").replace("$history", &history);
+
     let mut sql = fill(table.name(), include_str!("take.sql"), &[]);
     let mut calls = String::new();
     let mut branches = Vec::new();
     for (number, destination) in (5..).zip(transfer.copies.keys()) {
         let branch = table_of(table.name(), destination)?;
-        let insert = fill(&branch, &include_str!("insert.sql").replace("$ids", &format!("${number}")), &[]);
+        let insert = fill(&branch, &insert.replace("$ids", &format!("${number}")), &[]);
         let _ = write!(sql, ", copied_{number} AS ({insert})");
         let _ = write!(calls, ", {}", fill(&branch, include_str!("notify.sql"), &[]));
         branches.push(branch.to_string());

@@ -9,7 +9,7 @@ use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use super::additions::enqueue_function;
+use super::additions::{self, enqueue_function};
 use super::lock::MigrationLock;
 use super::restore::{self, Scope};
 use super::row_security::RowSecurity;
@@ -18,6 +18,7 @@ use super::wake_trigger;
 use crate::connection::Purpose;
 use crate::error::Failure;
 use crate::grants::inherit;
+use crate::history::is_installed_in;
 use crate::options::PostgresOptions;
 use crate::table::{Table, statements};
 
@@ -149,6 +150,10 @@ impl Schema {
         if let Some(origin) = origin.filter(|_| !catalog.has_table) {
             // Created now, the function gets the same owner as the tables.
             inherit::attempt(client, &enqueue_function::sql(self.table.name())).await?;
+            // A grant on the column can be copied only if the column exists.
+            if is_installed_in(client, origin).await? {
+                client.batch_execute(&additions::history::sql(self.table.name())).await?;
+            }
             notes.extend(Box::pin(inherit::apply(client, origin, self.table.name())).await?);
         }
         client.batch_execute("COMMIT").await?;

@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use posthaste::internal::backend::{Backend, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::GrantRequest;
+use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
-use posthaste::{Addition, Admin, Error, ErrorKind, Migration};
+use posthaste::{Addition, Admin, Error, ErrorKind, MessageId, Migration};
 
 use super::discovery;
 use super::handle::PostgresStore;
@@ -20,7 +21,7 @@ use crate::maintenance::partitions::{PartitionPlan, PartitionReport};
 use crate::ops::{follow, repair, stats};
 use crate::options::Partition;
 use crate::schema::{additions, scripts, survey};
-use crate::{fan_out, grants};
+use crate::{fan_out, grants, history};
 
 #[async_trait]
 impl Backend for PostgresStore {
@@ -32,6 +33,18 @@ impl Backend for PostgresStore {
         if let Ok(jobs) = self.jobs().await {
             jobs.warnings.log_once().await;
         }
+    }
+
+    async fn keeps_history(&self) -> Result<bool, Error> {
+        history::is_kept(self.table().await?).await
+    }
+
+    async fn record_attempts(&self, attempts: Vec<FailedAttempt>) -> Result<(), Error> {
+        history::record_attempts(self.table().await?, &attempts).await
+    }
+
+    async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
+        history::load(self.table().await?, id).await
     }
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
@@ -113,6 +126,7 @@ impl Backend for PostgresStore {
         match name {
             Addition::RELAY_HEALTH => Some(self.relay_health_sql()),
             Addition::ENQUEUE_FUNCTION => Some(self.enqueue_function_sql()),
+            Addition::HISTORY => Some(additions::history::sql(&self.offline_name())),
             _ => additions::index_sql(&self.offline_name(), name),
         }
     }

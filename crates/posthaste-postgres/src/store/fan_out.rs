@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use posthaste::fan_out::{Branch, Branching, Transfer};
+use posthaste::internal::backend::branches_keep_history;
+use posthaste::internal::history::may_have_caused;
 use posthaste::{Error, RelayInfo};
 
 use super::handle::PostgresStore;
 use crate::connection::Purpose;
-use crate::fan_out;
 use crate::ops::stats;
+use crate::{fan_out, history};
 
 #[async_trait]
 impl Branching for PostgresStore {
@@ -29,6 +31,13 @@ impl Branching for PostgresStore {
     }
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
-        fan_out::transfer(self.table().await?, transfer).await
+        let table = self.table().await?;
+        if history::is_kept(table).await? && branches_keep_history(self, transfer).await? {
+            match fan_out::transfer(table, transfer, true).await {
+                Err(error) if may_have_caused(&error) => table.history.forget(),
+                moved => return moved,
+            }
+        }
+        fan_out::transfer(table, transfer, false).await
     }
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use posthaste::Error;
 use posthaste::dialect::PostgresTable;
+use posthaste::internal::history::Presence;
 use posthaste::internal::other_engine::OtherEngine;
 pub(crate) use sql::statements;
 pub(crate) use timestamp::Timestamp;
@@ -27,11 +28,12 @@ pub(crate) struct Table {
     name: PostgresTable,
     connections: Arc<Connections>,
     encoding: Encoding,
+    pub(crate) history: Presence,
 }
 
 impl Table {
     pub(crate) fn new(name: PostgresTable, connections: Arc<Connections>) -> Self {
-        Self { encoding: Encoding::new(&name), name, connections }
+        Self { encoding: Encoding::new(&name), name, connections, history: Presence::default() }
     }
 
     pub(crate) fn name(&self) -> &PostgresTable {

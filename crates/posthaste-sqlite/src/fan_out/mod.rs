@@ -10,6 +10,7 @@ use rusqlite::{ErrorCode, params};
 
 use crate::connection::Session;
 use crate::error;
+use crate::history::Histories;
 use crate::table::value::message_id;
 use crate::table::{Catalog, Table, Transaction};
 
@@ -42,11 +43,22 @@ pub(crate) fn transfer(table: &Table, session: &mut Session, transfer: &Transfer
                     .and_then(|is| is.then_some(seq)),
             );
         }
+        let histories = Histories::open(table.catalog(), tx)?;
         for (branch, records) in branches.iter().zip(transfer.copies.values()) {
             let mut insert = tx.prepare(&format!("{}\n{source}", branch.fill(include_str!("insert.sql"))))?;
+            let of_branch = match histories {
+                Some(_) => Histories::open(&Catalog::new(branch.clone()), tx)?,
+                None => None,
+            };
             for record in records.iter().filter(|record| pending.contains(&record.position.major)) {
                 let headers = copy_headers(record);
-                despite_checks(tx, || insert.execute(params![record.position.major, headers]))?;
+                let inserted =
+                    despite_checks(tx, || insert.execute(params![record.position.major, headers]))?;
+                if inserted > 0
+                    && let (Some(histories), Some(of_branch)) = (&histories, &of_branch)
+                {
+                    histories.copy(record.position.major, of_branch)?;
+                }
             }
         }
         let mut delete = tx.prepare(&table.name().fill(include_str!("delete.sql")))?;

@@ -1,4 +1,4 @@
-//! Optional parts of the schema: search indexes, and `relay-health`, the column in which relays store their reports.
+//! Optional parts of the schema: search indexes, and the columns for relay reports and histories.
 //!
 //! SQLite has one writer, so other writers wait while an index is built.
 
@@ -13,7 +13,9 @@ use crate::error;
 use crate::table::Table;
 
 pub(super) const ADD_REPORT_COLUMN: &str = "ALTER TABLE main.{outbox_relay} ADD COLUMN report TEXT";
+pub(super) const ADD_HISTORY_COLUMN: &str = "ALTER TABLE main.{outbox} ADD COLUMN posthaste_history TEXT";
 
+const ADDING_HISTORY: &str = "adding history";
 const ADDING_INDEX: &str = "adding an index";
 const ADDING_RELAY_HEALTH: &str = "adding relay-health";
 
@@ -49,17 +51,25 @@ pub(crate) fn list(table: &Table, connection: &Connection) -> Result<Vec<Additio
     let describe = |index: &Index| Ok(Addition::new(index.addition, has_index(table, connection, index)?));
     let has_reports =
         table.catalog().has_report_column(connection).map_err(|source| error::map(LISTING, source))?;
-    INDEXES.iter().map(describe).chain([Ok(Addition::new(Addition::RELAY_HEALTH, has_reports))]).collect()
+    let has_history =
+        table.catalog().has_history_column(connection).map_err(|source| error::map(LISTING, source))?;
+    let columns =
+        [Addition::new(Addition::RELAY_HEALTH, has_reports), Addition::new(Addition::HISTORY, has_history)];
+    INDEXES.iter().map(describe).chain(columns.map(Ok)).collect()
 }
 
 /// Returns `false` if the addition is already installed.
 pub(crate) fn apply(table: &Table, session: &mut Session, name: &str) -> Result<bool, Error> {
     let index = INDEXES.iter().find(|index| index.addition == name);
-    if index.is_none() && name != Addition::RELAY_HEALTH {
-        let supported = [&INDEXES.map(|index| index.addition)[..], &[Addition::RELAY_HEALTH]].concat();
+    let columns = [Addition::RELAY_HEALTH, Addition::HISTORY];
+    if index.is_none() && !columns.contains(&name) {
+        let supported = [&INDEXES.map(|index| index.addition)[..], &columns].concat();
         return Err(Addition::unknown(name, &supported));
     }
     table.catalog().check(session.connection())?;
+    if name == Addition::HISTORY {
+        return apply_history(table, session);
+    }
     let Some(index) = index else { return apply_relay_health(table, session) };
     session.limits().clear_deadline();
     session.write_schema(ADDING_INDEX, |transaction| {
@@ -70,6 +80,17 @@ pub(crate) fn apply(table: &Table, session: &mut Session, name: &str) -> Result<
             format!("CREATE INDEX main.{{outbox_{}}} ON {{outbox}} {}", index.suffix, index.definition);
         let created = transaction.execute_batch(&table.name().fill(&create));
         created.map(|()| true).map_err(|source| error::map(ADDING_INDEX, source))
+    })
+}
+
+fn apply_history(table: &Table, session: &mut Session) -> Result<bool, Error> {
+    let map_error = |source| error::map(ADDING_HISTORY, source);
+    session.limits().clear_deadline();
+    session.write_schema(ADDING_HISTORY, |transaction| {
+        if table.catalog().has_history_column(transaction).map_err(map_error)? {
+            return Ok(false);
+        }
+        transaction.execute_batch(&table.name().fill(ADD_HISTORY_COLUMN)).map(|()| true).map_err(map_error)
     })
 }
 

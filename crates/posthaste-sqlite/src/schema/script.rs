@@ -5,14 +5,17 @@
 use posthaste::dialect::SqliteTable;
 use rusqlite::Connection;
 
-use super::additions::ADD_REPORT_COLUMN;
+use super::additions::{ADD_HISTORY_COLUMN, ADD_REPORT_COLUMN};
 use super::migrations::migrations;
 
-pub(crate) fn script(table: &SqliteTable) -> rusqlite::Result<String> {
+pub(crate) fn script(table: &SqliteTable, with_history: bool) -> rusqlite::Result<String> {
     let scratch = Connection::open_in_memory()?;
     let migrations = migrations(table);
     migrations.iter().try_for_each(|migration| scratch.execute_batch(&migration.sql))?;
     scratch.execute_batch(&table.fill(ADD_REPORT_COLUMN))?;
+    if with_history {
+        scratch.execute_batch(&table.fill(ADD_HISTORY_COLUMN))?;
+    }
     let mut definitions = scratch.prepare(
         "SELECT sql FROM sqlite_master WHERE sql IS NOT NULL AND name <> 'sqlite_sequence' ORDER BY rowid",
     )?;

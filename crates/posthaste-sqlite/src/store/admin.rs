@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::backend::{self, Backend};
+use posthaste::internal::history::repair_event;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -98,8 +99,17 @@ impl Admin for SqliteStore {
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let targets = targets.to_vec();
+        let event = repair_event(action);
         self.run_checkpointed(move |jobs, session| {
-            repair::apply(&jobs.table, &jobs.inspector, &jobs.dead_letters, session, action, &targets)
+            repair::apply(
+                &jobs.table,
+                &jobs.inspector,
+                &jobs.dead_letters,
+                session,
+                action,
+                &targets,
+                event.as_deref(),
+            )
         })
         .await
     }

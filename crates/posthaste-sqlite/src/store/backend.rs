@@ -4,22 +4,35 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::Error;
 use posthaste::fan_out::destinations_of;
 use posthaste::internal::backend::{Backend, Listing};
 use posthaste::internal::follow::{Existing, Started};
+use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::schema::ScriptOptions;
+use posthaste::{Addition, Error, MessageId};
 
 use super::handle::SqliteStore;
 use super::{discovery, follow};
 use crate::ops::{destinations, repair};
-use crate::{error, fan_out, schema};
+use crate::{error, fan_out, history, schema};
 
 #[async_trait]
 impl Backend for SqliteStore {
     async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
         self.run(move |jobs, session| jobs.leaser.shorten_leases(session, own_period)).await
+    }
+
+    async fn keeps_history(&self) -> Result<bool, Error> {
+        self.run(|jobs, session| history::is_installed(&jobs.table, session)).await
+    }
+
+    async fn record_attempts(&self, attempts: Vec<FailedAttempt>) -> Result<(), Error> {
+        self.run(move |jobs, session| history::record_attempts(&jobs.table, session, &attempts)).await
+    }
+
+    async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
+        self.run(move |jobs, session| jobs.inspector.history(session, id)).await
     }
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
@@ -62,7 +75,8 @@ impl Backend for SqliteStore {
     }
 
     fn schema_script(&self, options: ScriptOptions<'_>) -> Result<String, Error> {
-        let tables = schema::script(self.jobs.table.name())
+        let with_history = options.additions.iter().any(|name| name == Addition::HISTORY);
+        let tables = schema::script(self.jobs.table.name(), with_history)
             .map_err(|source| error::map("printing the schema", source))?;
         let indexes = options.compose(Vec::new(), |name| self.addition_script(name));
         let separator = if indexes.is_empty() { "" } else { "\n" };

@@ -1,6 +1,7 @@
 //! Queries about the installed schema: its version, and which objects exist.
 
 use posthaste::dialect::{SQLITE_SCHEMA, SqliteTable, missing_rows};
+use posthaste::internal::history;
 use posthaste::{Error, ErrorKind};
 use rusqlite::Connection;
 
@@ -14,7 +15,7 @@ statements! { find_object, has_column, schema_version }
 
 /// The installed schema of one outbox.
 pub(crate) struct Catalog {
-    pub(super) name: SqliteTable,
+    pub(crate) name: SqliteTable,
     sql: Sql,
 }
 
@@ -109,6 +110,10 @@ impl Catalog {
     /// Whether the addition `relay-health` is installed.
     pub(crate) fn has_report_column(&self, connection: &Connection) -> rusqlite::Result<bool> {
         self.has_column(connection, "relay", "report")
+    }
+
+    pub(crate) fn has_history_column(&self, connection: &Connection) -> rusqlite::Result<bool> {
+        prepare(connection, &self.sql.has_column)?.exists([self.name.as_str(), history::COLUMN])
     }
 
     fn has_column(&self, connection: &Connection, suffix: &str, column: &str) -> rusqlite::Result<bool> {

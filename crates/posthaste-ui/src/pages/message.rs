@@ -1,4 +1,4 @@
-//! One message: explanation, error, details, headers and payload.
+//! One message: explanation, error, history, details, headers and payload.
 
 use std::time::SystemTime;
 
@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::query::parse_id;
 use crate::view::format::{excerpt, timestamp};
 use crate::view::layout::{Page, respond};
-use crate::view::{actions_heading, card, command, empty, messages, payload, time};
+use crate::view::{actions_heading, card, command, empty, history, messages, payload, time};
 
 pub(super) async fn show(cx: Context) -> Response {
     respond(&cx, page(&cx).await)
@@ -38,12 +38,14 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     } else {
         payload::preview(message.payload.as_deref())
     };
+    let histories = histories(cx, id, &explanation).await?;
     let body = html! {
         (messages::explanation(cx, &explanation))
         @if !explanation.copies.is_empty() { (card("Destinations", destinations(cx, &explanation.copies))) }
         @if let Some(error) = &message.info.last_error {
             (card("Last error", html! { pre.danger tabindex="0" { (error) } }))
         }
+        (histories)
         div.columns {
             div.stack {
                 (card("Details", details(cx, &message, explanation.message.as_ref())))
@@ -70,6 +72,22 @@ async fn find(cx: &Context, id: MessageId) -> Result<Option<(MessageDetails, Exp
         }
     }
     Ok(None)
+}
+
+/// A card for each copy that has a history.
+async fn histories(cx: &Context, id: MessageId, explanation: &Explanation) -> Result<Markup, Error> {
+    let mut cards = Vec::new();
+    for table in cx.app.sampler.tables.readable().await? {
+        let destination = table.destination();
+        let mut copies = explanation.copies.iter().chain(&explanation.message);
+        if copies.any(|copy| copy.destination.as_deref() == destination)
+            && let Some(entries) = table.history(id).await?.filter(|entries| !entries.is_empty())
+        {
+            let title = destination.map_or("History".to_owned(), |name| format!("History at {name}"));
+            cards.push(card(&title, history::list(destination, &entries)));
+        }
+    }
+    Ok(html! { @for card in cards { (card) } })
 }
 
 fn destinations(cx: &Context, copies: &[Entry]) -> Markup {

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use crate::addition::Addition;
 use crate::admin::{Admin, Entry, Expiry, MessageDetails, PurgeReport, ScanRequest, Source, Stats};
 use crate::branching::{Branch, Transfer};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
 use crate::internal::backend::{self, Backend};
+use crate::internal::history::HistoryEntry;
 use crate::internal::schema::is_for_branches;
 
 /// The outbox's own table or a branch, with its side tables.
@@ -89,6 +90,18 @@ impl Table {
             copy.headers.remove(Transfer::POSITION_HEADER);
         }
         Ok(message)
+    }
+
+    /// The history of a message, the oldest entry first. `None` if the table keeps none that this user may read.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
+        let Some(backend) = self.backend() else { return Ok(None) };
+        match backend.history(id).await {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(None),
+            history => self.named(history),
+        }
     }
 
     /// Returns those of up to 1,000 messages that are in this table.

@@ -11,12 +11,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::grants::GrantRequest;
+use super::history::{FailedAttempt, HistoryEntry};
 use super::partitions::{PartitionChanges, PartitionRequest, Period};
 use super::schema::{ScriptOptions, Survey};
 use crate::admin::follow::{Existing, Started};
 use crate::admin::{Admin, Migration, Overdue, unsupported};
-use crate::branching::Branching;
+use crate::branching::{Branching, Transfer};
 use crate::error::Error;
+use crate::id::MessageId;
 use crate::store::Store;
 use crate::support::FanOutSupport;
 
@@ -38,7 +40,22 @@ pub trait Backend: Branching + Any {
     /// Logs [`Admin::warnings`], unless they were logged or returned to a caller before.
     async fn log_warnings(&self) {}
 
+    /// Whether the table has the addition `history`. The answer can be a second old.
+    async fn keeps_history(&self) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    /// Adds attempts to the histories of their messages, each with the error that its row has now.
+    async fn record_attempts(&self, _attempts: Vec<FailedAttempt>) -> Result<(), Error> {
+        Ok(())
+    }
+
     // For operators.
+
+    /// The history of a message, the oldest entry first. `None` if the table keeps no history.
+    async fn history(&self, _id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
+        Ok(None)
+    }
 
     /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
     /// set, it may leave out the unscheduled messages.
@@ -172,6 +189,20 @@ pub fn of_admin(admin: &dyn Admin) -> Option<Arc<dyn Backend>> {
 /// The store, if it has this type.
 pub fn downcast<S: Backend>(backend: &dyn Backend) -> Option<&S> {
     (backend as &dyn Any).downcast_ref()
+}
+
+/// Whether every branch of a transfer can take the histories of its messages.
+///
+/// # Errors
+/// The store's error.
+pub async fn branches_keep_history(outbox: &dyn Branching, transfer: &Transfer) -> Result<bool, Error> {
+    for destination in transfer.copies.keys() {
+        let Some(branch) = of_store(&*outbox.branch(destination)?.store) else { return Ok(false) };
+        if !branch.keeps_history().await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn unwrap(support: FanOutSupport) -> Option<Arc<dyn Backend>> {

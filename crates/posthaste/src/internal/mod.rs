@@ -6,6 +6,7 @@ pub mod backoff;
 pub mod branch;
 pub mod escape;
 pub mod grants;
+pub mod history;
 pub mod lease_watch;
 pub mod maintenance;
 pub mod ops;

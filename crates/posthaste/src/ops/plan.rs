@@ -15,6 +15,7 @@ use super::selected::Selected;
 use super::shares::shares;
 use crate::admin::{Action, Entry, Target};
 use crate::fan_out::Table;
+use crate::internal::history::with_author;
 use crate::internal::text::counted;
 use crate::{Error, MessageId, State};
 
@@ -43,6 +44,7 @@ pub struct Plan {
     /// The index of a table and its range of `targets`, in ascending order of the ranges.
     segments: Vec<(usize, Range<usize>)>,
     action: Action,
+    author: Option<String>,
     /// In the order of application. The dead messages come last.
     targets: Vec<Selected>,
     dead: usize,
@@ -115,6 +117,7 @@ impl Plan {
             tables: tables.clone(),
             segments: Vec::new(),
             action: repair.action,
+            author: None,
             targets: Vec::new(),
             dead: 0,
             sample: Vec::new(),
@@ -325,7 +328,7 @@ impl Plan {
 
         let mut changed = 0;
         if !targets.is_empty() {
-            changed = table.named(table.admin.repair_messages(action, &targets).await)?;
+            changed = self.change(table, action, &targets).await?;
         }
         if action == Action::Cancel && table.destination().is_none() && changed < targets.len() as u64 {
             changed += self.cancel_moved(&targets).await?;
@@ -334,6 +337,15 @@ impl Plan {
         self.done = end;
         self.changed += changed;
         Ok(changed)
+    }
+
+    /// Names who makes the repair, for the [history](crate::Addition::HISTORY) of each message.
+    pub fn set_author(&mut self, name: impl Into<String>) {
+        self.author = Some(name.into());
+    }
+
+    async fn change(&self, table: &Table, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        table.named(with_author(self.author.clone(), table.admin.repair_messages(action, targets)).await)
     }
 
     /// The messages of a batch that are still to be changed.
@@ -359,7 +371,7 @@ impl Plan {
             let copies = Reader::of(branch, Limits::UNTIMED).lookup(&ids, None).await?;
             let pending: Vec<_> = copies.iter().filter(|entry| entry.is_pending()).map(target).collect();
             if !pending.is_empty() {
-                changed += branch.admin.repair_messages(Action::Cancel, &pending).await?;
+                changed += self.change(branch, Action::Cancel, &pending).await?;
             }
         }
         Ok(changed)

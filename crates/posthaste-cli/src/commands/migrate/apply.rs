@@ -9,11 +9,14 @@ use super::branches;
 use super::plan::Plan;
 use super::print::JSON_LAYOUT_NOTE;
 use super::step::{BLOCKING, Change, Step, Tense};
-use crate::database::Database;
+use crate::database::{Database, Kind};
 use crate::failure::{Failure, diagnostic, note, warn};
 
 const REINSTALLED: &str = "the enqueue routine was missing or broken, and is now installed; check that producers may \
     execute it, and reapply SECURITY DEFINER or SET if you had added them";
+
+const HISTORY_GRANT: &str = "an operator with restricted privileges needs one more grant before its repairs are \
+    recorded; `posthaste migrate --print --grant operator=NAME` prints it";
 
 /// Applies a plan, and prints the steps that it has performed, also if a later one fails.
 pub(super) async fn run(database: &Database, plan: &Plan) -> Result<(), Failure> {
@@ -135,6 +138,9 @@ impl Run<'_> {
 
         if is_added && was_current && name == Addition::ENQUEUE_FUNCTION {
             diagnostic("note", REINSTALLED);
+        }
+        if is_added && was_current && name == Addition::HISTORY && self.database.kind != Kind::Sqlite {
+            diagnostic("note", HISTORY_GRANT);
         }
         Ok(is_added)
     }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use posthaste::ErrorKind;
 use posthaste::dialect::RESTORE_MIGRATION;
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::text::is_invisible;
+use posthaste::{Addition, ErrorKind};
 
 use super::branches::BranchArgs;
 use super::plan::creates_outbox;
@@ -42,6 +42,8 @@ pub(super) fn parse(text: &str) -> Result<(Role, String), String> {
 pub(super) struct Grants<'a> {
     pub(super) grantees: &'a [(Role, String)],
     pub(super) branches: &'a BranchArgs,
+    /// Whether the configuration asks for the history. It matters only if the outbox cannot be examined.
+    pub(super) wants_history: bool,
     pub(super) includes_enqueue: bool,
     pub(super) is_portable: bool,
 }
@@ -109,6 +111,7 @@ impl Grants<'_> {
             branches,
             is_online: server.is_some(),
             includes_enqueue: self.includes_enqueue,
+            includes_history: self.wants_history,
             is_inbox_only: has_only_inbox || outbox.target.settings.schema.inbox_only,
         };
         if request.is_inbox_only {
@@ -117,6 +120,9 @@ impl Grants<'_> {
         if request.is_online && !has_only_inbox {
             if !is_unmigrated(&database, &outbox.target).await? {
                 add_existing_branches(&database, &mut request.branches).await?;
+                if let Ok(additions) = database.admin.additions().await {
+                    request.includes_history = additions.contains(&Addition::new(Addition::HISTORY, true));
+                }
             } else if outboxes.named().iter().any(|named| named.name == outbox.name) {
                 warn(
                     "the outbox is not migrated yet; only the migrator's grants can be given before `posthaste migrate`",

@@ -213,7 +213,9 @@ impl<'a> Planner<'a> {
 
             let is_blocking = survey.blocking_additions.contains(&name.as_str());
             let step = Step { change: Change::Add { addition: name.clone(), is_blocking }, is_required };
-            self.plan.steps.push(step);
+            // MariaDB would copy a table to add this column after the adoption.
+            let comes_first = name == Addition::HISTORY && !survey.adoption.is_empty();
+            self.plan.steps.insert(if comes_first { 0 } else { self.plan.steps.len() }, step);
         }
         Ok(resulting)
     }

@@ -1,5 +1,6 @@
 //! `migrate --print`: the SQL for another migration tool. Nothing here connects.
 
+use posthaste::Addition;
 use posthaste::internal::schema::{AUTOMATIC, ScriptOptions};
 
 use super::branches::FIRST_BRANCHES;
@@ -82,7 +83,7 @@ impl Printer<'_> {
     }
 
     fn additions(&self, database: &Database) -> Result<String, Failure> {
-        let is_printable = |name: &str| AUTOMATIC.contains(&name);
+        let is_printable = |name: &str| AUTOMATIC.contains(&name) || name == Addition::HISTORY;
         if let Some(name) = self.named.iter().find(|name| !is_printable(name)) {
             return Err(Failure::bad_input(format!("--print cannot be used with --add {name}"))
                 .hint("run it without --print to change the table"));

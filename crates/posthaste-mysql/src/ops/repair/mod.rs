@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use posthaste::internal::history::repair_event;
 use posthaste::ops::store::{Target, unsupported};
 use posthaste::ops::{Action, CANCELLED};
 use posthaste::{Error, Lane, Waker};
@@ -10,6 +11,7 @@ use uuid::Uuid;
 
 use crate::connection::{Purpose, Session, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, WITHOUT_CHECKS};
+use crate::history;
 use crate::lease::Leaser;
 use crate::table::value::{Literal, int, lane, lane_list, list, primary_keys, text};
 use crate::table::{Table, statements};
@@ -33,6 +35,19 @@ pub(crate) enum Change {
     Retry,
     Replay,
     DeleteProcessed,
+}
+
+impl Change {
+    fn action(self) -> Action {
+        match self {
+            Self::Redrive => Action::Redrive,
+            Self::Discard => Action::Discard,
+            Self::Purge | Self::DeleteProcessed => Action::Purge,
+            Self::Cancel => Action::Cancel,
+            Self::Retry => Action::Retry,
+            Self::Replay => Action::Replay,
+        }
+    }
 }
 
 /// Changes messages under their lanes' locks, and wakes the in-process relays.
@@ -152,6 +167,10 @@ impl Repairer {
             session.query("COMMIT").await?;
             return Ok(0);
         }
+        if let Some(event) = repair_event(change.action()) {
+            history::record_repair(&self.table, session, &ids, &event).await?;
+        }
+
         let change = statement.bind(&[("rows", primary_keys(ids)), ("error", text(CANCELLED))]);
         let mut revise = self.table.sql.bump_revisions.bind(&[("lanes", lane_list(&revised))]);
         if !fenced.is_empty() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use posthaste::Error;
 use posthaste::dialect::{literal, quote};
+use posthaste::internal::history::COLUMN;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 use uuid::Uuid;
@@ -13,6 +14,7 @@ use super::owner;
 use super::plan::millis;
 use crate::connection::Purpose;
 use crate::error::Failure;
+use crate::history;
 use crate::schema::scripts::STORAGE;
 use crate::table::Table;
 
@@ -137,8 +139,11 @@ impl Ddl<'_> {
         );
         client.batch_execute(&create).await?;
         self.lock_routing(client, is_in_use).await?;
-        let columns = "seq, id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, \
-                       idempotency_key, status, attempts, next_attempt_at, last_error, created_at, processed_at";
+        let mut columns = "seq, id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, \
+                       idempotency_key, status, attempts, next_attempt_at, last_error, created_at, processed_at".to_owned();
+        if history::is_installed_in(client, self.table.name()).await? {
+            columns.extend([", ", COLUMN]);
+        }
         let move_rows = format!(
             "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE; \
              WITH moved AS (DELETE FROM {default} WHERE {bounds} RETURNING {columns}) \

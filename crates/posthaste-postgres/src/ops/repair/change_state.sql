@@ -14,6 +14,7 @@ WITH lane AS MATERIALIZED (
     ORDER BY t.id FOR UPDATE OF t
 ), changed AS (
     UPDATE {outbox} t SET
+        -- A recorded repair also sets the history here.
         status = CASE $3 WHEN 'cancel' THEN -1 ELSE 0 END,
         attempts = CASE $3 WHEN 'replay' THEN 0 ELSE t.attempts END,
         last_error = CASE $3 WHEN 'cancel' THEN $4 WHEN 'retry' THEN t.last_error END,

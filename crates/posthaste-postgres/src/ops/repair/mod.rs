@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use posthaste::internal::history::{may_have_caused, repair_event};
 use posthaste::ops::store::{Target, unsupported};
 use posthaste::ops::{Action, CANCELLED};
 use posthaste::{Error, Waker};
+use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use crate::connection::{Params, Purpose};
+use crate::history;
 use crate::table::value::{count, micros, stored_lane};
 use crate::table::{Table, statements};
 
@@ -48,9 +51,37 @@ pub(super) async fn apply(
         Action::Purge => (&sql.delete_processed, &params[..1]),
         _ => return Err(unsupported(name)),
     };
-    let row = table.query_one(Purpose::Other, operation, sql, params).await?;
+    let row = match apply_recorded(table, operation, action, params).await? {
+        Some(row) => row,
+        None => table.query_one(Purpose::Other, operation, sql, params).await?,
+    };
     waker.wake();
     Ok(count(row.get(0)) as u64)
+}
+
+/// Runs a repair that adds itself to the histories. Returns `None`, and changes nothing, if it cannot be recorded.
+async fn apply_recorded(
+    table: &Table,
+    operation: &str,
+    action: Action,
+    params: Params<'_>,
+) -> Result<Option<Row>, Error> {
+    let Some(event) = repair_event(action) else { return Ok(None) };
+    if !history::may_write(table).await? {
+        return Ok(None);
+    }
+
+    let template = if action == Action::Redrive {
+        include_str!("redrive.sql")
+    } else {
+        include_str!("change_state.sql")
+    };
+    let params = [params, &[(&event, Type::TEXT)]].concat();
+    let sql = history::recording(table.name(), template, params.len());
+    match table.query_one(Purpose::Other, operation, &sql, &params).await {
+        Err(error) if may_have_caused(&error) => Ok(None),
+        row => row.map(Some),
+    }
 }
 
 pub(crate) async fn revisions(table: &Table) -> Result<Vec<i64>, Error> {

@@ -8,7 +8,9 @@ WITH lane AS MATERIALIZED (
     WHERE t.id = ANY ($1) AND t.status = -1 AND (SELECT count(*) FROM lane) >= 0
     ORDER BY t.id FOR UPDATE OF t
 ), changed AS (
-    UPDATE {outbox} t SET status = 0, attempts = 0, next_attempt_at = NULL, processed_at = NULL
+    UPDATE {outbox} t SET
+        -- A recorded repair also sets the history here.
+        status = 0, attempts = 0, next_attempt_at = NULL, processed_at = NULL
     FROM picked p WHERE t.id = ANY (ARRAY[p.id])
     RETURNING p.lane
 ), revised AS (

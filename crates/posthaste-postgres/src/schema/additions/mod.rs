@@ -1,7 +1,8 @@
-//! Optional schema objects, which relays do not need: search indexes, the enqueue function and the column for relay
-//! reports.
+//! Optional schema objects, which relays do not need: search indexes, the enqueue function, and the columns for
+//! relay reports and histories.
 
 pub(crate) mod enqueue_function;
+pub(crate) mod history;
 mod indexes;
 pub(crate) mod relay_health;
 
@@ -20,6 +21,7 @@ pub(crate) async fn list(table: &Table) -> Result<Vec<Addition>, Error> {
     }
     additions.push(Addition::new(Addition::ENQUEUE_FUNCTION, enqueue_function::is_applied(table).await?));
     additions.push(Addition::new(Addition::RELAY_HEALTH, relay_health::is_applied(table).await?));
+    additions.push(Addition::new(Addition::HISTORY, crate::history::is_installed(table).await?));
     Ok(additions)
 }
 
@@ -30,11 +32,12 @@ pub(crate) async fn apply(
     lock: MigrationLock,
     name: &str,
 ) -> Result<bool, Error> {
-    let others = [Addition::ENQUEUE_FUNCTION, Addition::RELAY_HEALTH];
+    let others = [Addition::ENQUEUE_FUNCTION, Addition::RELAY_HEALTH, Addition::HISTORY];
     check_addition(store, name, &[&INDEXES.map(|index| index.addition)[..], &others].concat()).await?;
     match INDEXES.iter().find(|index| index.addition == name) {
         Some(index) => indexes::apply(table, index).await,
         None if name == Addition::RELAY_HEALTH => relay_health::apply(table).await?,
+        None if name == Addition::HISTORY => history::apply(table).await,
         None => enqueue_function::apply(table, lock).await,
     }
 }

@@ -3,11 +3,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use posthaste::internal::history::repair_event;
 use posthaste::ops::Action;
 use posthaste::{DeadSelection, Error, MessageId, Mode};
 
 use super::inspect::Inspector;
 use crate::connection::Purpose;
+use crate::history::RepairRecorder;
 use crate::table::value::text;
 use crate::table::{DEAD, Table, Transaction, statements};
 
@@ -76,11 +78,14 @@ impl DeadLetters {
     }
 
     fn change(&self, tx: &Transaction<'_>, action: Action, positions: &[i64]) -> rusqlite::Result<()> {
+        let event = repair_event(action);
+        let recorder = RepairRecorder::new(&self.table, tx, event.as_deref())?;
+
         // A redriven row, or a row of an unparked key, may be before the relay's cursor.
         let mut needs_rescan = false;
         for &seq in positions {
             needs_rescan |= match action {
-                Action::Redrive => self.redrive(tx, seq)?,
+                Action::Redrive => recorder.record(seq, || self.redrive(tx, seq))?,
                 _ => self.discard(tx, seq)? == Some(true),
             };
         }

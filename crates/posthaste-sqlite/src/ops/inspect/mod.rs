@@ -3,12 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use posthaste::internal::history::HistoryEntry;
 use posthaste::ops::Entry;
 use posthaste::{Error, MessageDetails, MessageId, MessageInfo, State};
 use rusqlite::Row;
 use rusqlite::types::ValueRef;
 
 use crate::connection::{Session, Statement};
+use crate::history::Histories;
 use crate::table::value::{
     attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text,
 };
@@ -42,6 +44,18 @@ impl Inspector {
                     blocked_by,
                 })
             })
+        })
+    }
+
+    pub(crate) fn history(
+        &self,
+        session: &mut Session,
+        id: MessageId,
+    ) -> Result<Option<Vec<HistoryEntry>>, Error> {
+        self.table.read(session, "reading the history", |tx| {
+            let Some(histories) = Histories::open(self.table.catalog(), tx)? else { return Ok(None) };
+            let Some(seq) = self.locate(tx, &[id])?.pop() else { return Ok(Some(Vec::new())) };
+            histories.entries(seq).map(Some)
         })
     }
 

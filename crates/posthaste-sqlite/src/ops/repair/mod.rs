@@ -7,11 +7,13 @@ use posthaste::ops::{Action, CANCELLED};
 use super::dead_letters::DeadLetters;
 use super::inspect::Inspector;
 use crate::connection::Session;
+use crate::history::RepairRecorder;
 use crate::table::{Table, statements};
 
 statements! { cancel, retry, replay, fence_old_relays, revisions }
 
-/// Applies an action to one batch in one transaction. Returns the number of changed messages.
+/// Applies an action to one batch in one transaction. Returns the number of changed messages. `event` is for
+/// their histories.
 pub(crate) fn apply(
     table: &Table,
     inspector: &Inspector,
@@ -19,11 +21,13 @@ pub(crate) fn apply(
     session: &mut Session,
     action: Action,
     targets: &[Target],
+    event: Option<&str>,
 ) -> Result<u64, Error> {
     let sql = Sql::new(table.name());
     table.write(session, "changing messages", |tx| {
         let now = tx.now.millis;
         let mut loader = inspector.loader(tx)?;
+        let recorder = RepairRecorder::new(table, tx, event)?;
         let mut changed = 0;
         let mut needs_rescan = false;
         let mut needs_fence = false;
@@ -31,10 +35,12 @@ pub(crate) fn apply(
             // Positions are reused after a restore.
             let Some(entry) = loader.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };
             let is_changed = match action {
-                Action::Cancel => tx.execute(&sql.cancel, (seq, now, CANCELLED))? > 0,
-                Action::Retry => tx.execute(&sql.retry, [seq, now])? > 0,
-                Action::Replay => tx.execute(&sql.replay, [seq, now])? > 0,
-                Action::Redrive => dead_letters.redrive(tx, seq)?,
+                Action::Cancel => {
+                    recorder.record(seq, || Ok(tx.execute(&sql.cancel, (seq, now, CANCELLED))? > 0))?
+                }
+                Action::Retry => recorder.record(seq, || Ok(tx.execute(&sql.retry, [seq, now])? > 0))?,
+                Action::Replay => recorder.record(seq, || Ok(tx.execute(&sql.replay, [seq, now])? > 0))?,
+                Action::Redrive => recorder.record(seq, || dead_letters.redrive(tx, seq))?,
                 Action::Discard => dead_letters.discard(tx, seq)?.is_some(),
                 Action::Purge => tx.prepare_delete_processed()?.execute([seq, i64::MAX])? > 0,
                 _ => return Ok(Err(unsupported(action.as_str()))),

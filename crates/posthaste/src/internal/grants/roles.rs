@@ -82,9 +82,12 @@ impl Roles {
     /// What a role needs for one message table, or for an inbox that has no outbox.
     pub fn requested(self, request: &GrantRequest, role: Role, is_branch: bool) -> Vec<(Object, Privileges)> {
         let mut needs = self.needs(role, is_branch);
+        if request.includes_history && role == Role::Operator {
+            needs.push((Object::Table(""), &["UPDATE (posthaste_history)"]));
+        }
         if request.is_inbox_only && role != Role::Migrator {
             needs.retain(|(object, _)| matches!(object, Object::Schema | Object::Table("inbox")));
-            // The history tells `cleanup` and `doctor` that there is no outbox.
+            // The applied migrations tell `cleanup` and `doctor` that there is no outbox.
             needs.push((Object::Table("migrations"), &["SELECT"]));
         }
         needs
@@ -102,6 +105,7 @@ impl Roles {
 
 /// The `GRANT` statements that a store is asked to write.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct GrantRequest {
     /// Each role with its grantee, as the user has spelled it.
     pub grantees: Vec<(Role, String)>,
@@ -111,6 +115,8 @@ pub struct GrantRequest {
     pub is_online: bool,
     /// Whether to cover the enqueue routine.
     pub includes_enqueue: bool,
+    /// Whether to cover the column of the addition `history`.
+    pub includes_history: bool,
     /// Whether there is an inbox and no outbox.
     pub is_inbox_only: bool,
 }

@@ -4,6 +4,7 @@ mod attempt;
 mod event_loop;
 mod freshness;
 mod heartbeat;
+mod history;
 mod maintenance;
 mod pause_polling;
 mod pauses;

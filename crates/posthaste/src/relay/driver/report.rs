@@ -52,6 +52,15 @@ pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
         }
     };
 
+    let has_failure = match result {
+        AttemptResult::Failed(_) => true,
+        AttemptResult::Each(results) => results.iter().any(Result::is_err),
+        _ => false,
+    };
+    if has_failure {
+        shared.history.failed(attempt, took);
+    }
+
     let records = attempt.members().map(|member| &*member.record);
     match result {
         AttemptResult::Published => records.for_each(published),
@@ -233,6 +242,7 @@ impl Reporter {
                     FailureClass::Throttled { .. } => ReleaseReason::Throttled,
                     FailureClass::Failed | FailureClass::Rejected => ReleaseReason::BatchFailed,
                 };
+                shared.history.released(id);
                 return shared.hooks.released(id, name(dest), reason);
             }
             Notice::Stale(dest) => return counters.by_dest[dest].stale.add(1),

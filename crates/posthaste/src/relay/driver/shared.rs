@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::Span;
 
 use super::freshness::{Freshness, is_missing};
+use super::history::HistoryWriter;
 use super::pauses::Pauses;
 use super::peers::Peers;
 use super::role::Role;
@@ -95,6 +96,7 @@ pub(crate) struct Shared {
     pub(super) pauses: Pauses,
     pub(super) freshness: Arc<Freshness>,
     pub(super) peers: Peers,
+    pub(super) history: HistoryWriter,
     /// Locked for reading during each settle, even if the loop that started it has panicked.
     pub(super) settling: Arc<tokio::sync::RwLock<()>>,
     observations: Mutex<Observations>,
@@ -112,6 +114,7 @@ impl Shared {
         let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
         Self {
             config: Arc::new(config),
+            history: HistoryWriter::new(&*store),
             store,
             publishers,
             hooks,
@@ -172,6 +175,7 @@ impl Shared {
         if request.delete_processed {
             self.counters.deleted_messages.add(deleted_by(&request, &report));
         }
+        self.history.settled(&self.config, &request, &report).await;
         Ok(SettleReport { applied: report.applied + moved, ..report })
     }
 
