@@ -9,7 +9,7 @@ use posthaste::internal::escape::printable;
 use posthaste_connect::redact;
 
 use crate::output::printable_lines;
-use crate::scope;
+use crate::{advice, scope};
 
 /// The error of a command.
 #[derive(Debug, Clone)]
@@ -125,7 +125,7 @@ impl From<Failure> for ExitError {
 /// Writes the line `label: text` to stderr, without passwords. Write errors are ignored.
 pub(crate) fn diagnostic(label: &str, text: &str) {
     if !scope::defer(label, text) {
-        let _ = writeln!(io::stderr(), "{label}: {}{}", outbox_prefix(), scope::text(&sanitize(text)));
+        let _ = writeln!(io::stderr(), "{label}: {}{}", outbox_prefix(), advice::text(&sanitize(text), None));
     }
 }
 
@@ -155,7 +155,8 @@ pub(crate) fn sanitize(text: &str) -> String {
 
 /// Writes one line to stderr that is neither an error nor a hint.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{}{}", outbox_prefix(), scope::text(&printable_lines(&redact(text))));
+    let _ =
+        writeln!(io::stderr(), "{}{}", outbox_prefix(), advice::text(&printable_lines(&redact(text)), None));
 }
 
 impl From<posthaste::Error> for Failure {
@@ -187,7 +188,7 @@ fn hint_for(kind: ErrorKind) -> Option<&'static str> {
         ErrorKind::DuplicateKey => {
             "the message was enqueued before; if this was a retry, no action is needed"
         }
-        ErrorKind::NotMigrated => "run `posthaste migrate` (with the same --database-url and --table)",
+        ErrorKind::NotMigrated => "run `posthaste migrate`",
         ErrorKind::SchemaTooNew => "upgrade this program; a newer version has migrated the table",
         ErrorKind::ForeignTable => "choose another name with --table",
         ErrorKind::PermissionDenied => {

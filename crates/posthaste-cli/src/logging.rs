@@ -1,11 +1,14 @@
 //! Logs, on stderr.
 
+mod outbox;
+
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use posthaste::internal::escape::{printable, printable_json};
 use posthaste_connect::redact;
+use serde_json::{Map, Value};
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
@@ -17,7 +20,7 @@ use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::failure::{Failure, note};
 use crate::output::use_colours;
-use crate::warnings;
+use crate::{advice, warnings};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Logs (on stderr)")]
@@ -117,7 +120,7 @@ impl LogArgs {
         };
         let subscriber = tracing_subscriber::registry()
             .with(env_filter)
-            .with(lines.with_filter(filter_fn(is_safe_to_log)));
+            .with(outbox::OutboxLayer.and_then(lines).with_filter(filter_fn(is_safe_to_log)));
         // This fails only if a subscriber is already installed, which happens only in tests.
         let _ = subscriber.try_init();
         warnings::print_to_log();
@@ -131,7 +134,7 @@ impl<'w> FormatFields<'w> for PrintableFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        writer.write_str(&printable(&text))
+        writer.write_str(&printable(&advice::text(&text, outbox::current().as_deref())))
     }
 }
 
@@ -140,12 +143,26 @@ struct JsonStderr;
 
 impl Write for JsonStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(&printable_json(line)).map(|()| line.len())
+        let completed = complete_commands(line);
+        io::stderr()
+            .write_all(&printable_json(completed.as_ref().map_or(line, String::as_bytes)))
+            .map(|()| line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         io::stderr().flush()
     }
+}
+
+/// Completes the commands that a JSON line suggests, if there are any.
+fn complete_commands(line: &[u8]) -> Option<String> {
+    let mut line = str::from_utf8(line).ok().filter(|line| line.contains(advice::START))?.to_owned();
+    let fields: Map<_, _> = serde_json::from_str(&line).ok()?;
+    for text in fields.values().filter_map(Value::as_str) {
+        let completed = advice::text(text, outbox::current().as_deref());
+        line = line.replace(&Value::from(text).to_string(), &Value::from(completed).to_string());
+    }
+    Some(line)
 }
 
 /// Whether an event may be logged, regardless of the configured level. Below WARN, other crates may log payloads,

@@ -4,6 +4,7 @@
 //! and [`output`] prints the result. [`failure`] defines error messages and exit codes.
 
 mod adopt;
+mod advice;
 mod cli;
 mod commands;
 mod config;
@@ -43,7 +44,6 @@ use crate::database::has_password;
 use crate::failure::{ExitError, Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
 use crate::outboxes::select::{self, Reach};
 use crate::outboxes::{Outbox, Outboxes};
-use crate::scope::Scope;
 
 fn main() -> ExitCode {
     posthaste::internal::text::redirect_warnings(warnings::add);
@@ -83,6 +83,9 @@ fn run() -> Result<(), ExitError> {
 async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> Result<(), Failure> {
     let target = global.target(&config)?;
     let reach = command.reach();
+    if reach != Reach::OwnTables {
+        advice::select(config.selection());
+    }
     if matches!(command, Command::Bench(_)) && config.sources.is_on_command_line("outbox") {
         return Err(Failure::bad_input("bench does not use an existing outbox")
             .hint("omit --outbox, and select the database with --database-url"));
@@ -94,13 +97,7 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
     select::check_flags(reach, &config)?;
     if reach == Reach::OwnTables || !config.has_outboxes() && config.outbox.is_none() {
         let outbox = Outbox { name: target.table.clone(), target };
-        let outboxes = Outboxes::single(outbox);
-        let run = Box::pin(dispatch(&outboxes, command, &config));
-        if config.sources.is_on_command_line("table") {
-            // A suggested command would otherwise work on the default outbox.
-            return scope::enter(Scope::selected(config.flags_for(None)), run).await.0;
-        }
-        return run.await;
+        return dispatch(&Outboxes::single(outbox), command, &config).await;
     }
     let outboxes = Outboxes::new(target, &config)?;
     let Some(mut outbox) = select::one(&outboxes, reach, &config).await? else {
@@ -114,14 +111,9 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
     config.outbox = has_name.then(|| outbox.name.clone());
     outbox.target.pools.take_if(|_| config.max_connections().is_none());
     drop(outboxes);
-    let run = async {
-        // Reported here, so that the commands in its hint select the outbox.
-        dispatch(&Outboxes::single(outbox), command, &config).await.map_err(|failure| {
-            failure.report();
-            failure.into_silent()
-        })
-    };
-    scope::enter(Scope::selected(config.flags_for(config.outbox.as_deref())), run).await.0
+
+    advice::select(config.selection());
+    dispatch(&Outboxes::single(outbox), command, &config).await
 }
 
 async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration) -> Result<(), Failure> {

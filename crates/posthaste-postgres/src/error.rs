@@ -58,7 +58,7 @@ impl Failure {
             // An error with a context comes from a trigger, so it concerns a table other than the outbox.
             Some((Some("CheckCmdReplicaIdentity"), server)) if server.where_().is_some() => format!(
                 "{operation}: in a trigger, {}; give that table a primary key, or drop the publication; if the table is \
-                 adopted, run `posthaste adopt` again",
+                 adopted, run `posthaste adopt --from TABLE` again",
                 server.message(),
             ),
             Some((Some("CheckCmdReplicaIdentity"), server)) => format!(

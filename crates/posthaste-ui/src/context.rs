@@ -51,7 +51,12 @@ impl Settings {
 
     /// Adds the global options to a `posthaste` command.
     pub(crate) fn command(&self, command: &str) -> String {
+        let has_destinations =
+            self.cli.contains(" --config") && !(self.addresses.is_empty() && self.routes.is_empty());
         match command.strip_prefix("posthaste ") {
+            Some("relay --to DESTINATION" | "relay --config FILE") if has_destinations => {
+                format!("{} relay", self.cli)
+            }
             Some(arguments) => format!("{} {arguments}", self.cli),
             None => command.to_owned(),
         }

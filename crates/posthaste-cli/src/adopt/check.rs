@@ -12,6 +12,7 @@ use super::health::{AdoptionHealth, health};
 use super::registry::{Adoption, RECEIPT, REGISTRY};
 use super::results::{CHECK, Results};
 use super::session::{Fault, Session};
+use super::support::command;
 use super::triggers::{Role, Trigger};
 use crate::database::Target;
 use crate::failure::Failure;
@@ -99,7 +100,7 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
                 CHECK,
                 format!("{source} is adopted, but {problem}"),
                 format!(
-                    "run `posthaste adopt --from {source}` again with the table's columns, or with --undo"
+                    "run `{}` again with the table's columns, or with --undo", command(&source)
                 ),
             ),
         });
@@ -142,7 +143,7 @@ async fn renamed(session: &mut Session, adoption: &Adoption) -> Result<Option<Fi
     Ok(Some(Finding::error(
         CHECK,
         format!("{source} is adopted, but it was renamed to {}{effect}", tables.join(" or ")),
-        format!("run `posthaste adopt --from {table}` with the table's columns, or with --undo"),
+        format!("run `{}` with the table's columns, or with --undo", command(&table)),
     )))
 }
 
@@ -156,7 +157,7 @@ async fn unrecorded(session: &mut Session, all: &[Adoption]) -> Result<Vec<Findi
         Finding::error(
             CHECK,
             format!("{table} is not adopted, but still has the trigger {name}, so its INSERTs can fail"),
-            format!("run `posthaste adopt --from {table}` with the table's columns, or with --undo"),
+            format!("run `{}` with the table's columns, or with --undo", command(&table)),
         )
     };
     Ok(triggers.into_iter().map(finding).collect())

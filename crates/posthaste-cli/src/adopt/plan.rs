@@ -12,7 +12,7 @@ use super::obstacles::Obstacles;
 use super::registry::{Adoption, REGISTRY, Skipped, VERSION, hash, is_same};
 use super::removal::Removal;
 use super::session::{Name, Session};
-use super::support::{check_columns, check_payload, check_type};
+use super::support::{check_columns, check_payload, check_type, command};
 use super::triggers::{Role, Trigger};
 use super::values::{layout_values, row_values, rule_values};
 use super::visibility::require_triggers;
@@ -556,9 +556,7 @@ async fn choose_adoption(
         Some(Relation::Renamed) => adoption.rename(session, source),
         Some(Relation::Leftover) => {
             let text = format!("a trigger of {} already forwards {source}", adoption.source(session));
-            return Err(
-                Failure::bad_input(text).hint(format!("run `posthaste adopt --from {source} --undo` first"))
-            );
+            return Err(Failure::bad_input(text).hint(format!("run `{} --undo` first", command(&source))));
         }
         Some(Relation::Unrecorded) | None => {}
     }
@@ -571,7 +569,9 @@ async fn choose_adoption(
     };
     if let Some(trigger) = triggers.iter().find(is_other) {
         return Err(Failure::bad_input(format!("the trigger {} already forwards {source}", trigger.name))
-            .hint("run `posthaste adopt --undo` with the --table and --from that created it"));
+            .hint(
+                "run `posthaste adopt --undo --table OUTBOX --from TABLE` with the names that created it",
+            ));
     }
     Ok((adoption, relation))
 }

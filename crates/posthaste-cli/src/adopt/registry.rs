@@ -107,7 +107,7 @@ impl Adoption {
         let sql = format!("SELECT definition FROM {} ORDER BY name", registry.qualified(session.dialect));
         let parse = |row: &Vec<String>| {
             serde_json::from_str(&row[0]).map_err(|_| {
-                Failure::failed(format!("{registry} has a row that `posthaste adopt` did not write")).into()
+                Failure::failed(format!("{registry} has a row that Posthaste did not write")).into()
             })
         };
         session.query(&sql).await?.iter().map(parse).collect()

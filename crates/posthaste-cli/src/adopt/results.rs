@@ -10,6 +10,7 @@ use super::missed::{Missed, Rows};
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
 use super::session::{Fault, Name, Session};
+use super::support::command;
 use super::support::{check_payload, check_type};
 use super::triggers::{Role, Trigger};
 use crate::output::counted;
@@ -35,7 +36,7 @@ impl Results {
     ) -> Result<(), Fault> {
         let dialect = session.dialect;
         let source = adoption.source(session);
-        let again = format!("run `posthaste adopt --from {source}` again with the table's columns");
+        let again = format!("run `{}` again with the table's columns", command(&source));
         let triggers = Trigger::on(session, &source).await?;
         let forward = triggers.into_iter().find(|it| it.role(session, &adoption) == Some(Role::Forward));
         let code = forward.map(|trigger| trigger.code).unwrap_or_default();
@@ -47,7 +48,7 @@ impl Results {
             self.findings.push(Finding::warning(CHECK, message, "adopt the tables that receive the rows"));
         }
         for reason in outdated(&adoption, table, &columns, &obstacles, &code) {
-            let message = format!("{source} needs `posthaste adopt` to be run again: {reason}");
+            let message = format!("{source} must be adopted again: {reason}");
             self.findings.push(Finding::warning(CHECK, message, again.as_str()));
         }
         if let Some((problem, fix)) = obstacles.check_publication(&source).filter(|_| !adoption.keeps_rows) {
@@ -95,8 +96,7 @@ impl Results {
             }
             if let Err(failure) = result {
                 let message = format!("{source} is adopted, but {}", failure.text());
-                let fix =
-                    format!("{}; then run `posthaste adopt --from {source}` again", failure.hint_or(""));
+                let fix = format!("{}; then run `{}` again", failure.hint_or(""), command(&source));
                 self.findings.insert(0, Finding::error(CHECK, message, fix));
             }
         }

@@ -1,5 +1,7 @@
 //! The column types and roles that an adoption supports. `table.sql` lists the kinds of table.
 
+use posthaste::ops::shell_quote;
+
 use super::catalog::{Column, Kind};
 use super::dialect::{Dialect, fill};
 use super::mapping::Columns;
@@ -97,4 +99,9 @@ fn large_objects(name: &str) -> Failure {
         "the column {name:?} holds the oid of a large object, so consumers would get that number and not the content"
     ))
     .hint(STORE_CONTENT)
+}
+
+/// The start of a suggested command for an adopted table.
+pub(super) fn command(table: &impl ToString) -> String {
+    format!("posthaste adopt --from {}", shell_quote(&table.to_string()))
 }

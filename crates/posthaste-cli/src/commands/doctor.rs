@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
 
-use self::findings::{count, finding_json, reconcile, summary, table, totals};
+use self::findings::{count, finding_json, reconcile, summary, table, totals, with_advice};
 use self::overview::Report;
 use super::CommandFuture;
-use super::filter::single_outbox_flags;
 use super::relay::{Plan, RelayArgs, Retries};
 use crate::config::Configuration;
 use crate::durations;
@@ -21,7 +20,6 @@ use crate::failure::Failure;
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes, unserved};
 use crate::output::Output;
-use crate::scope;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -97,12 +95,8 @@ pub(crate) fn run<'a>(
         }
         destinations.extend(unserved::check(&reached.take()).await);
 
-        let report = Report::new(batch, destinations, config);
-        let printed = if outboxes.is_many() {
-            report.print(args.json, config)
-        } else {
-            print(&report, args.json, config)
-        };
+        let report = Report::new(batch, destinations);
+        let printed = if outboxes.is_many() { report.print(args.json) } else { print(&report, args.json) };
         if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })
 }
@@ -163,25 +157,8 @@ async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> V
 }
 
 /// Prints the findings of a single outbox.
-fn print(report: &Report, json: bool, config: &Configuration) -> std::io::Result<()> {
-    let has_to_option = ["to", "to_file"].iter().any(|option| config.sources.is_on_command_line(option));
-    let file_has_destination = config.has_file && config.has_destination() && !has_to_option;
-
-    let mut findings: Vec<_> = report.findings().cloned().collect();
-    for Finding { check, fix, .. } in &mut findings {
-        let Some(fix) = fix else { continue };
-        // These fixes delete messages or build an index, so they must not run on the default outbox by accident.
-        let changes_outbox = ["retention", "search_indexes", inbox::CHECK].contains(check);
-        // A relay with `--to` would ignore the destinations in the file.
-        let needs_file = *check == "relays" && file_has_destination;
-        if changes_outbox || needs_file {
-            *fix = scope::add_flags(fix, &single_outbox_flags(config));
-        }
-        *fix = scope::text(fix);
-        if needs_file || fix.contains(" --config ") {
-            *fix = batch::with_configured_destination(fix, config);
-        }
-    }
+fn print(report: &Report, json: bool) -> std::io::Result<()> {
+    let findings: Vec<_> = report.findings().map(|finding| with_advice(finding, None)).collect();
     let mut output = Output::new();
     if json {
         let mut report = totals(findings.iter());

@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 use super::CommandFuture;
 use super::filter::{self, FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
+use crate::advice;
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, messages};
-use crate::scope::append_flags;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -71,17 +71,16 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let operations = |outbox: &Outbox, database| {
             args.timeout.operations(&database).with_routes(config.routing.relay_routes(&outbox.name))
         };
-        let mut printer = Printer { output: Output::new(), json: args.json, config, has_printed: false };
+        let mut printer = Printer { output: Output::new(), json: args.json, has_printed: false };
         if filter.is_empty() {
             let work = async |outbox: &Outbox, database| {
                 let operations = operations(outbox, database);
                 let keys = operations.blocking_keys(limit).await?;
-                keys.timed_out.then(|| warn_incomplete(None, config));
+                keys.timed_out.then(|| warn_incomplete(None));
                 note_omitted(keys.items.len(), keys.total, "keys");
                 Ok((keys, operations.explain_outbox().await?))
             };
-            let (results, checked) =
-                filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
+            let (results, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
             for (outbox, (keys, findings)) in results {
                 printer.overview(outbox.as_deref(), keys, findings)?;
             }
@@ -90,10 +89,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         }
         let key = key.filter(|_| other_conditions.is_empty());
         let work = async |outbox: &Outbox, database| {
-            explain(&operations(outbox, database), key.as_ref(), &filter, limit, config).await
+            explain(&operations(outbox, database), key.as_ref(), &filter, limit).await
         };
-        let (results, checked) =
-            filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
+        let (results, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
         let mut explained = Vec::new();
         for (outbox, explanations) in results {
             // Most outboxes do not have the key.
@@ -121,7 +119,6 @@ async fn explain(
     key: Option<&Key>,
     filter: &Filter,
     limit: usize,
-    config: &Configuration,
 ) -> Result<Vec<Explanation>, Failure> {
     let mut explanations = Vec::new();
     if let Some(key) = key {
@@ -137,33 +134,26 @@ async fn explain(
         for entry in page.messages.iter().filter(|entry| seen.insert(entry.info.id)) {
             explanations.extend(operations.explain(entry.info.id).await?);
         }
-        filter::report_cost(&page, config);
+        filter::report_cost(&page);
         if !page.timed_out && page.next.is_some() {
             diagnostic("note", "more messages match; raise --limit to explain them");
         }
     }
     if explanations.iter().any(|explanation| explanation.timed_out) {
-        warn_incomplete(operations.missing_index(filter).await, config);
+        warn_incomplete(operations.missing_index(filter).await);
     }
     Ok(explanations)
 }
 
 const NOTHING_BLOCKED: &str = "no key is blocked by a delay, a retry or a dead letter";
 
-struct Printer<'a> {
+struct Printer {
     output: Output,
     json: bool,
-    config: &'a Configuration,
     has_printed: bool,
 }
 
-impl Printer<'_> {
-    /// Makes the suggested commands act on the outbox that was explained.
-    fn select(&self, outbox: Option<&str>, finding: &mut Finding) {
-        let flags = self.config.flags_for(outbox.or(self.config.outbox.as_deref()));
-        finding.commands.iter_mut().for_each(|command| *command = append_flags(command, &flags));
-    }
-
+impl Printer {
     fn title(&mut self, outbox: Option<&str>, text: &str) -> io::Result<()> {
         self.has_printed = true;
         self.output.line(printable(&outbox.map_or_else(|| text.to_owned(), |name| format!("{name}: {text}"))))
@@ -175,7 +165,7 @@ impl Printer<'_> {
     }
 
     fn explanation(&mut self, outbox: Option<&str>, mut explanation: Explanation) -> io::Result<()> {
-        explanation.findings.iter_mut().for_each(|finding| self.select(outbox, finding));
+        explanation.findings.iter_mut().for_each(|finding| complete_commands(outbox, finding));
         let Explanation { message, blocker, findings, timed_out, copies, .. } = &explanation;
         if self.json {
             let mut fields = json!({
@@ -214,7 +204,7 @@ impl Printer<'_> {
             .iter_mut()
             .map(|key| &mut key.finding)
             .chain(&mut others)
-            .for_each(|it| self.select(outbox, it));
+            .for_each(|it| complete_commands(outbox, it));
         for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
             let aggregate = format_aggregate(key);
             if self.json {
@@ -251,6 +241,17 @@ impl Printer<'_> {
             self.title(None, text)?;
         }
         self.output.finish()
+    }
+}
+
+/// Makes the suggested commands act on the outbox that was explained.
+fn complete_commands(outbox: Option<&str>, finding: &mut Finding) {
+    for command in &mut finding.commands {
+        *command = advice::command(command, outbox);
+    }
+    // The other summaries contain no command, and quote the users' text.
+    if finding.cause == Cause::NoRelay {
+        finding.summary = advice::text(&finding.summary, outbox);
     }
 }
 

@@ -194,38 +194,29 @@ impl Timeout {
 }
 
 /// Reports a search that timed out or was slow.
-pub(super) fn report_cost(page: &SearchPage, config: &Configuration) {
+pub(super) fn report_cost(page: &SearchPage) {
     if page.timed_out {
-        warn_incomplete(page.suggested_index, config);
+        warn_incomplete(page.suggested_index);
     } else {
-        suggest_index(page.suggested_index, config);
+        suggest_index(page.suggested_index);
     }
 }
 
 /// Names the addition that would have avoided a slow scan.
-pub(super) fn suggest_index(index: Option<&str>, config: &Configuration) {
+pub(super) fn suggest_index(index: Option<&str>) {
     if let Some(name) = index {
         diagnostic(
             "hint",
-            &format!("the search had to scan the table; add an index with `{}`", add_command(name, config)),
+            &format!("the search had to scan the table; add an index with `posthaste migrate --add {name}`"),
         );
     }
 }
 
 /// Reports a search that timed out. `index` is the addition that would avoid the scan.
-pub(super) fn warn_incomplete(index: Option<&str>, config: &Configuration) {
+pub(super) fn warn_incomplete(index: Option<&str>) {
     warn("the search reached its time limit before it scanned every message; the result is incomplete");
-    let index = index.map(|name| format!(", or add an index with `{}`", add_command(name, config)));
+    let index = index.map(|name| format!(", or add an index with `posthaste migrate --add {name}`"));
     diagnostic("hint", &format!("raise --timeout or narrow the search{}", index.unwrap_or_default()));
-}
-
-fn add_command(addition: &str, config: &Configuration) -> String {
-    format!("posthaste migrate --add {addition}{}", single_outbox_flags(config))
-}
-
-/// The flags that select the only outbox. Among many outboxes, the scope adds them when a command is printed.
-pub(super) fn single_outbox_flags(config: &Configuration) -> String {
-    if config.has_outboxes() || config.outbox.is_some() { String::new() } else { config.flags_for(None) }
 }
 
 /// Reports a ranking that does not cover every group.

@@ -77,12 +77,11 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
                 let operations = timeout.operations(&database);
                 let groups = operations.dead_letters(&filter, limit).await?;
                 if groups.timed_out {
-                    warn_incomplete(operations.missing_index(&filter).await, config);
+                    warn_incomplete(operations.missing_index(&filter).await);
                 }
                 Ok(groups)
             };
-            let (groups, checked) =
-                filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
+            let (groups, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
             return checked.and(print_groups(&groups, limit, json));
         }
         let after = After::for_set(after, outboxes.is_many())?;
@@ -93,10 +92,10 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             search.newest_first = newest_first;
             search.after = cursor.cloned();
             let page = timeout.operations(&database).search(&search).await?;
-            filter::report_cost(&page, config);
+            filter::report_cost(&page);
             Ok(Some(page))
         };
-        let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish(config);
+        let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
         let pages: Vec<_> = pages.into_iter().filter_map(|(name, page)| Some((name, page?))).collect();
         checked.and(print_page(&after.merge(&pages, limit, newest_first), json))
     })

@@ -184,7 +184,7 @@ pub(crate) fn run<'a>(
             run_one(target, args, branches.as_ref()).await
         };
         let batch = batch::run(&outboxes, config, Missing::Include, work).await?;
-        batch.print_failures("error", config);
+        batch.print_failures("error");
         batch.check()?;
         let is_pending = args.check && batch.outcomes.iter().any(|outcome| outcome.result.is_err());
         if is_pending { Err(Failure::silent()) } else { Ok(()) }

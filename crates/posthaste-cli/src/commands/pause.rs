@@ -120,7 +120,7 @@ impl PauseCommand<'_> {
     async fn apply_all(&self, outboxes: &Outboxes, config: &Configuration) -> Result<Batch<Effect>, Failure> {
         let work = async |outbox: &Outbox| self.apply(&*outbox.target.open().await?.admin).await;
         let effects = batch::run(outboxes, config, Missing::Report, work).await?;
-        effects.print_failures("error", config);
+        effects.print_failures("error");
         let applied = || effects.outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
         match applied().next() {
             Some(Effect::Unknown(failure)) if applied().all(|it| matches!(it, Effect::Unknown(_))) => {
@@ -202,7 +202,7 @@ impl PauseCommand<'_> {
                 json!({ "name": name, "paused": self.paused, "changed": changed, "backoff_ended": backoff_ended })
             }
             Ok(Effect::Unknown(_)) => json!({ "name": name, "skipped": true }),
-            Err(failure) => json!({ "name": name, "error": batch::explain(failure, name, config) }),
+            Err(failure) => json!({ "name": name, "error": batch::explain(failure, name) }),
         };
         let entries: Vec<_> = effects.outcomes.iter().map(entry).collect();
         let any = |field: &str| entries.iter().any(|entry| entry[field] == true);

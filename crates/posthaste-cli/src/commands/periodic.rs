@@ -83,10 +83,7 @@ impl Schedule {
         let runs = async {
             let mut is_first = true;
             loop {
-                let is_done = match batch::run(outboxes, config, missing, &work)
-                    .await
-                    .map(|it| it.finish(config))
-                {
+                let is_done = match batch::run(outboxes, config, missing, &work).await.map(|it| it.finish()) {
                     Ok((_, checked)) if self.once => return checked,
                     Ok((results, checked)) => checked.is_ok() && results.iter().all(|(_, is_done)| *is_done),
                     Err(failure) if is_first || !failure.is_error() => return Err(failure),

@@ -93,7 +93,7 @@ pub(super) async fn execute(
     let work = async |_: &Outbox, database| prepare(database, repair, options, config).await;
     let mut jobs = filter::in_each_outbox(outboxes, config, &repair.filter, work).await?;
     let is_many = outboxes.is_many();
-    jobs.print_failures("error", config);
+    jobs.print_failures("error");
     let mut unknown = Vec::new();
     if is_many {
         unknown = take_unknown(&mut jobs);
@@ -144,7 +144,7 @@ async fn prepare<'a>(
     // An id that one of many outboxes lacks may be in another.
     plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
     plan.warnings().iter().for_each(|warning| warn(warning));
-    filter::suggest_index(plan.suggested_index(), config);
+    filter::suggest_index(plan.suggested_index());
     Ok(Job {
         report: Report::planned(repair, &plan),
         work: Box::new(plan),

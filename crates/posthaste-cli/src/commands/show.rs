@@ -64,7 +64,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             // A message has at most one row in each table, so one more row reveals a second message.
             search.limit = tables.len() + 1;
             let page = args.timeout.operations(&database).search(&search).await?;
-            filter::report_cost(&page, config);
+            filter::report_cost(&page);
             let mut copies = BTreeMap::<_, Vec<_>>::new();
             page.messages.into_iter().for_each(|entry| copies.entry(entry.info.id).or_default().push(entry));
             let mut messages = Vec::new();
@@ -74,7 +74,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             Ok(messages)
         };
         let batch = filter::in_each_outbox(outboxes, config, &search.filter, work).await?;
-        batch.print_failures("warning", config);
+        batch.print_failures("warning");
         let checked = batch.check();
         let mut results = batch.into_results();
         let is_searched = !results.is_empty();
@@ -92,8 +92,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             [(outbox, messages)] if messages.len() == 1 => (outbox.as_deref(), &messages[0]),
             _ => {
                 let names: Vec<_> = results.iter().filter_map(|(outbox, _)| outbox.as_ref()).collect();
-                let flags = if names.is_empty() { String::new() } else { config.flags_for(None) };
-                let mut hint = format!("choose an id from `{}{flags}`", search.filter.command("list"));
+                let mut hint = format!("choose an id from `{}`", search.filter.command("list"));
                 if names.len() > 1 {
                     hint = format!("add --outbox NAME, with one of: {}; or {hint}", name_list(&names, 20));
                 }

@@ -14,13 +14,13 @@ use posthaste_connect::redact;
 
 use self::snapshot::{Snapshot, Status, count, lag, unrouted};
 use super::CommandFuture;
+use crate::advice;
 use crate::config::Configuration;
 use crate::durations::human;
 use crate::failure::warn;
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes, unserved};
 use crate::output::{Output, Style, Table};
-use crate::scope;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -103,7 +103,7 @@ pub(crate) fn run<'a>(
         }
 
         if outboxes.is_many() {
-            return overview::print(&batch, args.json, config);
+            return overview::print(&batch, args.json);
         }
         let mut output = Output::new();
         for (_, snapshot) in batch.into_results() {
@@ -131,14 +131,14 @@ fn print(
         None => String::new(),
     };
     row("ready", count(stats.ready), Style::Plain, oldest);
-    let explain = scope::command("posthaste explain");
+    let explain = advice::command("posthaste explain", None);
     let blocked = match stats.blocked.count {
         0 => String::new(),
         _ => format!("{} of them blocked by an earlier message; see: {explain}", count(stats.blocked)),
     };
     row("waiting", count(stats.waiting), Style::Plain, blocked);
     if health.lag.capped {
-        let remark = format!("a lower bound; see: {}", scope::command("posthaste status --exact"));
+        let remark = format!("a lower bound; see: {}", advice::command("posthaste status --exact", None));
         row("lag", lag(health.lag), Style::Warning, remark);
     } else if !health.lag.age.is_zero() {
         row(
@@ -150,7 +150,7 @@ fn print(
     }
     let (style, hint) = match stats.dead.count {
         0 => (Style::Good, String::new()),
-        _ => (Style::Bad, format!("see: {}", scope::command("posthaste list --state dead"))),
+        _ => (Style::Bad, format!("see: {}", advice::command("posthaste list --state dead", None))),
     };
     row("dead", count(stats.dead), style, hint);
     let in_flight = health.in_flight().map_or_else(|| "unknown".into(), |count| count.to_string());
@@ -199,8 +199,11 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     }
     let mut table = Table::new();
     for finding in findings {
-        let command =
-            finding.commands.first().map(|it| format!("; run: {}", scope::command(it))).unwrap_or_default();
+        let command = finding
+            .commands
+            .first()
+            .map(|it| format!("; run: {}", advice::command(it, None)))
+            .unwrap_or_default();
         table.row(vec![(redact(&finding.summary) + &command, Style::Warning)]);
     }
     for Problem { label, finding, .. } in others {

@@ -143,6 +143,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let dashboard = config
             .destination_urls()
             .fold(dashboard, |dashboard, (name, url)| dashboard.destination_url(name, unquote(url)));
+        let options = config.selection().options;
+        let dashboard =
+            options.iter().fold(dashboard, |dashboard, (name, value)| dashboard.cli_option(name, value));
         let mut stop = StopRequests::listen()?;
         let _server =
             args.server.serve(dashboard.time_limit(args.time_limit).refresh_interval(args.refresh)).await?;
@@ -160,11 +163,7 @@ async fn without_list(
 ) -> Result<Dashboard, Failure> {
     let dashboard =
         Dashboard::new(target.open().await?.admin).title(name).routes(config.routing.relay_routes(name));
-    Ok(match config.outbox {
-        Some(_) => dashboard.cli_option("--outbox", name),
-        None if name != "outbox" => dashboard.cli_option("--table", name),
-        None => dashboard,
-    })
+    Ok(dashboard)
 }
 
 impl ServerArgs {

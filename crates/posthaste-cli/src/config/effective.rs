@@ -7,7 +7,6 @@ use std::io;
 use clap::{Arg, ArgMatches, Command};
 use posthaste::Finding;
 use posthaste::internal::text::is_invisible;
-use posthaste::ops::shell_quote;
 use posthaste_connect::pasted::unquote;
 use posthaste_connect::redact_url;
 
@@ -17,6 +16,7 @@ use super::keys::KEYS;
 use super::outboxes::{self, outbox_key};
 use super::routing::Routing;
 use super::sources::{Source, SourcedValue, Sources};
+use crate::advice::Selection;
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
@@ -39,10 +39,9 @@ pub(crate) struct Configuration {
     pub(crate) outbox_names: Vec<String>,
     /// The name of the one outbox among many that the command works on.
     pub(crate) outbox: Option<String>,
-    /// The command-line flags that locate the outboxes, with passwords redacted.
-    location_flags: Vec<(&'static str, String)>,
-    /// Whether `--config` or its variable names a file.
-    pub(crate) has_file: bool,
+    /// The file that `--config` or its variable names.
+    file: Option<String>,
+    file_has_destinations: bool,
     /// The file's `relay.to`, which `sources` has only for the commands that take `--to`.
     to_in_file: Option<String>,
 }
@@ -50,26 +49,41 @@ pub(crate) struct Configuration {
 impl Configuration {
     /// `in_file` has the values of the configuration file, by option.
     pub(super) fn new(matches: &ArgMatches, in_file: &BTreeMap<&str, String>, routing: Routing) -> Self {
-        let flag = |option: &'static str| {
-            let value = SourcedValue::find(matches, option, false)?;
-            (value.source == Source::CommandLine).then(|| (option, redact_url(&value.text)))
-        };
-        let options = ["config", "database_url", "database_url_file", "outboxes", "table"];
-        let location_flags = options.into_iter().filter_map(flag).collect();
         let sources = Sources::new(matches, in_file);
         let outbox = sources.get("outbox").map(|value| value.text.clone());
-        let has_file = SourcedValue::find(matches, "config", false).is_some_and(|path| !path.text.is_empty());
+        let file = SourcedValue::find(matches, "config", false).map(|it| it.text).filter(|it| !it.is_empty());
+        let has_to = in_file.contains_key("to") || in_file.contains_key("to_file");
+        let file_has_destinations = has_to || (file.is_some() && !routing.is_empty());
         let to_in_file = in_file.get("to").cloned();
-        Self { sources, routing, outbox_names: Vec::new(), outbox, location_flags, has_file, to_in_file }
+        Self { sources, routing, outbox_names: Vec::new(), outbox, file, file_has_destinations, to_in_file }
     }
 
-    /// The flags that make a suggested command work on an outbox, each after a space.
-    pub(crate) fn flags_for(&self, outbox: Option<&str>) -> String {
-        let flags = self.location_flags.iter().map(|(option, value)| (*option, value.as_str()));
-        let flags = flags.filter(|(option, _)| outbox.is_none() || *option != "table");
-        flags.chain(outbox.map(|name| ("outbox", name))).fold(String::new(), |text, (option, value)| {
-            format!("{text} --{} {}", option.replace('_', "-"), shell_quote(value))
-        })
+    /// The options that make another command select the same outboxes.
+    pub(crate) fn selection(&self) -> Selection {
+        let given = |option, least: Source| {
+            let value = self
+                .sources
+                .get(option)
+                .filter(|it| it.source >= least && !self.sources.is_overridden(option));
+            value.map(|value| value.text.clone())
+        };
+        // Among many outboxes, only the option selects a table, and not its variable.
+        let table =
+            given("table", if self.has_outboxes() { Source::CommandLine } else { Source::Environment });
+
+        let options = [
+            ("--config", self.file.clone()),
+            // The variable is the place for a password, so a command must keep using it.
+            ("--database-url", given("database_url", Source::CommandLine).map(|url| redact_url(&url))),
+            ("--database-url-file", given("database_url_file", Source::Environment)),
+            ("--outboxes", given("outboxes", Source::Environment)),
+            ("--table", table.filter(|_| self.outbox.is_none())),
+            ("--outbox", self.outbox.clone()),
+        ];
+        Selection {
+            options: options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+            has_destinations: self.file_has_destinations,
+        }
     }
 
     /// The patterns of `--outboxes`.

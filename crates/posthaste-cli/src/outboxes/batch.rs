@@ -13,7 +13,7 @@ use crate::config::Configuration;
 use crate::database::{DatabaseUrl, Target};
 use crate::failure::{Failure, diagnostic, warn};
 use crate::output::name_list;
-use crate::scope::{self, Scope};
+use crate::{advice, scope};
 
 const MAX_PER_DATABASE: usize = 8;
 /// Bounds the open files and threads.
@@ -73,12 +73,11 @@ pub(crate) async fn run<T>(
     let total = Semaphore::new(MAX_CONCURRENCY);
     let run_one = async |outbox: &Outbox| {
         let _permits = (limits[&outbox.target.url].acquire().await, total.acquire().await);
-        let scope = Scope::among_many(&outbox.name, config.flags_for(Some(&outbox.name)));
         let checked = async {
             outboxes.check_unique(&outbox.name, &outbox.target).await?;
             work(outbox).await
         };
-        let (result, diagnostics) = scope::enter(scope, Box::pin(checked)).await;
+        let (result, diagnostics) = scope::enter(&outbox.name, Box::pin(checked)).await;
         Outcome { name: outbox.name.clone(), result, diagnostics }
     };
     let discovered = async {
@@ -110,13 +109,13 @@ pub(crate) async fn run<T>(
     let failed = |(name, failure)| Outcome { name, result: Err(failure), diagnostics: Vec::new() };
     outcomes.extend(failures.into_iter().map(failed));
     if outcomes.is_empty() {
-        return Err(no_match(outboxes, &missing, config));
+        return Err(no_match(outboxes, &missing));
     }
     outcomes.sort_by(|a, b| a.name.cmp(&b.name));
     for pattern in unmatched {
         warn(&format!("no outbox matches {pattern}"));
     }
-    print_diagnostics(&outcomes, config);
+    print_diagnostics(&outcomes);
     Ok(Batch { is_many: true, outcomes, missing })
 }
 
@@ -132,11 +131,10 @@ async fn include_inboxes(matches: &mut Matches, concurrency: usize) {
     }
 }
 
-fn no_match(outboxes: &Outboxes, missing: &[String], config: &Configuration) -> Failure {
+fn no_match(outboxes: &Outboxes, missing: &[String]) -> Failure {
     let hint = match url(&outboxes.server) {
         _ if !missing.is_empty() => {
-            let text = format!("run `posthaste migrate` to create {}", name_list(missing, MAX_LISTED));
-            scope::add_flags(&text, &config.flags_for(None))
+            format!("run `posthaste migrate` to create {}", name_list(missing, MAX_LISTED))
         }
         Some(DatabaseUrl::Sqlite(path)) if !path.exists() => format!("there is no database file {}", path.display()),
         Some(DatabaseUrl::Sqlite(_)) => {
@@ -150,7 +148,7 @@ fn no_match(outboxes: &Outboxes, missing: &[String], config: &Configuration) -> 
 }
 
 /// Prints each distinct note or warning once, with the outboxes that it applies to.
-fn print_diagnostics<T>(outcomes: &[Outcome<T>], config: &Configuration) {
+fn print_diagnostics<T>(outcomes: &[Outcome<T>]) {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for outcome in outcomes {
         for diagnostic in &outcome.diagnostics {
@@ -158,30 +156,19 @@ fn print_diagnostics<T>(outcomes: &[Outcome<T>], config: &Configuration) {
         }
     }
     for ((label, text), names) in groups {
-        diagnostic(label, &format!("{}: {}", name_list(&names, MAX_LISTED), advice(text, &names, config)));
+        diagnostic(
+            label,
+            &format!("{}: {}", name_list(&names, MAX_LISTED), advice::for_several(text, &names)),
+        );
     }
 }
 
-/// Makes the commands in a text work on the first of the outboxes that it applies to.
-pub(crate) fn advice(text: &str, names: &[&str], config: &Configuration) -> String {
-    // One relay serves all outboxes.
-    let names = if text.contains("`posthaste relay ") { &[] } else { names };
-    let text = &with_configured_destination(text, config);
-    let advice = scope::add_flags(text, &config.flags_for(names.first().copied()));
-    if names.len() > 1 && advice != *text { advice + " (likewise for the others)" } else { advice }
-}
-
-/// Removes `--to` from a suggested relay command, if the configuration has the destinations.
-pub(crate) fn with_configured_destination(text: &str, config: &Configuration) -> String {
-    if config.has_destination() { text.replace("relay --to DESTINATION", "relay") } else { text.to_owned() }
-}
-
 /// An outbox's failure and its hint, on one line.
-pub(crate) fn explain(failure: &Failure, name: &str, config: &Configuration) -> String {
+pub(crate) fn explain(failure: &Failure, name: &str) -> String {
     // The table of an outbox among many does not come from --table.
     let hint = Some(failure.hint_or("")).filter(|hint| !hint.is_empty() && !hint.ends_with("with --table"));
     let text = hint.map_or_else(|| failure.text(), |hint| format!("{}; {hint}", failure.text()));
-    advice(&text, &[name], config)
+    advice::text(&text, Some(name))
 }
 
 /// The result for an outbox, with its name if it is one of many.
@@ -189,10 +176,10 @@ pub(crate) type Labelled<T> = (Option<String>, T);
 
 impl<T> Batch<T> {
     /// Prints each failure as an `error` or a `warning`.
-    pub(crate) fn print_failures(&self, label: &str, config: &Configuration) {
+    pub(crate) fn print_failures(&self, label: &str) {
         for Outcome { name, result, .. } in &self.outcomes {
             if let Some(failure) = result.as_ref().err().filter(|failure| failure.is_error()) {
-                diagnostic(label, &format!("{name}: {}", explain(failure, name, config)));
+                diagnostic(label, &format!("{name}: {}", explain(failure, name)));
             }
         }
     }
@@ -204,8 +191,8 @@ impl<T> Batch<T> {
     }
 
     /// Prints the failures. Returns the successful results, and the result with which the command should exit.
-    pub(crate) fn finish(self, config: &Configuration) -> (Vec<Labelled<T>>, Result<(), Failure>) {
-        self.print_failures("error", config);
+    pub(crate) fn finish(self) -> (Vec<Labelled<T>>, Result<(), Failure>) {
+        self.print_failures("error");
         let checked = self.check();
         (self.into_results(), checked)
     }

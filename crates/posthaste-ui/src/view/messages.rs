@@ -1,7 +1,7 @@
 //! Components that show messages and explanations.
 
 use maud::{Markup, html};
-use posthaste::ops::{Entry, Explanation, SearchPage, format_aggregate};
+use posthaste::ops::{Cause, Entry, Explanation, SearchPage, format_aggregate};
 use posthaste::{Key, MessageInfo, State};
 
 use super::format::excerpt;
@@ -135,7 +135,11 @@ pub(crate) fn explanation(cx: &Context, explanation: &Explanation) -> Markup {
         div.padded.stack {
             @for finding in &explanation.findings {
                 div.finding {
-                    p { (summary(cx, &finding.summary, explanation)) }
+                    @if finding.cause == Cause::NoRelay {
+                        p { (cx.app.settings.with_options(&finding.summary)) }
+                    } @else {
+                        p { (summary(cx, &finding.summary, explanation)) }
+                    }
                     @for text in &finding.commands { (command(cx, text)) }
                 }
             }

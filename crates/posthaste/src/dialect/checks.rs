@@ -14,7 +14,7 @@ use crate::internal::schema::Routine;
 use crate::ops::{Health, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
-const MIGRATE: &str = "run `posthaste migrate` with the same --database-url and --table";
+const MIGRATE: &str = "run `posthaste migrate`";
 const RECREATE: &str = "create what is missing with the statements from `posthaste migrate --print`";
 const MIN_PARTITIONS_AHEAD: Duration = Duration::from_hours(72);
 const MAX_COUNTED: u64 = 10_000;

@@ -4,6 +4,7 @@ use posthaste::{Finding, Severity};
 use posthaste_connect::redact;
 use serde_json::{Value, json};
 
+use crate::advice;
 use crate::output::{Style, Table, counted};
 
 /// Downgrades the finding "is available" for a destination that accepts connections while relays report failures.
@@ -26,6 +27,14 @@ pub(super) fn reconcile<'a>(
 pub(super) fn redact_finding(finding: &mut Finding) {
     finding.message = redact(&finding.message);
     finding.fix = finding.fix.as_deref().map(redact);
+}
+
+/// A finding whose commands can be pasted. `outbox` names one of many.
+pub(super) fn with_advice(finding: &Finding, outbox: Option<&str>) -> Finding {
+    let mut completed = finding.clone();
+    completed.message = advice::text(&finding.message, outbox);
+    completed.fix = finding.fix.as_deref().map(|fix| advice::text(fix, outbox));
+    completed
 }
 
 pub(super) fn count<'a>(findings: impl IntoIterator<Item = &'a Finding>, severity: Severity) -> u64 {

@@ -7,10 +7,10 @@ use std::io;
 use posthaste::{Finding, Severity};
 use serde_json::{Value, json};
 
-use super::findings::{count, finding_json, reconcile, redact_finding, summary, table, totals};
-use crate::config::Configuration;
+use super::findings::{count, finding_json, reconcile, redact_finding, summary, table, totals, with_advice};
+use crate::advice;
 use crate::failure::Failure;
-use crate::outboxes::batch::{Batch, advice};
+use crate::outboxes::batch::Batch;
 use crate::output::{Output, name_list, outbox_count};
 
 /// The number of outbox names above which a finding abbreviates the list, where possible.
@@ -31,7 +31,6 @@ impl Report {
     pub(super) fn new(
         batch: Result<Batch<(String, Vec<Finding>)>, Failure>,
         destinations: Vec<Finding>,
-        config: &Configuration,
     ) -> Self {
         let error = |check, failure: Failure| {
             Finding::error(check, failure.text(), failure.hint_or("check the database and its URL"))
@@ -41,7 +40,7 @@ impl Report {
         let mut tables = BTreeMap::new();
         match batch {
             Ok(batch) => {
-                let fix = advice("run `posthaste migrate`", &[], config);
+                let fix = "run `posthaste migrate`";
                 shared.extend(batch.missing_text().map(|text| Finding::warning("outboxes", text, fix)));
                 for outcome in batch.outcomes {
                     let (table, findings) = outcome
@@ -65,12 +64,12 @@ impl Report {
         self.outboxes.iter().flat_map(|(_, findings)| findings).chain(&self.shared)
     }
 
-    pub(super) fn print(&self, json: bool, config: &Configuration) -> io::Result<()> {
+    pub(super) fn print(&self, json: bool) -> io::Result<()> {
         let mut output = Output::new();
         if json {
-            output.json(&self.json(config))?;
+            output.json(&self.json())?;
         } else {
-            output.table(&table(&self.merged(config)))?;
+            output.table(&table(&self.merged()))?;
             output.line(format_args!(
                 "\n{}: {}",
                 outbox_count(self.outboxes.len()),
@@ -80,13 +79,10 @@ impl Report {
         output.finish()
     }
 
-    fn json(&self, config: &Configuration) -> Value {
+    fn json(&self) -> Value {
         let entry = |outbox: Option<&str>, finding: &Finding| {
-            let mut entry = finding_json(finding);
+            let mut entry = finding_json(&with_advice(finding, outbox));
             entry["outbox"] = json!(outbox);
-            if let (Some(name), Some(fix)) = (outbox, &finding.fix) {
-                entry["fix"] = json!(advice(fix, &[name], config));
-            }
             entry
         };
         let mut outboxes = Vec::new();
@@ -105,7 +101,7 @@ impl Report {
     }
 
     /// One finding for each distinct problem and for each passed check, with the most severe first.
-    fn merged(&self, config: &Configuration) -> Vec<Finding> {
+    fn merged(&self) -> Vec<Finding> {
         // A group has its first finding, the names of its outboxes, and whether their fixes differ.
         let mut groups = Vec::<(&Finding, Vec<&str>, bool)>::new();
         let mut indexes = BTreeMap::new();
@@ -135,7 +131,7 @@ impl Report {
             // The messages of passed checks describe one outbox each.
             let has_message = finding.severity != Severity::Ok || names.len() == 1;
             merged.message = if has_message {
-                format!("{subject}: {}", advice(&finding.message, &names, config))
+                format!("{subject}: {}", advice::for_several(&finding.message, &names))
             } else if finding.check == "size" {
                 format!("{subject} (--json has the size of each)")
             } else {
@@ -143,15 +139,19 @@ impl Report {
             };
             merged.fix = finding.fix.as_deref().map(|fix| {
                 if fixes_differ {
-                    advice(fix, &names[..1], config)
+                    advice::for_several(fix, &names[..1])
                         + " (likewise for the others; --json has the fix of each)"
                 } else {
-                    advice(fix, &names, config)
+                    advice::for_several(fix, &names)
                 }
             });
             merged
         };
-        let mut merged: Vec<_> = groups.into_iter().map(merge).chain(self.shared.iter().cloned()).collect();
+        let mut merged: Vec<_> = groups
+            .into_iter()
+            .map(merge)
+            .chain(self.shared.iter().map(|finding| with_advice(finding, None)))
+            .collect();
         merged.sort_by_key(|finding| Reverse(finding.severity));
         merged
     }

@@ -66,7 +66,7 @@ impl Grants<'_> {
         }
 
         let work = async |outbox: &Outbox| self.script(outbox, outboxes, config).await;
-        let (results, checked) = batch::run(outboxes, config, Missing::Include, work).await?.finish(config);
+        let (results, checked) = batch::run(outboxes, config, Missing::Include, work).await?.finish();
         checked?;
         let scripts: Vec<_> = results.into_iter().filter_map(|(_, script)| script).collect();
         if scripts.is_empty() {

@@ -174,7 +174,7 @@ impl<'a> Report<'a> {
             let entry = |Outcome { name, result, .. }: &Outcome<Job<'_>>| {
                 let mut entry = result.as_ref().map_or_else(|_| json!({}), |job| job.report.json(options));
                 if let Some(failure) = result.as_ref().map_or_else(Some, |job| job.failure.as_ref()) {
-                    entry["error"] = json!(batch::explain(failure, name, config));
+                    entry["error"] = json!(batch::explain(failure, name));
                 }
                 entry["name"] = json!(name);
                 entry

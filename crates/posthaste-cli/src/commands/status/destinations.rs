@@ -4,9 +4,9 @@ use posthaste::fan_out::COPIER;
 use posthaste::ops::{DelayedMove, DeliveryState, Health, Reading, shell_quote};
 
 use super::snapshot::{count, lag};
+use crate::advice;
 use crate::durations::human;
 use crate::output::{Output, Style, Table};
-use crate::scope;
 
 pub(super) fn print(output: &mut Output, reading: &Reading, health: &Health) -> std::io::Result<()> {
     if let Some(delayed) = reading.delayed_move() {
@@ -25,7 +25,7 @@ fn print_move(output: &mut Output, delayed: DelayedMove) -> std::io::Result<()> 
         None => (format!("is behind by {}", delayed.lag.format(human)), "posthaste explain".to_owned()),
     };
     let ready = count(delayed.ready);
-    let command = scope::command(&command);
+    let command = advice::command(&command, None);
     let text = format!("fan-out: the move into the branches {state}, with {ready} ready; run: {command}");
 
     let mut table = Table::new();

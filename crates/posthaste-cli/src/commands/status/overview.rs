@@ -7,11 +7,10 @@ use posthaste::ops::{Reading, Urgency};
 use serde::Serialize;
 
 use super::snapshot::{Snapshot, Status, count, lag};
-use crate::config::Configuration;
+use crate::advice;
 use crate::failure::{Failure, warn};
 use crate::outboxes::batch::{self, Batch};
 use crate::output::{Output, Style, Table, outbox_count};
-use crate::scope::add_flags;
 
 /// The name of an outbox, and its state or why it cannot be read.
 type Row<'a> = (&'a str, Result<&'a Snapshot, String>);
@@ -37,22 +36,22 @@ enum Entry<'a> {
     },
 }
 
-pub(super) fn print(batch: &Batch<Snapshot>, json: bool, config: &Configuration) -> Result<(), Failure> {
+pub(super) fn print(batch: &Batch<Snapshot>, json: bool) -> Result<(), Failure> {
     let rows = batch.outcomes.iter().map(|outcome| {
         let name = outcome.name.as_str();
-        (name, outcome.result.as_ref().map_err(|failure| batch::explain(failure, name, config)))
+        (name, outcome.result.as_ref().map_err(|failure| batch::explain(failure, name)))
     });
     let mut rows: Vec<_> = rows.collect();
     let rank = |snapshot: &Snapshot| (urgency(snapshot), snapshot.problems.len());
     rows.sort_by_key(|(_, state)| Reverse((state.is_err(), state.as_deref().ok().map(rank))));
     if let Some(text) = batch.missing_text() {
-        warn(&add_flags(&format!("{text}; run `posthaste migrate`"), &config.flags_for(None)));
+        warn(&format!("{text}; run `posthaste migrate`"));
     }
     let mut output = Output::new();
     let printed = if json {
         output.json(&Overview { outboxes: rows.into_iter().map(entry).collect(), missing: &batch.missing })
     } else {
-        print_rows(&mut output, &rows, config)
+        print_rows(&mut output, &rows)
     };
     let printed = printed.and_then(|()| output.finish());
     batch.check()?;
@@ -72,7 +71,7 @@ fn entry((name, state): Row<'_>) -> Entry<'_> {
     }
 }
 
-fn print_rows(output: &mut Output, rows: &[Row<'_>], config: &Configuration) -> io::Result<()> {
+fn print_rows(output: &mut Output, rows: &[Row<'_>]) -> io::Result<()> {
     let mut table = Table::with_headings(&["outbox", "ready", "waiting", "dead", "lag", "lanes", "state"]);
     for (name, state) in rows {
         let counts = match state {
@@ -99,7 +98,9 @@ fn print_rows(output: &mut Output, rows: &[Row<'_>], config: &Configuration) -> 
         || rows.iter().filter(|(_, state)| !state.as_ref().is_ok_and(|it| it.problems.is_empty()));
     output.line(format_args!("\n{}, {} with problems", outbox_count(rows.len()), unhealthy().count()))?;
     match unhealthy().find(|(_, state)| state.is_ok()) {
-        Some((name, _)) => output.line(format_args!("see: posthaste status{}", config.flags_for(Some(name)))),
+        Some((name, _)) => {
+            output.line(format_args!("see: {}", advice::command("posthaste status", Some(name))))
+        }
         None => Ok(()),
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::feed::{Feed, Status};
 use super::printer::Line;
+use crate::advice;
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
 use crate::outboxes::{Outbox, Outboxes, batch};
@@ -156,7 +157,7 @@ impl<'a> Watcher<'a> {
     fn report(&self, label: &str, text: &str) {
         let name = self.name();
         if self.context.outboxes.is_many() {
-            diagnostic(label, &format!("{name}: {}", batch::advice(text, &[name], self.context.config)));
+            diagnostic(label, &format!("{name}: {}", advice::text(text, Some(name))));
         } else {
             diagnostic(label, text);
         }
