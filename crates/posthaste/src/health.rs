@@ -18,6 +18,8 @@ pub struct RelayReport {
     /// How long it keeps processed messages, from zero to [`Duration::MAX`]. `None` if it does not say.
     #[doc(hidden)]
     pub retention: Option<Duration>,
+    /// Whether this is a branch's report from a relay with routes. Released relays do not say.
+    pub(crate) has_routes: bool,
 }
 
 /// One destination, as one relay sees it.

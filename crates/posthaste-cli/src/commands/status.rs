@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use posthaste::RelayInfo;
 use posthaste::dialect::checks::to_warning;
 use posthaste::fan_out::COPIER;
+use posthaste::internal::waiting::is_waiting;
 use posthaste::ops::{Health, Problem, ProblemKind};
 use posthaste_connect::redact;
 
@@ -70,7 +71,7 @@ With --json:
   unsettled[]
       The messages whose row the database refuses to update. Each has id and reason.
   relays[]
-      Each has id, name, lanes, destinations, unrouted and lease_left_seconds (null if expired).
+      Each has id, name, lanes, destinations, unrouted and lease_left_seconds (null if expired). A relay that waits without a lease has the destination `(waiting)`.
 
 With many outboxes, the command prints one line for each, with the unhealthy ones first. --outbox NAME shows the \
 details of one outbox. The exit code is 1 if an outbox cannot be read. With --json:
@@ -94,6 +95,10 @@ pub(crate) fn run<'a>(
         let work = async |outbox: &Outbox| {
             let routes = config.routing.relay_routes(&outbox.name);
             let snapshot = Snapshot::load(&outbox.target, &routes, args.exact).await?;
+            // The text for a single outbox has these warnings among its findings.
+            if args.json || outboxes.is_many() {
+                relay_warnings(&snapshot.problems).for_each(|warning| warn(&warning));
+            }
             reached.borrow_mut().push(outbox.target.clone());
             Ok(snapshot)
         };
@@ -194,7 +199,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
             [ProblemKind::Lag, ProblemKind::UnknownLag, ProblemKind::Unserved].contains(&problem.kind)
         })
         .collect();
-    if findings.is_empty() && others.is_empty() {
+    if findings.is_empty() && others.is_empty() && relay_warnings(problems).next().is_none() {
         return Ok(());
     }
     let mut table = Table::new();
@@ -206,11 +211,21 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
             .unwrap_or_default();
         table.row(vec![(redact(&finding.summary) + &command, Style::Warning)]);
     }
+    for warning in relay_warnings(problems) {
+        table.row(vec![(format!("warning: {warning}"), Style::Warning)]);
+    }
     for Problem { label, finding, .. } in others {
         table.row(vec![(format!("{label}: {}", finding.message), Style::Warning)]);
     }
     output.table(&table)?;
     output.line("")
+}
+
+/// Describes the relays that need another configuration.
+fn relay_warnings(problems: &[Problem]) -> impl Iterator<Item = String> {
+    let is_about_relay =
+        |problem: &&Problem| [ProblemKind::WaitingRelay, ProblemKind::LeftoverRelay].contains(&problem.kind);
+    problems.iter().filter(is_about_relay).map(|problem| to_warning(problem.finding.clone()))
 }
 
 fn print_relays(output: &mut Output, relays: &[RelayInfo]) -> std::io::Result<()> {
@@ -221,6 +236,7 @@ fn print_relays(output: &mut Output, relays: &[RelayInfo]) -> std::io::Result<()
     for relay in relays {
         let (lease, style) = match relay.lease_left {
             Some(left) => (format!("{} left", human(left)), Style::Good),
+            None if is_waiting(relay) => ("none".into(), Style::Warning),
             None => ("expired".into(), Style::Warning),
         };
         let served: Vec<_> =

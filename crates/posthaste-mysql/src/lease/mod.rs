@@ -17,6 +17,7 @@ use posthaste::internal::lease_watch::{LeaseWatch, Overlong};
 use posthaste::internal::repertoire::candidates;
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::internal::truncate::{MAX_NAME_CHARS, truncate_chars};
+use posthaste::internal::waiting;
 use posthaste::{
     DEFAULT_DESTINATION, Error, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
@@ -118,6 +119,17 @@ impl Leaser {
         let overlong = self.watch.check(&live, own_period);
         self.shorten(overlong).await;
         Ok(())
+    }
+
+    pub(crate) async fn announce_waiting(&self, relay: RelayId, name: &str) -> Result<(), Error> {
+        let sql = self.sql.renew.bind(&[
+            ("relay", uuid(relay.0)),
+            ("name", text(name)),
+            ("duration", int(-micros(waiting::EXPIRED_FOR))),
+            ("destinations", bytes(waiting::MARKER.as_bytes())),
+            ("unrouted", int(0)),
+        ]);
+        self.table.execute(Purpose::Lease, "registering the relay", &sql).await.map(drop)
     }
 
     async fn shorten(&self, leases: Vec<Overlong>) {

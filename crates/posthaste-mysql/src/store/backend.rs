@@ -11,7 +11,7 @@ use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
-use posthaste::{Addition, Admin, Error, MessageId, Migration};
+use posthaste::{Addition, Admin, Error, MessageId, Migration, RelayId};
 use tokio::time::{Instant, sleep};
 
 use super::discovery;
@@ -34,6 +34,10 @@ impl Backend for MySqlStore {
 
     async fn log_warnings(&self) {
         self.0.warnings.log_once().await;
+    }
+
+    async fn announce_waiting(&self, relay: RelayId, name: &str) -> Result<(), Error> {
+        self.0.leaser.announce_waiting(relay, name).await
     }
 
     async fn keeps_history(&self) -> Result<bool, Error> {

@@ -12,6 +12,7 @@ use posthaste::dialect::missing_rows;
 use posthaste::internal::lease_watch::{LeaseWatch, Overlong};
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::internal::truncate::MAX_NAME_CHARS;
+use posthaste::internal::waiting;
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
 use posthaste_connect::pool::lease_time_limit;
 use tokio_postgres::error::SqlState;
@@ -89,6 +90,17 @@ impl Leaser {
         let overlong = self.watch.check(&live, own_period);
         self.shorten(overlong).await;
         Ok(())
+    }
+
+    pub(crate) async fn announce_waiting(&self, relay: RelayId, name: &str) -> Result<(), Error> {
+        let params: Params<'_> = &[
+            (&relay.0, Type::UUID),
+            (&name, Type::TEXT),
+            (&-micros(waiting::EXPIRED_FOR), Type::INT8),
+            (&vec![waiting::MARKER], Type::TEXT_ARRAY),
+            (&0_i64, Type::INT8),
+        ];
+        self.table.execute(Purpose::Lease, "registering the relay", &self.sql.renew, params).await.map(drop)
     }
 
     async fn shorten(&self, leases: Vec<Overlong>) {

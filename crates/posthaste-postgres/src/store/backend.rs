@@ -13,7 +13,7 @@ use posthaste::internal::ops::Overdue;
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
-use posthaste::{Addition, Admin, Error, ErrorKind, MessageId, Migration};
+use posthaste::{Addition, Admin, Error, ErrorKind, MessageId, Migration, RelayId};
 
 use super::discovery;
 use super::handle::PostgresStore;
@@ -33,6 +33,10 @@ impl Backend for PostgresStore {
         if let Ok(jobs) = self.jobs().await {
             jobs.warnings.log_once().await;
         }
+    }
+
+    async fn announce_waiting(&self, relay: RelayId, name: &str) -> Result<(), Error> {
+        self.jobs().await?.leaser.announce_waiting(relay, name).await
     }
 
     async fn keeps_history(&self) -> Result<bool, Error> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use posthaste::internal::lease_watch::{LeaseWatch, Overlong};
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
+use posthaste::internal::waiting;
 use posthaste::{
     DEFAULT_DESTINATION, Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
@@ -105,6 +106,20 @@ impl Leaser {
             return Ok(());
         }
         self.table.write(session, operation, |tx| self.shorten(tx, &overlong))
+    }
+
+    pub(crate) fn announce_waiting(
+        &self,
+        session: &mut Session,
+        relay: RelayId,
+        name: &str,
+    ) -> Result<(), Error> {
+        self.table.write(session, "registering the relay", |tx| {
+            let until = tx.now.minus(waiting::EXPIRED_FOR);
+            let destinations = format!(",{},", waiting::MARKER);
+            let values = params![relay.to_string(), name, until, tx.now.millis, destinations, 0];
+            tx.execute(&self.sql.renew_lease, values).map(drop)
+        })
     }
 
     fn shorten(&self, tx: &Transaction<'_>, leases: &[Overlong]) -> rusqlite::Result<()> {

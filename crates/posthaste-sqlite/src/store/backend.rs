@@ -10,7 +10,7 @@ use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::schema::ScriptOptions;
-use posthaste::{Addition, Error, MessageId};
+use posthaste::{Addition, Error, MessageId, RelayId};
 
 use super::handle::SqliteStore;
 use super::{discovery, follow};
@@ -21,6 +21,11 @@ use crate::{error, fan_out, history, schema};
 impl Backend for SqliteStore {
     async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error> {
         self.run(move |jobs, session| jobs.leaser.shorten_leases(session, own_period)).await
+    }
+
+    async fn announce_waiting(&self, relay: RelayId, name: &str) -> Result<(), Error> {
+        let name = name.to_owned();
+        self.run(move |jobs, session| jobs.leaser.announce_waiting(session, relay, &name)).await
     }
 
     async fn keeps_history(&self) -> Result<bool, Error> {

@@ -2,8 +2,10 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use posthaste::dialect::checks::to_warning;
 use posthaste::fan_out::COPIER;
-use posthaste::ops::{Cause, Health, ProblemKind, Reading, problems};
+use posthaste::internal::waiting::is_waiting;
+use posthaste::ops::{Cause, Health, ProblemKind, Reading, problems, start_relay};
 use posthaste::{RelayInfo, Stats};
 
 use crate::context::Context;
@@ -55,8 +57,9 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
         @for problem in problems(stats, health) {
             @match problem.kind {
                 ProblemKind::NoRelay => (notice(Tone::Warn, html! {
-                    strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command("posthaste relay --to DESTINATION")) } "."
+                    strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command(&format!("posthaste {}", start_relay(stats)))) } "."
                 })),
+                ProblemKind::WaitingRelay | ProblemKind::LeftoverRelay => (notice(Tone::Warn, format!("Warning: {}.", to_warning(problem.finding)))),
                 ProblemKind::Unrouted => (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." })),
                 ProblemKind::Lag | ProblemKind::UnknownLag | ProblemKind::Unserved => (notice(Tone::Warn, format!("Warning: {}.", problem.finding.message))),
                 // The banner, the counts and the table of destinations show the other kinds.
@@ -91,7 +94,7 @@ fn relays(stats: &Stats, health: &Health) -> Markup {
                             td { (state(health, &relay.id)) }
                             td data-label="Lease left" { (format::duration(left)) }
                         } @else {
-                            td { (badge(Tone::Bad, "lease expired")) }
+                            td { @if is_waiting(relay) { (badge(Tone::Warn, "waiting")) } @else { (badge(Tone::Bad, "lease expired")) } }
                             td {}
                         }
                         td data-label="Lanes" { (relay.lanes) }

@@ -13,7 +13,7 @@ const SECRET_WORDS: [&str; 9] =
 pub(crate) fn leading_to(cx: &Context, name: &String) -> Markup {
     let all = &cx.app.settings.routes;
     if name == DEFAULT_DESTINATION {
-        return html! { "Every message" };
+        return html! { "Every message" small { "This applies while a relay without routes runs." } };
     }
     if all.is_empty() {
         return html! {

@@ -9,9 +9,9 @@ use crate::addition::Addition;
 use crate::admin::{Admin, Migration, Stats};
 use crate::diagnostics::{DiagnoseOptions, Finding};
 use crate::error::{Error, ErrorKind};
-use crate::fan_out::{Branches, Tables, diagnose_branches};
+use crate::fan_out::{Tables, diagnose_branches};
 use crate::internal::schema::Routine;
-use crate::ops::{Health, problems};
+use crate::ops::{CountLimit, Health, Reading, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
 const MIGRATE: &str = "run `posthaste migrate`";
@@ -279,13 +279,10 @@ pub async fn whole_outbox(
 
 /// Checks that relays are running, and reports their outages, and the messages and destinations that wait for an operator.
 pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
-    let branches = admin.branching().map(|support| Branches::new(support.store()));
-    let admin = branches.as_ref().map_or(admin, |branches| branches);
-    let stats = match admin.stats(Some(MAX_COUNTED)).await {
-        Ok(stats) => stats,
+    let (stats, health) = match read_health(admin).await {
+        Ok(read) => read,
         Err(error) => return vec![incomplete("relays", &error)],
     };
-    let health = Health::load(admin, &stats).await;
     let Stats { lanes_leased, lanes_total, .. } = &stats;
     let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count();
     let running = (live > 0).then(|| {
@@ -293,4 +290,17 @@ pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
     });
     let problems = problems(&stats, &health).into_iter().map(|problem| problem.finding);
     running.into_iter().chain(problems).chain(health.diagnose_reports()).collect()
+}
+
+async fn read_health(admin: &dyn Admin) -> Result<(Stats, Health), Error> {
+    let Some(support) = admin.branching() else {
+        let stats = admin.stats(Some(MAX_COUNTED)).await?;
+        let health = Health::load(admin, &stats).await;
+        return Ok((stats, health));
+    };
+
+    let limit = CountLimit { cap: MAX_COUNTED, max_rows: 10 * MAX_COUNTED };
+    let reading = Reading::load(&Tables::new(support.store()), Some(limit), None).await?;
+    let health = Health::of(&reading).await;
+    Ok((reading.stats, health))
 }

@@ -19,7 +19,7 @@ use crate::admin::{Admin, Migration, Overdue, unsupported};
 use crate::branching::{Branching, Transfer};
 use crate::error::Error;
 use crate::id::MessageId;
-use crate::store::Store;
+use crate::store::{RelayId, Store};
 use crate::support::FanOutSupport;
 
 /// A store's own schema, and the schemas and tables that a search has found. A schema is listed as `(schema, None)`,
@@ -36,6 +36,11 @@ pub trait Backend: Branching + Any {
     /// Shortens the leases that a step of the database's clock has extended, as a renewal does. It is for callers that
     /// wait for other relays without a lease of their own. `own_period` is the caller's lease setting.
     async fn shorten_leases(&self, own_period: Duration) -> Result<(), Error>;
+
+    /// Writes the row of a [waiting](super::waiting) relay. [`Store::leave`] deletes it. `name` is short, and in ASCII.
+    async fn announce_waiting(&self, _relay: RelayId, _name: &str) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Logs [`Admin::warnings`], unless they were logged or returned to a caller before.
     async fn log_warnings(&self) {}

@@ -24,6 +24,7 @@ pub mod text;
 pub mod traceparent;
 pub mod truncate;
 pub mod value;
+pub mod waiting;
 
 pub use crate::admin::{follow, positions};
 pub use crate::recovery::refused_outcome;

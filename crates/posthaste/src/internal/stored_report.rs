@@ -57,6 +57,7 @@ impl LiveRelay {
                 .map(read_destination)
                 .collect::<Option<_>>()?,
             unsettled: list(&json["unsettled"]).filter_map(read_unsettled).collect(),
+            has_routes: json["routes"] == true,
             retention: json["retention_ms"].as_u64().map(|millis| match millis {
                 u64::MAX => Duration::MAX,
                 _ => Duration::from_millis(millis),
@@ -107,6 +108,7 @@ impl Encoder {
         let unsettled = report.unsettled.iter().take(self.listed);
         json!({
             "lease_ms": to_millis(lease),
+            "routes": report.has_routes,
             "retention_ms": report.retention.map(to_millis),
             "destinations": report.destinations.iter().map(|it| self.destination(it)).collect::<Value>(),
             "unsettled": unsettled.map(|it| json!({ "id": it.id.to_string(), "reason": self.text(&it.reason) })).collect::<Value>(),

@@ -6,13 +6,13 @@ use super::command::format_aggregate;
 use super::filter::Filter;
 use super::finding::{Cause, Finding};
 use super::health::{Health, resume, unsettled};
+use super::leftover::display_name;
+use super::problems::start_relay;
 use crate::admin::{Action, Entry};
 use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
 use crate::internal::text::clamp_time;
+use crate::internal::waiting::is_waiting;
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
-
-/// The suggested command names a destination, because a relay without one would consume the backlog by printing it.
-const START_RELAY: &str = "relay --to DESTINATION";
 
 pub(super) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
     let id = entry.info.id;
@@ -57,6 +57,8 @@ pub(super) struct Context<'a> {
     /// The destinations that have a branch.
     branches: Vec<String>,
     is_default_paused: bool,
+    /// The name of a relay that runs without a lease.
+    waiting_relay: Option<String>,
     /// The headers of the messages for which they were loaded.
     headers: HashMap<MessageId, BTreeMap<String, String>>,
 }
@@ -64,6 +66,7 @@ pub(super) struct Context<'a> {
 impl<'a> Context<'a> {
     pub(super) async fn load(admin: &Branches, routes: &'a [Route]) -> Result<Self, Error> {
         let mut stats = admin.stats(Some(0)).await?;
+        let waiting_relay = stats.relays.iter().find(|relay| is_waiting(relay)).map(display_name);
         stats.relays.retain(|relay| relay.lease_left.is_some());
         // A relay for the default destination takes every message, whatever the routes say.
         let is_default = |destination: &DestinationInfo| destination.name == DEFAULT_DESTINATION;
@@ -83,6 +86,7 @@ impl<'a> Context<'a> {
             routes,
             branches,
             is_default_paused,
+            waiting_relay,
             headers: HashMap::new(),
         })
     }
@@ -107,8 +111,12 @@ impl<'a> Context<'a> {
         if !self.stats.relays.is_empty() {
             return None;
         }
+        if let Some(name) = &self.waiting_relay {
+            let summary = format!("The relay {name} publishes nothing until it has the routes or --to-name.");
+            return Some(Finding { cause: Cause::NoRelay, summary, commands: Vec::new() });
+        }
         if self.branches.is_empty() {
-            return Some(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
+            return Some(Finding::new(Cause::NoRelay, "No relay is running.", start_relay(&self.stats)));
         }
         let summary = "No relay is running, or it waits for --to-name and says so in its log. Start one whose routes have every \
                        destination that needs new messages.";
@@ -247,7 +255,7 @@ impl<'a> Context<'a> {
                 let summary = format!("{summary} For the messages in its branch, {}.", stranded_fix(name));
                 Finding { cause: Cause::NoRelay, summary, commands: Vec::new() }
             } else {
-                Finding::new(Cause::NoRelay, summary, START_RELAY)
+                Finding::new(Cause::NoRelay, summary, start_relay(&self.stats))
             });
         }
         findings

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 use super::command::shell_quote;
 use super::finding::{Cause, Finding};
 use super::lag::{Lag, lag};
-use super::merge;
 use super::reading::Reading;
+use super::{leftover, merge};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::internal::text::{clamp_time, counted};
 use crate::{
@@ -37,6 +37,8 @@ pub struct Health {
     pub error: Option<String>,
     /// The destinations without a relay that none of the ready messages can be waiting for.
     pub(super) unneeded: Vec<String>,
+    /// The names of the relays without routes that run beside relays with fan-out. [`Health::of`] sets it.
+    pub(super) leftover_relays: Vec<String>,
 }
 
 /// One destination, as all its relays see it.
@@ -176,7 +178,8 @@ impl Health {
         };
         let health = Self::with_reports(&*tables[0].0.admin, stats, reports.await).await;
         let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
-        Self { unneeded, table_reports, lag: reading.lag, ..health }
+        let leftover_relays = leftover::find(tables, &table_reports);
+        Self { unneeded, leftover_relays, table_reports, lag: reading.lag, ..health }
     }
 
     async fn with_reports(
@@ -205,6 +208,7 @@ impl Health {
             error: None,
             uncommitted: None,
             unneeded: Vec::new(),
+            leftover_relays: Vec::new(),
         }
     }
 

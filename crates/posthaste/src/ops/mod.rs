@@ -35,6 +35,7 @@ mod finding;
 mod health;
 mod index;
 mod lag;
+mod leftover;
 mod merge;
 mod operations;
 mod plan;
@@ -64,7 +65,7 @@ pub use self::lag::{Lag, lag};
 pub use self::operations::Operations;
 pub use self::plan::{Plan, Skipped};
 #[doc(hidden)]
-pub use self::problems::{Problem, ProblemKind, Urgency, problems};
+pub use self::problems::{Problem, ProblemKind, Urgency, problems, start_relay};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 #[doc(hidden)]
 pub use self::reading::{DelayedMove, DestinationReading, Reading};

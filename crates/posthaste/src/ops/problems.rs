@@ -5,7 +5,10 @@ use std::cmp::Reverse;
 use super::finding::Cause;
 use super::health::{DeliveryState, Health, diagnosis, resume, unsettled};
 use super::lag::MAX_LAG;
-use crate::{Count, Finding, Stats};
+use super::leftover::display_name;
+use crate::fan_out::COPIER;
+use crate::internal::waiting::is_waiting;
+use crate::{Count, DEFAULT_DESTINATION, Finding, Stats};
 
 /// Something that keeps messages from being delivered, or that an operator should resolve.
 #[derive(Debug, Clone)]
@@ -26,6 +29,8 @@ pub struct Problem {
 #[allow(missing_docs, reason = "`problems` describes each")]
 pub enum ProblemKind {
     NoRelay,
+    WaitingRelay,
+    LeftoverRelay,
     Unavailable,
     Unsettled,
     Degraded,
@@ -56,25 +61,24 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
     let mut add = |kind, label: &str, finding| {
         let urgency = match kind {
             Kind::NoRelay if stats.ready.count + stats.waiting.count == 0 => Urgency::Latent,
-            Kind::NoRelay | Kind::Unavailable | Kind::Unsettled => Urgency::Failing,
+            Kind::NoRelay | Kind::WaitingRelay | Kind::Unavailable | Kind::Unsettled => Urgency::Failing,
             _ => Urgency::Degraded,
         };
         problems.push(Problem { kind, urgency, label: label.to_owned(), finding });
     };
     let live = || stats.relays.iter().filter(|relay| relay.lease_left.is_some());
     let has_relay = live().next().is_some();
-    if !has_relay {
-        let fix = "start one: `posthaste relay --to DESTINATION`";
-        add(Kind::NoRelay, "no relay", Finding::warning("relays", "no relay is running", fix));
-    } else if live().all(|relay| health.reports.iter().any(|it| it.relay == relay.id && it.is_postdated)) {
-        let message = "no relay has renewed its lease since the database's clock stepped back";
-        let fix = "if none is running, start one: `posthaste relay --to DESTINATION`";
-        add(Kind::NoRelay, "no relay", Finding::warning("relays", message, fix));
+    for (kind, label, finding) in relay_problems(stats, health) {
+        add(kind, label, finding);
     }
+
     for destination in &health.destinations {
         let name = &destination.name;
         if destination.state == DeliveryState::Paused {
-            let message = format!("destination {name} is paused");
+            let message = match name.as_str() {
+                COPIER => "the move into the branches is paused".to_owned(),
+                _ => format!("destination {name} is paused"),
+            };
             let fix = format!("run `posthaste {}`", resume(name));
             add(Kind::Paused, &format!("{name} paused"), Finding::warning("paused", message, fix));
         }
@@ -136,5 +140,50 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
         );
     }
     problems.sort_by_key(|problem| Reverse(problem.urgency));
+    problems
+}
+
+/// The arguments that start a relay for an outbox. A relay with `--to` would send every message to one destination, and
+/// one without any destination would consume the backlog by printing it.
+pub fn start_relay(stats: &Stats) -> &'static str {
+    let has_routes = stats.destinations.iter().any(|destination| destination.name != DEFAULT_DESTINATION);
+    if has_routes { "relay --config FILE" } else { "relay --to DESTINATION" }
+}
+
+/// The relays that are missing, and those that should not run.
+fn relay_problems(stats: &Stats, health: &Health) -> Vec<(ProblemKind, &'static str, Finding)> {
+    let mut problems = Vec::new();
+    let mut add = |kind, label, message: &str, fix: &str| {
+        problems.push((kind, label, Finding::warning("relays", message, fix)))
+    };
+
+    let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
+    let start = format!("start one: `posthaste {}`", start_relay(stats));
+    if live.is_empty()
+        && let Some(relay) = stats.relays.iter().find(|relay| is_waiting(relay))
+    {
+        let message = format!("the relay {} runs, but publishes nothing", display_name(relay));
+        let fix = "restart it with the routes, or with --to-name as its log advises";
+        add(ProblemKind::WaitingRelay, "waiting relay", &message, fix);
+    } else if live.is_empty() {
+        add(ProblemKind::NoRelay, "no relay", "no relay is running", &start);
+    } else if live.iter().all(|relay| health.reports.iter().any(|it| it.relay == relay.id && it.is_postdated))
+    {
+        let message = "no relay has renewed its lease since the database's clock stepped back";
+        add(ProblemKind::NoRelay, "no relay", message, &format!("if none is running, {start}"));
+    }
+
+    for name in &health.leftover_relays {
+        let message = format!(
+            "the relay {name} runs with --to beside relays with fan-out. While those are stopped, it can send new \
+             messages to its own destination only"
+        );
+        add(
+            ProblemKind::LeftoverRelay,
+            "leftover relay",
+            &message,
+            "stop it, or restart it with the same routes",
+        );
+    }
     problems
 }

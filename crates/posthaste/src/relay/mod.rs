@@ -5,6 +5,7 @@
 //! branches, `stranded` watches those without a relay, and `single` decides for a relay without routes. The other modules are
 //! the public interface.
 
+mod announcement;
 mod blueprint;
 mod builder;
 mod capacity;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join, join_all};
 use tracing::Instrument;
 
+use super::announcement::Announcement;
 use super::blueprint::Blueprint;
 use super::cleanup::{clean_before_exit, expire_copies};
 use super::driver::{self, Shared, Stop, is_fatal, store_call};
@@ -79,6 +80,7 @@ pub(super) fn run(
 /// nothing to do.
 async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goal) -> Result<bool, Error> {
     let idle = handle.parts().swap_remove(0);
+    let mut announcement = Announcement::new(&*blueprint.store, &blueprint.settings.name);
     let building = async {
         loop {
             let own = blueprint.clone();
@@ -88,6 +90,7 @@ async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goa
                     return Err(Error::invalid_input(reason));
                 }
                 Ok(Layout::Wait(wait)) => {
+                    announcement.refresh().await;
                     if handle.set_wait(Some(wait.clone())) {
                         log_wait(&wait);
                     }
@@ -108,6 +111,7 @@ async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goa
         parts = building.instrument(idle.span()) => parts,
     };
     handle.set_wait(None);
+    announcement.withdraw().await;
     let parts = parts?;
     if parts.is_empty() {
         return Ok(false);

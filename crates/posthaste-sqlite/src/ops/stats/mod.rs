@@ -114,7 +114,7 @@ impl Statistics {
     }
 
     fn relays(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<RelayInfo>> {
-        tx.all(&self.sql.relays, [], |row| {
+        tx.all(&self.sql.relays, [tx.now.millis], |row| {
             let destinations: String = row.get(4)?;
             Ok(RelayInfo {
                 id: row.get(0)?,

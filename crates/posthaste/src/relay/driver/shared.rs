@@ -265,6 +265,7 @@ impl Shared {
             outage.retry_in = outage.retry_in.saturating_sub(age);
         };
 
+        report.has_routes = self.role.is_branch() && self.role.premise.mode().is_none();
         report.retention = Some(self.config.settings.retain.posthaste_period());
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
