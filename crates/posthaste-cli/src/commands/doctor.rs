@@ -4,6 +4,8 @@ mod branches;
 mod findings;
 mod inbox;
 mod overview;
+mod roles;
+mod startup;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -39,9 +41,9 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Takes the options, variables and configuration file of `posthaste relay`. Run it as the relay's \
-database user. It changes no data and publishes nothing.
+database user. With another documented role, it says what it could not check. It changes no data and publishes nothing.
 
-The exit code is 1 if there is an error, and 0 if there are only warnings.
+The exit code is 1 if there is an error, such as one that would keep the relay from starting. It is 0 if there are only warnings.
 
 With many outboxes, the command checks each outbox, and checks the destinations that they share once. A finding \
 that applies to several outboxes is printed once. With --json, each finding has `outbox`, which is null for a \
@@ -70,7 +72,7 @@ pub(crate) fn run<'a>(
                 reached.borrow_mut().push(target.clone());
             }
             if let Ok(plan) = &plan {
-                let unrouted = plan.check_route(name).err();
+                let unrouted = plan.check_outbox(name, outboxes.is_many(), &args.settings).err();
                 findings.extend(
                     unrouted.map(|it| Finding::error("routes", it.text(), it.hint_or("add a route"))),
                 );
@@ -88,6 +90,9 @@ pub(crate) fn run<'a>(
         destinations.extend(config.route_warnings(&names, are_complete));
         destinations.extend(Retries::new(&args.settings, config).warnings());
 
+        if let Ok(plan) = &plan {
+            destinations.extend(startup::of_process(plan, &args.settings).await);
+        }
         let is_inbox = |(_, findings): &(_, Vec<Finding>)| findings.iter().any(|it| it.check == inbox::CHECK);
         if batch.is_ok() && outcomes.clone().all(|it| it.result.as_ref().is_ok_and(is_inbox)) {
             // A consumer's database has no relay.
@@ -124,9 +129,23 @@ async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Co
                 ));
             }
 
-            findings.extend(crate::adopt::diagnose(target).await);
-            findings.extend(branches::diagnose(outbox, &database, plan, &args.settings, config).await);
-            findings
+            let has_errors = count(&findings, Severity::Error) > 0;
+            let roles = if has_errors {
+                database.backend.other_roles().await.unwrap_or_default()
+            } else {
+                Vec::new()
+            };
+            let is_relay = roles.is_empty();
+            if is_relay || roles::can_view(&roles) {
+                findings.extend(crate::adopt::diagnose(target).await);
+                findings.extend(
+                    branches::diagnose(outbox, &database, plan, &args.settings, config, is_relay).await,
+                );
+            }
+            if !has_errors {
+                findings.extend(startup::of_database(target, &database, config).await);
+            }
+            if is_relay { findings } else { roles::adapt(findings, &roles) }
         }
         Err(failure) => {
             vec![Finding::error("connection", failure.text(), failure.hint_or("correct the database URL"))]

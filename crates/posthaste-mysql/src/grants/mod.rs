@@ -2,6 +2,7 @@
 //! branch those of its outbox. `account.rs` parses the name of a grantee.
 
 mod account;
+pub(crate) mod held;
 pub(crate) mod inherit;
 mod roles;
 pub(crate) mod script;

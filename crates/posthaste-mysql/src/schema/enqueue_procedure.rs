@@ -8,6 +8,7 @@ use posthaste::{Addition, Error, ErrorKind};
 
 use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
+use crate::grants::held::Grants;
 use crate::table::value::{Literal, text};
 use crate::table::{Table, statements};
 
@@ -67,9 +68,7 @@ pub(crate) async fn obstacle(table: &Table) -> Result<Option<Error>, Error> {
 
 /// Returns `false` only if no grant of this user allows it in any database.
 async fn may_create_routines(table: &Table) -> bool {
-    let Ok(rows) = table.query(Purpose::Other, LISTING, "SHOW GRANTS").await else { return true };
-    let mut grants = rows.iter().filter_map(|row| row.get_opt::<String, _>(0)?.ok());
-    grants.any(|grant| grant.contains("CREATE ROUTINE") || grant.contains("ALL PRIVILEGES"))
+    Grants::load(table).await.ok().is_none_or(|grants| grants.mention("CREATE ROUTINE"))
 }
 
 /// Whether this user can tell that Posthaste's procedure does not exist.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::internal::backend::{Backend, Listing, downcast};
 use posthaste::internal::follow::{Existing, Started};
-use posthaste::internal::grants::GrantRequest;
+use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
@@ -87,6 +87,10 @@ impl Backend for MySqlStore {
 
     async fn changes_payloads(&self) -> Result<bool, Error> {
         self.rewrites_payloads().await
+    }
+
+    async fn other_roles(&self) -> Result<Vec<Role>, Error> {
+        Ok(grants::ROLES.other_than_relay(&grants::held::load(&self.0.table).await?))
     }
 
     async fn check_engine(&self) -> Result<(), Error> {

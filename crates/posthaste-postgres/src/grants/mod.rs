@@ -1,6 +1,7 @@
 //! Privileges. `roles.rs` defines those of each role, `script.rs` writes them as statements, and `inherit.rs` gives a new
 //! branch those of its outbox. `objects.rs` names what they are granted on.
 
+pub(crate) mod held;
 pub(crate) mod inherit;
 mod objects;
 mod roles;

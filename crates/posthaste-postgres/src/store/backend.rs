@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::internal::backend::{Backend, Listing};
 use posthaste::internal::follow::{Existing, Started};
-use posthaste::internal::grants::GrantRequest;
+use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::other_engine::OtherEngine;
@@ -77,6 +77,10 @@ impl Backend for PostgresStore {
 
     async fn locate(&self) -> Result<(String, String), Error> {
         discovery::locate(self.table().await?).await
+    }
+
+    async fn other_roles(&self) -> Result<Vec<Role>, Error> {
+        Ok(grants::ROLES.other_than_relay(&grants::held::load(self.table().await?).await?))
     }
 
     async fn check_engine(&self) -> Result<(), Error> {

@@ -238,7 +238,11 @@ pub fn old_transaction(owner: &str, age: Duration, statement: &str) -> Finding {
         "the transaction of {owner} has been open for {} s; it keeps old row versions, which slows relays down",
         age.as_secs()
     );
-    Finding::warning("transactions", message, format!("commit it, or roll it back with `{statement}`"))
+    Finding::warning(
+        "transactions",
+        message,
+        format!("let it finish; if it is abandoned, roll it back with `{statement}`"),
+    )
 }
 
 /// Checks how far into the future partitions exist without a gap. `None`: the outbox is not partitioned.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::directory::{Directory, Identity};
+use super::mover::{is_mover, is_mover_into};
 use super::names::{Milestone, marker};
 use super::table::{Table, has_relay, has_unpublished};
 use super::tables::Tables;
-use crate::admin::{Admin, Migration, Stats, unsupported};
+use crate::admin::{Admin, Migration, RelayInfo, Stats, unsupported};
 use crate::branching::{Branch, Branching, Transfer};
 use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
@@ -245,6 +246,18 @@ pub fn stranded_fix(destination: &str) -> String {
         "define {destination} beside the relay's other destinations (with `branch = true` if no route names it), or run \
          `posthaste cancel --destination {destination}`"
     )
+}
+
+/// The error for a relay without routes whose branch has a backlog, if another such relay serves another destination.
+pub fn refuse_rival(relays: &[RelayInfo], own: &str) -> Option<Error> {
+    let is_rival =
+        |relay: &&RelayInfo| relay.lease_left.is_some() && is_mover(relay) && !is_mover_into(relay, own);
+    let RelayInfo { name, .. } = relays.iter().find(is_rival)?;
+    Some(Error::invalid_input(format!(
+        "the relay {name} sends every message to another destination, and this relay would take some away from it; for \
+         the messages in the branch of {own}, {}",
+        stranded_fix(own)
+    )))
 }
 
 impl fmt::Debug for Branches {

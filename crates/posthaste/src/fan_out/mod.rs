@@ -45,7 +45,7 @@ mod tables;
 pub use self::branches::Branches;
 pub(crate) use self::branches::stranded_count;
 #[doc(hidden)]
-pub use self::branches::stranded_fix;
+pub use self::branches::{refuse_rival, stranded_fix};
 #[doc(hidden)]
 pub use self::catalog::{branch_pattern, destinations_of};
 #[doc(hidden)]
@@ -54,7 +54,7 @@ pub(crate) use self::diagnosis::diagnose_branches;
 pub(crate) use self::directory::Directory;
 #[doc(hidden)]
 pub use self::directory::Identity;
-pub(crate) use self::mover::{is_mover, is_mover_into, mover_id};
+pub(crate) use self::mover::{is_mover, mover_id};
 pub(crate) use self::names::{AddressHash, MARKER_PREFIX, marker};
 #[doc(hidden)]
 pub use self::names::{COPIER, branch_table, is_branch_table, marked};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::grants::GrantRequest;
+use super::grants::{GrantRequest, Role};
 use super::history::{FailedAttempt, HistoryEntry};
 use super::partitions::{PartitionChanges, PartitionRequest, Period};
 use super::schema::{ScriptOptions, Survey};
@@ -105,6 +105,11 @@ pub trait Backend: Branching + Any {
     /// Whether the type of the payload column rewrites what producers store.
     async fn changes_payloads(&self) -> Result<bool, Error> {
         Ok(false)
+    }
+
+    /// The documented roles of this user, unless it has or partly has the role of a relay.
+    async fn other_roles(&self) -> Result<Vec<Role>, Error> {
+        Ok(Vec::new())
     }
 
     // Migrations.

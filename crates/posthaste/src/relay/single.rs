@@ -8,7 +8,7 @@ use super::settings::{DeadPolicy, Settings};
 use crate::admin::RelayInfo;
 use crate::branching::Branching;
 use crate::error::Error;
-use crate::fan_out::{COPIER, Identity, is_mover, is_mover_into, stranded_fix};
+use crate::fan_out::{COPIER, Identity, is_mover, refuse_rival};
 use crate::internal::backend;
 
 /// A lease that ends this soon is not worth another query.
@@ -102,16 +102,8 @@ impl Single {
     /// away from the destination of a running relay.
     pub(super) async fn check_rivals(&self, relays: &[RelayInfo]) -> Result<(), Error> {
         let Some(own) = self.own_branch() else { return Ok(()) };
-        let is_rival =
-            |relay: &&RelayInfo| relay.lease_left.is_some() && is_mover(relay) && !is_mover_into(relay, own);
-        match relays.iter().find(is_rival) {
-            Some(RelayInfo { name, .. }) if self.backlog().await?.is_some() => {
-                Err(Error::invalid_input(format!(
-                    "the relay {name} sends every message to another destination, and this relay would take some away from it; for \
-                 the messages in the branch of {own}, {}",
-                    stranded_fix(own)
-                )))
-            }
+        match refuse_rival(relays, own) {
+            Some(refusal) if self.backlog().await?.is_some() => Err(refusal),
             _ => Ok(()),
         }
     }

@@ -1,8 +1,8 @@
 //! Compares the branches of an outbox with a relay's settings. The store checks their tables.
 
-use posthaste::dialect::checks::incomplete;
-use posthaste::fan_out::{Identity, branch_problems, stranded_fix};
-use posthaste::{DiagnoseOptions, ErrorKind, Finding, Severity};
+use posthaste::dialect::checks::{from_message, incomplete};
+use posthaste::fan_out::{Identity, branch_problems, refuse_rival, stranded_fix};
+use posthaste::{DiagnoseOptions, Error, ErrorKind, Finding, Severity};
 
 use crate::commands::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
@@ -18,6 +18,7 @@ pub(super) async fn diagnose(
     plan: Option<&Plan>,
     settings: &RelayArgs,
     config: &Configuration,
+    is_relay: bool,
 ) -> Vec<Finding> {
     let Ok(in_use) = database.branches.list().await else { return Vec::new() };
     let mut names = config.routing.routes.branches(&outbox.name);
@@ -34,7 +35,7 @@ pub(super) async fn diagnose(
         }
     }
     for name in &names {
-        findings.push(match database.branches.check(name).await {
+        findings.push(match check(name, database, is_relay).await {
             Ok(()) => backlog(name, database, identity.as_ref(), config).await,
             Err(error) if error.kind() == ErrorKind::NotMigrated => {
                 let fix = format!(
@@ -47,10 +48,24 @@ pub(super) async fn diagnose(
                     fix,
                 )
             }
+            Err(error) if !is_relay => incomplete(CHECK, &error),
             Err(error) => Finding::error(CHECK, error.to_string(), grants(name, database).await),
         });
     }
     findings
+}
+
+/// Checks that a branch exists, and that a relay's user may fill and publish it.
+async fn check(name: &str, database: &Database, is_relay: bool) -> Result<(), Error> {
+    if is_relay {
+        return database.branches.check(name).await;
+    }
+    let pending = database.branches.open(name)?.admin.pending_migrations().await?;
+    if pending.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"))
+    }
 }
 
 /// Checks that a relay serves the pending messages of a branch. If `--to` is set, `identity` tells which branch belongs
@@ -77,15 +92,21 @@ async fn backlog(
     let waiting = |which: &str| format!("messages wait in the branch of {name}, {which}");
     let own = identity.filter(|identity| identity.may_be(name));
     let is_defined = own.is_some() || config.routing.destinations.iter().any(|it| it.name == name);
-    if let Some(fix) = own.and_then(Identity::fix) {
+    let is_served = stats.relays.iter().any(|relay| relay.lease_left.is_some());
+    let relays = database.backend.relays().await.unwrap_or_default();
+    if let Some(refusal) =
+        own.filter(|it| matches!(it, Identity::Known(_))).and_then(|_| refuse_rival(&relays, name))
+    {
+        from_message(CHECK, &refusal.to_string(), "")
+    } else if let Some(fix) = own.and_then(Identity::fix) {
         Finding::error(CHECK, waiting("and the relay cannot tell whether that is the branch of --to"), fix)
+    } else if is_served {
+        ready
     } else if config.has_destination() && !is_defined {
         Finding::error(CHECK, waiting("which is not a destination"), stranded_fix(name))
-    } else if stats.lanes_leased == 0 {
+    } else {
         let fix = if is_defined { "start a relay that serves it".to_owned() } else { stranded_fix(name) };
         Finding::warning(CHECK, waiting("which no relay serves"), fix)
-    } else {
-        ready
     }
 }
 

@@ -85,7 +85,7 @@ pub(crate) struct RelayArgs {
     pub(crate) listen: ListenArgs,
 
     #[command(flatten)]
-    pub(super) http: HttpArgs,
+    pub(crate) http: HttpArgs,
 
     #[command(flatten)]
     pub(crate) logs: LogArgs,

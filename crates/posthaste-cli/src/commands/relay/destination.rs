@@ -200,7 +200,7 @@ impl Plan {
     }
 
     /// Checks that an outbox has a route, even if other relays serve its destination.
-    pub(crate) fn check_route(&self, outbox: &str) -> Result<(), Failure> {
+    fn check_route(&self, outbox: &str) -> Result<(), Failure> {
         if self.routes.resolve(outbox).next().is_some() { Ok(()) } else { self.names(outbox).map(drop) }
     }
 
@@ -259,11 +259,31 @@ impl Plan {
             ));
         }
 
+        self.build_unused_relay(settings, None)
+    }
+
+    /// Validates the routes of an outbox, as a relay does when it opens it.
+    pub(crate) fn check_outbox(
+        &self,
+        outbox: &str,
+        is_one_of_many: bool,
+        settings: &RelayArgs,
+    ) -> Result<(), Failure> {
+        if is_one_of_many && self.is_served_elsewhere(outbox) {
+            return Ok(());
+        }
+        self.names(outbox)?;
+        // An error in the shared settings is reported once, by `validate`.
+        self.build_unused_relay(settings, Some(outbox))
+            .or_else(|failure| if self.validate(settings).is_ok() { Err(failure) } else { Ok(()) })
+    }
+
+    fn build_unused_relay(&self, settings: &RelayArgs, outbox: Option<&str>) -> Result<(), Failure> {
         let store = Arc::new(MemoryStore::new(1));
         let builder = settings.configure(Relay::builder(store));
         let publishers: Vec<_> =
             self.served().map(|planned| Running::new(self, planned, Arc::new(Null))).collect();
-        self.attach(builder, &Running::by_name(publishers), &[], settings, None).build()?;
+        self.attach(builder, &Running::by_name(publishers), &[], settings, outbox).build()?;
         Ok(())
     }
 

@@ -13,14 +13,13 @@ use posthaste_connect::Verification;
 use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
 use crate::grants::ROLES;
+use crate::grants::held::{probe, probed_column};
 use crate::maintenance::{Warnings, partitions};
 use crate::schema::{Catalog, enqueue_procedure};
 use crate::table::value::{duration, int};
 use crate::table::{Statement, Table};
 
 const OPERATION: &str = "checking the database";
-/// Access to a database, a table or a column is denied.
-const ACCESS_DENIED: [u16; 3] = [1044, 1142, 1143];
 const NO_SUCH_TABLE: u16 = 1146;
 const GLOBAL_PRIVILEGE_NEEDED: u16 = 1227;
 const MAX_HISTORY_LENGTH: i64 = 1_000_000;
@@ -93,8 +92,7 @@ impl Diagnostics<'_> {
         let or_incomplete = |check, result: Result<Finding, Failure>| match result {
             Ok(finding) => finding,
             Err(failure) if failure.code() == Some(GLOBAL_PRIVILEGE_NEEDED) => {
-                let fix =
-                    format!("run `GRANT PROCESS ON *.* TO {}`, or check as an administrator", server.account);
+                let fix = "to check it, run the command as an administrator";
                 Finding::info(check, "not checked: it needs the PROCESS privilege", fix)
             }
             Err(failure) => checks::incomplete(check, &self.table.error(OPERATION, failure)),
@@ -153,29 +151,18 @@ impl Diagnostics<'_> {
         Ok(checks::tls(encryption, is_local, "ssl-mode=VERIFY_IDENTITY&ssl-ca=CA_FILE"))
     }
 
-    /// Tests privileges with `EXPLAIN`, which honours roles and wildcard grants and executes nothing.
     async fn tables(&self, schema: &Schema, account: &str) -> Result<[Finding; 2], Failure> {
         let mut tables = Vec::new();
         let mut privileges = Vec::new();
         for (suffix, needed) in ROLES.relay_tables(self.table.is_branch) {
             let name = self.table.name.derived(suffix);
-            let table = self.table.name.qualified(suffix);
-            let column = probed_column(suffix);
             let mut missing = Vec::new();
             for &privilege in needed {
-                let statement = match privilege {
-                    "INSERT" => format!("INSERT IGNORE INTO {table} ({column}) SELECT 0 FROM DUAL"),
-                    "UPDATE" => format!("UPDATE {table} SET {column} = 0"),
-                    "DELETE" => format!("DELETE FROM {table}"),
-                    _ => format!("SELECT * FROM {table}"),
-                };
-                let Err(failure) = self.rows(&format!("EXPLAIN {statement} WHERE FALSE")).await else {
-                    continue;
-                };
-                match failure.code() {
-                    Some(code) if ACCESS_DENIED.contains(&code) => missing.push(privilege),
-                    Some(NO_SUCH_TABLE) => tables.push(name.clone()),
-                    _ => return Err(failure),
+                match probe(self.table, suffix, privilege, probed_column(suffix)).await {
+                    Ok(true) => {}
+                    Ok(false) => missing.push(privilege),
+                    Err(failure) if failure.code() == Some(NO_SUCH_TABLE) => tables.push(name.clone()),
+                    Err(failure) => return Err(failure),
                 }
             }
             if !missing.is_empty() {
@@ -268,19 +255,6 @@ impl Diagnostics<'_> {
             "the JSON payload column rewrites numbers (10.50 becomes 10.5, and long ones lose digits), key order and spacing",
             "send exact numbers as strings, or create the outbox with `posthaste migrate --payload binary`",
         ))
-    }
-}
-
-/// A column of the table with this suffix, for the statements that test privileges.
-fn probed_column(suffix: &str) -> &'static str {
-    match suffix {
-        "lane" => "token",
-        "destination" => "number",
-        "relay" => "unrouted",
-        "key" => "created_at",
-        "inbox" => "seen_at",
-        "migrations" => "version",
-        _ => "status",
     }
 }
 

@@ -244,7 +244,7 @@ impl Diagnostics<'_> {
         }
         if open.iter().any(|row| age(row).is_none()) {
             let message = format!("{role} cannot see the age of other roles' open transactions");
-            let fix = format!("run `GRANT pg_read_all_stats TO {role}`");
+            let fix = "to check them, run the command as a role with pg_read_all_stats";
             return Ok(Finding::info("transactions", message, fix));
         }
         Ok(Finding::ok("transactions", format!("none is older than {max_age:?}")))

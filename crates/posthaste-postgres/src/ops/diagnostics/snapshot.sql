@@ -6,7 +6,7 @@ SELECT * FROM (
     SELECT format(CASE WHEN datid IS NULL THEN 'the standby at process %s (role %I)' ELSE 'process %s (role %I)' END,
                   pid, usename) AS owner,
            CASE WHEN datid IS NULL THEN 'end the long query on that standby, or turn its hot_standby_feedback off'
-                ELSE format('end its transaction, or run `SELECT pg_terminate_backend(%s)`', pid) END AS fix,
+                ELSE format('let its transaction finish; if it is abandoned, run `SELECT pg_terminate_backend(%s)`', pid) END AS fix,
            greatest(age(backend_xid), CASE WHEN datid IS NULL OR datname = current_database() THEN age(backend_xmin) END)
                AS transactions,
            age(backend_xid) AS written, (extract(epoch FROM clock_timestamp() - xact_start) * 1000000)::bigint AS age,

@@ -9,8 +9,8 @@ use crate::table::value::duration;
 
 /// With fewer dead row versions, a snapshot does no harm yet.
 const MIN_DEAD_ROWS: i64 = 10_000;
-/// A snapshot of unknown age counts as old after this many transactions.
-const MAX_TRANSACTIONS: i32 = 10_000;
+/// A snapshot of unknown age counts as old after this many transactions. A busy server runs thousands a second.
+const MAX_TRANSACTIONS: i32 = 1_000_000;
 
 /// Checks the result of `vacuum.sql`.
 pub(super) fn autovacuum(tables: &[Row]) -> Finding {
@@ -40,10 +40,8 @@ pub(super) fn snapshot(holder: Option<&Row>, tables: &[Row], max_age: Duration) 
     let Some(holder) = holder else { return Finding::ok(check, "none holds back vacuum") };
     let owner: &str = holder.get("owner");
     let time = |row: &Row, column| row.get::<_, Option<i64>>(column).map(duration);
-    // A snapshot that began before the last vacuum has already held it back.
-    let since_vacuum = tables.first().and_then(|table| time(table, "since_vacuum"));
     let is_old = match time(holder, "age") {
-        Some(age) => age > max_age.min(since_vacuum.unwrap_or(max_age)),
+        Some(age) => age > max_age,
         None => holder.get::<_, i32>("transactions") > MAX_TRANSACTIONS,
     };
     let dead: i64 = tables.iter().map(|table| table.get::<_, i64>("dead")).sum();

@@ -4,4 +4,4 @@ mod inherit;
 mod roles;
 
 pub use self::inherit::{Privilege, inherited_statements};
-pub use self::roles::{GrantRequest, Object, Role, Roles, Scope, split_quoted};
+pub use self::roles::{GrantRequest, Held, Object, Role, Roles, Scope, split_columns, split_quoted};

@@ -67,6 +67,17 @@ pub enum Scope {
 
 type Privileges = &'static [&'static str];
 
+/// One privilege as `GRANT` spells it, with its object.
+pub type Held = (Object, &'static str);
+
+/// Splits a privilege such as `UPDATE (a, b)` into its name and its columns.
+pub fn split_columns(privilege: &str) -> (&str, Vec<&str>) {
+    match privilege.trim_end_matches(')').split_once(" (") {
+        Some((name, columns)) => (name, columns.split(", ").collect()),
+        None => (privilege, Vec::new()),
+    }
+}
+
 /// The privileges of every role on one kind of database.
 #[derive(Debug, Clone, Copy)]
 pub struct Roles(pub &'static [(Role, Scope, Object, Privileges)]);
@@ -91,6 +102,44 @@ impl Roles {
             needs.push((Object::Table("migrations"), &["SELECT"]));
         }
         needs
+    }
+
+    /// The privileges on the outbox's own tables and schema that tell the roles apart.
+    pub fn distinguishing(self) -> Vec<Held> {
+        let mut all = Vec::new();
+        for privilege in Role::NAMED.into_iter().flat_map(|(_, role)| self.listed(role)) {
+            if !all.contains(&privilege) {
+                all.push(privilege);
+            }
+        }
+        all
+    }
+
+    /// The roles of a user who is not meant to run a relay, given its [distinguishing](Self::distinguishing) privileges.
+    ///
+    /// It is empty if the user has a privilege of the relay that its other roles do not explain. So a relay that lacks
+    /// a grant is not mistaken for an operator.
+    pub fn other_than_relay(self, held: &[Held]) -> Vec<Role> {
+        // The released grants of a cleaner have nothing on the inbox.
+        let is_optional = |role, (object, _): Held| role == Role::Cleaner && object == Object::Table("inbox");
+        let is_complete =
+            |role: &Role| self.listed(*role).all(|it| held.contains(&it) || is_optional(*role, it));
+        let all = Role::NAMED.into_iter().map(|(_, role)| role);
+        let roles: Vec<_> = all.filter(is_complete).collect();
+
+        let explains = |role: Role, (object, name): Held| {
+            let is_owned = role == Role::Partitioner && object == Object::Table("");
+            is_owned || self.listed(role).any(|it| it == (object, name) || it == (Object::Schema, name))
+        };
+        let mut of_relay = self.listed(Role::Relay).filter(|privilege| held.contains(privilege));
+        let is_explained = of_relay.all(|privilege| roles.iter().any(|role| explains(*role, privilege)));
+        if is_explained && !roles.contains(&Role::Relay) { roles } else { Vec::new() }
+    }
+
+    fn listed(self, role: Role) -> impl Iterator<Item = Held> {
+        let needs = self.needs(role, false).into_iter();
+        let on_tables = needs.filter(|(object, _)| matches!(object, Object::Schema | Object::Table(_)));
+        on_tables.flat_map(|(object, privileges)| privileges.iter().map(move |name| (object, *name)))
     }
 
     /// The suffix of every table, with the privileges that a relay needs on it.
