@@ -132,7 +132,18 @@ pub(crate) fn encode(text: &mut String, value: &str) {
 
 fn hide_tokens(path: &str) -> String {
     const ORIGIN: &str = "http://host/";
-    redact_url(&format!("{ORIGIN}{path}")).strip_prefix(ORIGIN).unwrap_or("***").to_owned()
+    let redacted = redact_url(&format!("{ORIGIN}{path}"));
+    let segments = redacted.strip_prefix(ORIGIN).unwrap_or("***").split('/');
+    segments
+        .map(|segment| if has_short_token(segment) { "***" } else { segment })
+        .collect::<Vec<_>>()
+        .join("/")
+}
+
+/// Whether a path segment has a run of eight or more characters that mixes letters and digits, as few words do.
+fn has_short_token(segment: &str) -> bool {
+    let mut runs = segment.split(|it: char| !it.is_ascii_alphanumeric()).filter(|run| run.len() >= 8);
+    runs.any(|run| run.contains(char::is_numeric) && run.contains(char::is_alphabetic))
 }
 
 /// Hides path segments that look like tokens, and all of the query but the parameters that begin with a placeholder.
