@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{Extensions, Uri};
 use posthaste::fan_out::Table;
 use posthaste::internal::routes;
-use posthaste::ops::{Operations, format_aggregate, shell_quote};
+use posthaste::ops::{Operations, SentIds, format_aggregate, shell_quote};
 use posthaste::{Admin, Clock, DEFAULT_DESTINATION, Error, Key, MessageId, Route, SystemClock};
 
 use crate::access::Actor;
@@ -33,6 +33,7 @@ pub(crate) struct Settings {
     pub(crate) hide_payloads: bool,
     pub(crate) time_limit: Option<Duration>,
     pub(crate) routes: Vec<Route>,
+    pub(crate) message_id_templates: Vec<String>,
     /// The configured address of each destination, without secrets.
     pub(crate) addresses: Arc<BTreeMap<String, String>>,
 }
@@ -41,6 +42,10 @@ impl Settings {
     pub(crate) fn add_cli_option(&mut self, name: &str, value: &str) {
         let separator = if value.starts_with('-') { '=' } else { ' ' };
         self.cli = format!("{} {name}{separator}{}", self.cli, shell_quote(value));
+    }
+
+    pub(crate) fn sent_ids(&self) -> SentIds {
+        SentIds::new(self.outbox.as_deref().unwrap_or("outbox"), &self.message_id_templates)
     }
 
     pub(crate) fn for_outbox(&self, name: &str) -> Self {

@@ -108,6 +108,7 @@ impl Dashboard {
             hide_payloads: false,
             time_limit: None,
             routes: Vec::new(),
+            message_id_templates: Vec::new(),
             addresses: Arc::new(BTreeMap::new()),
         };
         Self { source, access: Access::default(), settings, base_path: BasePath::default() }
@@ -160,6 +161,12 @@ impl Dashboard {
     /// a destination lists its routes.
     pub fn routes(mut self, routes: Vec<Route>) -> Self {
         self.settings.routes = routes;
+        self
+    }
+
+    /// Provides a destination's `message_id`, such as `billing:{message_id}`, so that a search finds the ids that it sends.
+    pub fn message_id_template(mut self, template: impl Into<String>) -> Self {
+        self.settings.message_id_templates.push(template.into());
         self
     }
 

@@ -36,8 +36,8 @@ pub(super) struct FilterArgs {
 #[group(id = FILTER)]
 struct Conditions {
     /// Message ids
-    #[arg(value_name = "ID", value_parser = message_id, value_delimiter = ',')]
-    ids: Vec<MessageId>,
+    #[arg(value_name = "ID", value_parser = message_ids, value_delimiter = ',')]
+    ids: Vec<Operand>,
 
     /// A message id; may be repeated
     #[arg(long, value_name = "ID", value_parser = message_id, value_delimiter = ',', hide_short_help = true)]
@@ -87,11 +87,34 @@ struct Conditions {
     exact_error: Option<String>,
 }
 
+/// An argument that identifies messages.
+#[derive(Debug, Clone)]
+pub(super) struct Operand {
+    text: String,
+    /// Empty if the text is not a list of UUIDs.
+    ids: Vec<MessageId>,
+}
+
+impl FilterArgs {
+    /// The only operand, if it can be searched for as an id that a consumer has received.
+    pub(super) fn sent_id(&self) -> Result<Option<String>, Failure> {
+        let Conditions { ids: operands, id, idempotency_key, .. } = &self.conditions;
+        match operands.as_slice() {
+            [only] if only.ids.len() <= 1 && id.is_empty() && idempotency_key.is_none() => {
+                Ok(Some(only.text.clone()))
+            }
+            _ if operands.iter().all(|operand| !operand.ids.is_empty()) => Ok(None),
+            _ => Err(Failure::bad_input("an id that is not a UUID cannot be combined with another id")
+                .hint("give one id, in quotes if it contains spaces")),
+        }
+    }
+}
+
 impl From<FilterArgs> for Filter {
     fn from(FilterArgs { conditions: args, destination }: FilterArgs) -> Self {
         let mut filter = Self::default();
         filter.destination = destination;
-        filter.ids = [args.ids, args.id].concat();
+        filter.ids = args.ids.into_iter().flat_map(|operand| operand.ids).chain(args.id).collect();
         filter.state = args.state;
         filter.aggregate = args.aggregate;
         filter.event_type = args.event_type.map(Glob::new);
@@ -102,6 +125,21 @@ impl From<FilterArgs> for Filter {
         filter.exact_error = args.exact_error;
         filter
     }
+}
+
+fn message_ids(text: &str) -> Result<Operand, &'static str> {
+    Ok(Operand {
+        text: text.trim().to_owned(),
+        ids: text.split(',').map(message_id).collect::<Result<_, _>>()?,
+    })
+}
+
+/// Parses the operand of a command that accepts any id that was sent.
+pub(super) fn any_id(text: &str) -> Result<Operand, &'static str> {
+    if text.trim().is_empty() {
+        return Err("the id is empty");
+    }
+    Ok(message_ids(text).unwrap_or_else(|_| Operand { text: text.trim().to_owned(), ids: Vec::new() }))
 }
 
 /// Parses a message id of any UUID version, because other programs may have inserted the row.

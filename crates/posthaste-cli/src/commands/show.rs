@@ -4,7 +4,7 @@ mod history;
 
 use std::collections::BTreeMap;
 
-use posthaste::ops::{Entry, Search};
+use posthaste::ops::{Entry, Filter, Operations, Search, SearchPage, SentIds};
 use posthaste::{MessageDetails, State};
 use serde::Serialize;
 
@@ -20,6 +20,7 @@ use crate::output::{Output, PayloadFields, Style, Table, name_list, timestamp};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, override_usage = "posthaste show [OPTIONS] <ID | FILTER>")]
+#[command(mut_arg("ids", accept_any_id))]
 pub(crate) struct Args {
     /// Print one JSON object
     #[arg(long)]
@@ -30,6 +31,13 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     filter: FilterArgs,
+}
+
+fn accept_any_id(operand: clap::Arg) -> clap::Arg {
+    operand
+        .value_parser(filter::any_id)
+        .value_delimiter(None)
+        .help("A message id, or any id that a consumer has received")
 }
 
 const EXAMPLES: &str = "\
@@ -47,23 +55,31 @@ duration_seconds, relay, destination, by and database_user.
 
 Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057
+  posthaste show order%2Epaid:7
   posthaste show --idempotency-key payment-42 --json | jq -r .payload";
 
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
+        let sent_id = args.filter.sent_id()?;
         let mut search = Search::new(args.filter.into());
+        if search.filter.ids.is_empty() && sent_id.is_some() {
+            search.filter.idempotency_key.clone_from(&sent_id);
+        }
         if search.filter.is_empty() {
             return Err(Failure::bad_input("no message is selected")
                 .hint("give an ID, or a filter such as --idempotency-key"));
         }
         // A recent message is the most likely to be wanted, and a scan may time out.
         search.newest_first = true;
-        let work = async |_: &Outbox, database: Database| {
+        let templates = config.routing.message_id_templates();
+        let work = async |search: &Search, outbox: &Outbox, database: Database| {
             let mut search = search.clone();
             let tables = database.tables().readable().await?;
             // A message has at most one row in each table, so one more row reveals a second message.
             search.limit = tables.len() + 1;
-            let page = args.timeout.operations(&database).search(&search).await?;
+            let page =
+                find(&args.timeout.operations(&database), search, &SentIds::new(&outbox.name, &templates))
+                    .await?;
             filter::report_cost(&page);
             let mut copies = BTreeMap::<_, Vec<_>>::new();
             page.messages.into_iter().for_each(|entry| copies.entry(entry.info.id).or_default().push(entry));
@@ -73,7 +89,24 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             }
             Ok(messages)
         };
-        let batch = filter::in_each_outbox(outboxes, config, &search.filter, work).await?;
+        let search_all = async |search: &Search| {
+            filter::in_each_outbox(outboxes, config, &search.filter, async |outbox: &Outbox, database| {
+                work(search, outbox, database).await
+            })
+            .await
+        };
+
+        let mut batch = search_all(&search).await?;
+        let is_found =
+            batch.outcomes.iter().any(|it| it.result.as_ref().is_ok_and(|found| !found.is_empty()));
+        if !is_found && sent_id.is_some() && !search.filter.ids.is_empty() {
+            // An idempotency key can be a UUID too. It may need a scan, so it comes second.
+            let mut by_key = search.clone();
+            by_key.filter.ids.clear();
+            by_key.filter.idempotency_key = sent_id;
+            batch = search_all(&by_key).await?;
+        }
+
         batch.print_failures("warning");
         let checked = batch.check();
         let mut results = batch.into_results();
@@ -92,7 +125,18 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             [(outbox, messages)] if messages.len() == 1 => (outbox.as_deref(), &messages[0]),
             _ => {
                 let names: Vec<_> = results.iter().filter_map(|(outbox, _)| outbox.as_ref()).collect();
-                let mut hint = format!("choose an id from `{}`", search.filter.command("list"));
+                let found: Vec<_> =
+                    results.iter().flat_map(|(_, messages)| messages).map(|it| &it.details).collect();
+                let is_listed = |it: &&MessageDetails| {
+                    search.filter.idempotency_key.is_none()
+                        || it.idempotency_key == search.filter.idempotency_key
+                };
+                let listing = if found.iter().all(is_listed) {
+                    search.filter.clone()
+                } else {
+                    Filter::by_ids(found.iter().map(|it| it.info.id))
+                };
+                let mut hint = format!("choose an id from `{}`", listing.command("list"));
                 if names.len() > 1 {
                     hint = format!("add --outbox NAME, with one of: {}; or {hint}", name_list(&names, 20));
                 }
@@ -108,6 +152,12 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         }
         Ok(output.finish()?)
     })
+}
+
+async fn find(operations: &Operations, search: Search, sent_ids: &SentIds) -> Result<SearchPage, Failure> {
+    let mut page = operations.search(&search).await?;
+    sent_ids.extend(operations, &search, &mut page).await?;
+    Ok(page)
 }
 
 struct Message {

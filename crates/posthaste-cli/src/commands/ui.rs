@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
+use posthaste::ops::SentIds;
 use posthaste_connect::Secret;
 use posthaste_connect::pasted::unquote;
 use posthaste_ui::{BasePath, Dashboard};
@@ -137,7 +138,11 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         }
         let dashboard = match outboxes.named() {
             [only] if !outboxes.is_many() => without_list(only, config).await?,
-            _ => Dashboard::many(discovery.shown.clone()),
+            _ => config
+                .routing
+                .message_id_templates()
+                .iter()
+                .fold(Dashboard::many(discovery.shown.clone()), Dashboard::message_id_template),
         };
         let dashboard = args.title.iter().fold(dashboard, Dashboard::title);
         let dashboard = config
@@ -163,7 +168,8 @@ async fn without_list(
 ) -> Result<Dashboard, Failure> {
     let dashboard =
         Dashboard::new(target.open().await?.admin).title(name).routes(config.routing.relay_routes(name));
-    Ok(dashboard)
+    let sent_ids = SentIds::new(name, &config.routing.message_id_templates());
+    Ok(sent_ids.templates().fold(dashboard, Dashboard::message_id_template))
 }
 
 impl ServerArgs {

@@ -126,6 +126,12 @@ impl Routing {
         self.destinations.is_empty()
     }
 
+    /// The destinations' templates for the ids that they send.
+    pub(crate) fn message_id_templates(&self) -> Vec<String> {
+        let all = self.destinations.iter().chain(&self.unnamed);
+        all.filter_map(|destination| Some(destination.sources.get("message_id")?.text.clone())).collect()
+    }
+
     /// The variables of all destinations.
     pub(super) fn variables(&self) -> impl Iterator<Item = String> {
         self.destinations.iter().chain(&self.unnamed).flat_map(Destination::variables)

@@ -17,7 +17,7 @@ const SLOW: Duration = Duration::from_secs(1);
 /// Returns each outbox with its result, sorted by name. Dropping the future cancels the work.
 pub(crate) async fn run<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send>(
     members: Vec<Arc<Member>>,
-    work: impl Fn(Arc<dyn Admin>) -> F + Clone + Send + Sync + 'static,
+    work: impl Fn(&str, Arc<dyn Admin>) -> F + Clone + Send + Sync + 'static,
 ) -> Vec<(Arc<Member>, Result<T, Error>)> {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
     let tasks = members.into_iter().map(|member| {
@@ -26,7 +26,8 @@ pub(crate) async fn run<T: Send + 'static, F: Future<Output = Result<T, Error>> 
         async move {
             let permit = permits.acquire().await;
             let result = {
-                let mut working = Box::pin(async { work(bounded(member.open()).await?).await });
+                let mut working =
+                    Box::pin(async { work(member.name(), bounded(member.open()).await?).await });
                 let early = timeout(SLOW, &mut working).await;
                 drop(permit);
                 match early {

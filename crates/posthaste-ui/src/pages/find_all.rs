@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use posthaste::ops::{Entry, Filter, Operations, Search, format_aggregate, parse_aggregate};
+use posthaste::ops::{Entry, Filter, Operations, Search, SentIds, format_aggregate, parse_aggregate};
 use posthaste::{Clock, Error, Key, SystemClock};
 
 use super::site::{Site, frame};
@@ -44,8 +44,10 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
     // An idempotency key can look like an id or a key. It may need a scan, so it comes last.
     for filter in filters(text) {
         let settings = site.settings.clone();
-        results =
-            each::run(members.clone(), move |admin| find(settings.operations(&admin), filter.clone())).await;
+        results = each::run(members.clone(), move |name, admin| {
+            find(settings.operations(&admin), settings.for_outbox(name).sent_ids(), filter.clone())
+        })
+        .await;
         if results.iter().any(|(_, found)| found.as_ref().is_ok_and(|found| !found.entries.is_empty())) {
             break;
         }
@@ -91,11 +93,12 @@ fn filters(text: &str) -> impl Iterator<Item = Filter> + use<> {
     [exact, by_idempotency_key].into_iter().filter(|filter| !filter.is_empty())
 }
 
-async fn find(operations: Operations, filter: Filter) -> Result<Found, Error> {
+async fn find(operations: Operations, sent_ids: SentIds, filter: Filter) -> Result<Found, Error> {
     let mut search = Search::new(filter);
     search.limit = MAX_PER_OUTBOX;
     search.newest_first = true;
-    let page = operations.search(&search).await?;
+    let mut page = operations.search(&search).await?;
+    sent_ids.extend(&operations, &search, &mut page).await?;
     Ok(Found {
         has_more: page.next.is_some() && !page.timed_out,
         timed_out: page.timed_out,

@@ -160,6 +160,8 @@ fn problem_badge(problem: Problem) -> Markup {
         Problem::Unreadable => (Tone::Bad, "database error"),
         Problem::Slow => (Tone::Warn, "no response yet"),
         Problem::NotMigrated => (Tone::Bad, "not migrated"),
+        Problem::Found(ProblemKind::WaitingRelay) => (Tone::Bad, "waiting relay"),
+        Problem::Found(ProblemKind::LeftoverRelay) => (Tone::Warn, "leftover relay"),
         Problem::Found(ProblemKind::NoRelay) => (Tone::Bad, "no relay"),
         Problem::Found(ProblemKind::Unavailable) => (Tone::Bad, "destination unavailable"),
         Problem::Found(ProblemKind::Unsettled) => (Tone::Bad, "updates refused"),

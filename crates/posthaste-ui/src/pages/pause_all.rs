@@ -169,7 +169,7 @@ impl PauseAllRequest {
         let change = self.change();
         let pause = self.clone();
         let started_at = SystemClock.now();
-        let results = each::run(site.outboxes.members(), move |admin| pause.clone().apply(admin)).await;
+        let results = each::run(site.outboxes.members(), move |_, admin| pause.clone().apply(admin)).await;
         let mut rows = Vec::new();
         for (member, result) in &results {
             let (tone, label) = match result {

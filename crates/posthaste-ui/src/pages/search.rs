@@ -8,7 +8,7 @@ use posthaste::ops::{Filter, Search, StateFilter, parse_aggregate};
 use crate::context::Context;
 use crate::query::{Query, parse_id};
 use crate::view::layout::Page;
-use crate::view::{action, command, empty, filters, messages};
+use crate::view::{action, card, command, empty, filters, messages};
 
 pub(super) async fn show(cx: Context) -> Response {
     filters::page(&cx, "messages", "Messages", results(&cx).await).await.respond(&cx)
@@ -17,7 +17,15 @@ pub(super) async fn show(cx: Context) -> Response {
 async fn results(cx: &Context) -> Result<Page, Error> {
     cx.check_destination().await?;
     let search = cx.query.search(cx.now, true)?;
-    let page = cx.app.operations.search(&search).await?;
+    let mut page = cx.app.operations.search(&search).await?;
+
+    // These are listed separately, because the filter's actions do not select them.
+    let matching = page.messages.len();
+    if search.after.is_none() {
+        cx.app.settings.sent_ids().extend(&cx.app.operations, &search, &mut page).await?;
+    }
+    let sent = page.messages.split_off(matching);
+
     let actions: &[_] = match search.filter.state.filter(|_| !page.messages.is_empty()) {
         None => &[],
         Some(StateFilter::Dead | StateFilter::Cancelled) => &[("redrive", "Redrive"), ("discard", "Discard")],
@@ -27,15 +35,18 @@ async fn results(cx: &Context) -> Result<Page, Error> {
     };
     let toolbar = html! { @for (verb, label) in actions { (action(cx, verb, &format!("{label} all matching"), &cx.query)) } };
     let body = html! {
-        div.card {
-            @if !page.messages.is_empty() {
-                (messages::table(cx, &page.messages))
-            } @else if page.timed_out {
-                (empty("No matches so far", "Part of the outbox has not been searched yet."))
-            } @else if search.filter.is_empty() && search.after.is_none() {
-                (empty("The outbox is empty", "Messages appear here when their transaction commits."))
-            } @else {
-                (empty("No messages match", "Try a wider filter. Processed messages are deleted after the retention period."))
+        @if !sent.is_empty() { (card("Sent with this ID", messages::table(cx, &sent))) }
+        @if sent.is_empty() || matching > 0 {
+            div.card {
+                @if !page.messages.is_empty() {
+                    (messages::table(cx, &page.messages))
+                } @else if page.timed_out {
+                    (empty("No matches so far", "Part of the outbox has not been searched yet."))
+                } @else if search.filter.is_empty() && search.after.is_none() {
+                    (empty("The outbox is empty", "Messages appear here when their transaction commits."))
+                } @else {
+                    (empty("No messages match", "Try a wider filter. Processed messages are deleted after the retention period."))
+                }
             }
         }
         (messages::pagination(cx, "messages", &page))

@@ -46,6 +46,7 @@ mod repair;
 mod scanner;
 mod search;
 mod selected;
+mod sent_id;
 mod shares;
 pub mod store;
 mod time;
@@ -71,5 +72,7 @@ pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 pub use self::reading::{DelayedMove, DestinationReading, Reading};
 pub use self::repair::Repair;
 pub use self::search::{Cursor, Search, SearchPage};
+#[doc(hidden)]
+pub use self::sent_id::SentIds;
 pub use self::time::parse_time;
 pub use crate::admin::{Action, CANCELLED, Entry};

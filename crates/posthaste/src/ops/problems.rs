@@ -154,7 +154,7 @@ pub fn start_relay(stats: &Stats) -> &'static str {
 fn relay_problems(stats: &Stats, health: &Health) -> Vec<(ProblemKind, &'static str, Finding)> {
     let mut problems = Vec::new();
     let mut add = |kind, label, message: &str, fix: &str| {
-        problems.push((kind, label, Finding::warning("relays", message, fix)))
+        problems.push((kind, label, Finding::warning("relays", message, fix)));
     };
 
     let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();

@@ -10,7 +10,7 @@ use crate::table::value::duration;
 /// With fewer dead row versions, a snapshot does no harm yet.
 const MIN_DEAD_ROWS: i64 = 10_000;
 /// A snapshot of unknown age counts as old after this many transactions. A busy server runs thousands a second.
-const MAX_TRANSACTIONS: i32 = 1_000_000;
+const MAX_TRANSACTIONS: i32 = 100_000;
 
 /// Checks the result of `vacuum.sql`.
 pub(super) fn autovacuum(tables: &[Row]) -> Finding {
