@@ -3,6 +3,7 @@
 mod addresses;
 mod delivery;
 mod leaving;
+mod on_call;
 mod operating;
 mod routes;
 mod setup;
@@ -36,6 +37,8 @@ on_every_database! {
     delivery::every_field_and_the_position_reach_both_destinations,
     delivery::destinations_join_and_leave_without_losses,
     delivery::a_pattern_finds_outboxes_but_not_their_branches,
+    on_call::each_destination_has_its_own_history,
+    on_call::a_relay_with_to_is_named_while_it_runs,
     operating::dead_letters_and_replays_belong_to_one_destination,
     operating::cancel_and_discard_by_key_reach_every_copy,
     setup::dropped_branches_can_be_removed_as_the_relay_advises,

@@ -2,6 +2,7 @@
 
 mod inbox;
 mod inherited;
+mod on_call;
 mod other_outboxes;
 mod printed;
 
@@ -27,6 +28,8 @@ macro_rules! on_every_server {
 
 on_every_server! {
     printed::every_role_works_with_its_printed_grants,
+    on_call::doctor_passes_as_every_role_but_an_incomplete_relay,
+    on_call::repairs_are_recorded_once_the_operator_has_the_grant,
     printed::unusual_names_are_quoted,
     printed::one_script_covers_many_outboxes,
     inherited::a_new_branch_gets_what_would_be_printed,

@@ -251,3 +251,20 @@ pub(crate) fn findings(stdout: &str) -> String {
         .collect::<Vec<_>>()
         .join("\n")
 }
+
+/// Declares a test on each engine for functions that take a [`Db`]. The first argument is its constructor.
+macro_rules! on_every_engine {
+    ($open:ident: $($test:ident),+) => {
+        on_every_engine!(@one sqlite Sqlite $open $($test)+);
+        on_every_engine!(@one postgres Postgres $open $($test)+);
+        on_every_engine!(@one mysql MySql $open $($test)+);
+        on_every_engine!(@one mariadb MariaDb $open $($test)+);
+    };
+    (@one $module:ident $engine:ident $open:ident $($test:ident)+) => {
+        mod $module {
+            use $crate::adopt::client::{Db, Engine};
+            $(#[test] fn $test() { super::$test(&Db::$open(Engine::$engine)); })+
+        }
+    };
+}
+pub(crate) use on_every_engine;

@@ -3,6 +3,7 @@
 use std::process::{Command, Stdio};
 
 use mysql_async::prelude::Queryable;
+use posthaste::internal::backend::Backend;
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 
 use super::block_on;

@@ -1,0 +1,49 @@
+//! `doctor` and the history, as each documented role.
+
+use super::{ROLES, Site};
+use crate::history::events;
+
+pub(super) fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
+    site.ok("migrate --add-branch a,b --add history");
+    let roles = [&ROLES[..], &["migrator"]].concat();
+    site.create_roles(&roles);
+    site.deliver("a");
+
+    for role in roles {
+        let doctor = site.run_as(role, "doctor");
+        let text = doctor.stdout;
+        assert!(doctor.code == 0 && !text.contains("GRANT"), "{role}: {text}");
+        let mut warnings = text.lines().filter(|line| line.starts_with("warning"));
+        let is_about_others = |line: &str| {
+            ["no relay is running", "transaction", "other outbox"].iter().any(|it| line.contains(it))
+        };
+        assert!(warnings.all(is_about_others), "{role}: {text}");
+        assert_eq!(text.contains(&format!("the {role}; not checked")), role != "relay", "{role}: {text}");
+    }
+
+    site.db.sql(&format!("REVOKE INSERT ON outbox_relay FROM {}", site.name("relay")));
+    let doctor = site.run_as("relay", "doctor");
+    assert!(doctor.code == 1 && doctor.stdout.contains("GRANT INSERT"), "{}", doctor.stdout);
+}
+
+pub(super) fn repairs_are_recorded_once_the_operator_has_the_grant(site: &Site) {
+    let fixture = &site.db.fixture;
+    site.ok("migrate");
+    site.create_roles(&["operator", "relay", "producer"]);
+    site.ok("migrate --add history");
+    let id = fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]);
+
+    site.run_as("operator", &format!("cancel {id} --yes")).succeeded();
+    site.grant(&["operator"]);
+    site.run_as("operator", &format!("redrive {id}")).succeeded();
+    let message = fixture.show(&id);
+    assert_eq!(events(&message), ["redriven"]);
+    assert!(message["history"][0]["database_user"].as_str().unwrap().starts_with(&site.name("operator")));
+
+    // A new branch inherits the column and the grant.
+    fixture.drain();
+    site.ok("migrate --add-branch a,b");
+    site.deliver("copied");
+    site.run_as("operator", "replay --event-type copied --destination b --yes").succeeded();
+    assert!(site.run_as("operator", "show --event-type copied").succeeded().contains("history at b:"));
+}
