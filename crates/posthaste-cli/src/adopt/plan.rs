@@ -1,34 +1,20 @@
 //! A validated adoption, and the SQL that carries it out.
 
-use super::catalog::{Kind, Table};
 use super::dialect::{Dialect, Values, fill, owned, sql};
 use super::doubts;
+use super::draft::{Backlog, Draft};
 use super::expressions::Expressions;
-use super::health::{AdoptionHealth, has_routine, health};
-use super::identify::{Relation, identify};
+use super::health::{AdoptionHealth, has_routine};
 use super::mapping::{Columns, Layout, Mapping};
 use super::missed::Rows;
 use super::obstacles::Obstacles;
-use super::registry::{Adoption, REGISTRY, Skipped, VERSION, hash, is_same};
+use super::registry::{Adoption, Skipped, VERSION, hash};
 use super::removal::Removal;
-use super::session::{Name, Session};
-use super::support::{check_columns, check_payload, check_type, command};
-use super::triggers::{Role, Trigger};
-use super::values::{layout_values, row_values, rule_values};
-use super::visibility::require_triggers;
+use super::session::Session;
+use super::source::Source;
 use crate::database::Target;
 use crate::failure::Failure;
 use crate::output::counted;
-
-/// The suffixes of the outbox's own tables.
-const OWN: [&str; 9] = ["", "key", "inbox", "lane", "relay", "destination", "wake", "migrations", REGISTRY];
-
-/// What happens to the unsent rows that the table already has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Backlog {
-    Import,
-    Skip,
-}
 
 pub(crate) struct Plan {
     /// The adopted table, for display.
@@ -68,72 +54,28 @@ impl Plan {
         target: &Target,
         from: &str,
         mapping: &Mapping,
-        backlog: Option<Backlog>,
+        choice: Option<Backlog>,
         keep_rows: bool,
     ) -> Result<Self, Failure> {
-        let (source, table) = find(session, from).await?;
-        target.open().await?;
         let dialect = session.dialect;
-        let columns = mapping.resolve(&table, dialect).map_err(|failure| failure.at(&source))?;
-        refuse_unsupported(session, &source, &table, &columns)
-            .await
-            .map_err(|failure| failure.at(&source))?;
-        let mut others = Adoption::all(session).await?;
-        let (mut adoption, relation) = choose_adoption(session, &source, &others).await?;
-        others.retain(|other| other.name != adoption.name);
-        let earlier =
-            matches!(relation, Some(Relation::Recorded | Relation::Renamed)).then(|| adoption.clone());
-        let state = match &earlier {
-            Some(earlier) => Some(health(session, earlier).await?),
-            None => None,
-        };
-        let removal = Removal::find(session, &adoption).await?;
-        let mut warnings = Vec::new();
-        let expressions = Expressions { dialect, columns: &columns };
-        adoption.has_integer_ids = columns.id.as_ref().is_some_and(|id| id.kind == Kind::Integer);
-        if let Some(prefix) = &mapping.id_prefix {
-            adoption.id_prefix.clone_from(prefix);
-        } else if earlier.is_none() && adoption.has_integer_ids && others.iter().any(|it| it.has_integer_ids)
-        {
-            let is_namesake = others.iter().any(|other| other.source(session).table == source.table);
-            adoption.id_prefix =
-                format!("{}:", if is_namesake { source.to_string() } else { source.table.clone() });
-            warnings.push(format!(
-                "another adopted table has integer ids, and consumers would take equal ones for duplicates, so these \
-                 begin with {:?}; pass --id-prefix '' to keep them",
-                adoption.id_prefix
-            ));
-        }
-        // Forgetting the flag when the command is repeated must not delete rows.
-        adoption.keeps_rows |= keep_rows;
-        adoption.marks_rows = expressions.is_unsent().is_some();
-        adoption.columns.clone_from(&columns.used);
-        adoption.sent_column = columns.marked().next().map(|it| it.name.clone()).unwrap_or_default();
-        adoption.sent_values = columns.status.as_ref().map(|it| it.values.clone()).unwrap_or_default();
-        let obstacles = Obstacles::find(session, &source, &table, &columns).await?;
-        obstacles.record(&mut adoption, &table);
-        adoption.may_stay_unmarked |= adoption.marks_rows && earlier.iter().any(|it| !it.marks_rows);
-        adoption.may_stay_unmarked |= matches!(state, Some(AdoptionHealth::Unmarked(_)));
-        adoption.may_stay_undeleted |= matches!(state, Some(AdoptionHealth::Unpruned(_)));
-        adoption.version = VERSION;
-        let choice = backlog;
-        let is_undecided = backlog.is_none() && !adoption.marks_rows;
-        let backlog = choice.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
-        adoption.imports_backlog |= backlog == Backlog::Import;
-        refuse_unsafe(&source, &table, &obstacles, &adoption)?;
-        warnings.extend(obstacles.check_mark(dialect)?);
-        if !adoption.keeps_rows {
-            warnings.extend(obstacles.check_delete(&source)?);
-        }
-        warnings.extend(doubts::setup(session, &source, &table, mapping, &columns).await?);
-        let mut values = row_values(session, &expressions, &adoption);
-        values.extend(rule_values(&expressions, &obstacles, &source.qualified(dialect)));
-        values.extend(layout_values(session, &columns, &mut warnings).await?);
-        if values.iter().filter_map(|(_, value)| value.as_ref()).any(|value| value.contains("$posthaste$")) {
-            return Err(Failure::bad_input("names and values must not contain $posthaste$"));
-        }
+        let source = Source::inspect(session, target, from, mapping).await?;
+        let expressions = Expressions { dialect, columns: &source.columns };
+
+        let mut draft = Draft::load(session, &source.name).await?;
+        let removal = Removal::find(session, &draft.adoption).await?;
+        let obstacles = Obstacles::find(session, &source.name, &source.table, &source.columns).await?;
+
+        draft.record_columns(&expressions, keep_rows);
+        draft.record_leftovers(&obstacles, &source.table);
+        let backlog = draft.choose_backlog(choice);
+        let mut warnings = Vec::from_iter(draft.choose_id_prefix(session, &source.name, mapping));
+        let Draft { adoption, earlier, state, is_renamed, .. } = draft;
+
+        warnings.extend(source.check_safety(session, mapping, &obstacles, &adoption).await?);
+        let values = source.sql_values(session, &obstacles, &adoption, &mut warnings).await?;
+
         let mut plan = Self {
-            from: source.to_string(),
+            from: source.name.to_string(),
             into: session.own("").to_string(),
             backlog,
             unsent: 0,
@@ -146,23 +88,40 @@ impl Plan {
             count_skipped: None,
             obstacle: obstacles.against_mark().cloned(),
             earlier,
-            is_renamed: relation == Some(Relation::Renamed),
+            is_renamed,
             removal,
             recent: if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" },
             adoption,
             dialect,
             values,
         };
-        let is_working = !matches!(state, None | Some(AdoptionHealth::Broken(_)));
-        let is_repair = plan.compare(session, state, &expressions, choice).await?;
-        plan.survey(session, &columns, mapping.layout).await?;
-        if plan.unsent > 0 && !is_repair {
-            plan.check_backlog(&expressions, is_working, is_undecided, mapping.layout)?;
-        }
-        if plan.unsent > 1 && plan.backlog == Backlog::Import {
-            plan.warnings.extend(doubts::order(session, &table, &expressions, &plan.values).await?);
-        }
+        plan.examine_rows(session, &source, state, choice, mapping.layout).await?;
         Ok(plan)
+    }
+
+    /// Counts the rows that the table already has, and checks what would happen to them.
+    async fn examine_rows(
+        &mut self,
+        session: &mut Session,
+        source: &Source,
+        state: Option<AdoptionHealth>,
+        choice: Option<Backlog>,
+        layout: Option<Layout>,
+    ) -> Result<(), Failure> {
+        let expressions = Expressions { dialect: self.dialect, columns: &source.columns };
+        let is_undecided = choice.is_none() && !self.adoption.marks_rows;
+        let is_working = !matches!(state, None | Some(AdoptionHealth::Broken(_)));
+
+        let is_repair = self.compare(session, state, &expressions, choice).await?;
+        self.survey(session, &source.columns, layout).await?;
+
+        if self.unsent > 0 && !is_repair {
+            self.check_backlog(&expressions, is_working, is_undecided, layout)?;
+        }
+        if self.unsent > 1 && self.backlog == Backlog::Import {
+            self.warnings.extend(doubts::order(session, &source.table, &expressions, &self.values).await?);
+        }
+        Ok(())
     }
 
     /// Decides what must change, given the state of the earlier adoption. Returns whether only the rows that the
@@ -474,106 +433,6 @@ impl Plan {
         ];
         dialect.script(&statements.concat())
     }
-}
-
-async fn find(session: &mut Session, from: &str) -> Result<(Name, Table), Failure> {
-    let mut is_own = false;
-    for name in session.candidates(from)? {
-        if OWN.iter().any(|suffix| is_same(session.dialect, &session.own(suffix), &name)) {
-            is_own = true;
-        } else if let Some(table) = Table::describe(session, &name).await? {
-            // Forwarding one outbox into another can form a cycle.
-            let has = |column| table.column(column).is_some();
-            if (has("lane") || has("status_at")) && has("next_attempt_at") && has("idempotency_key") {
-                return Err(
-                    Failure::bad_input(format!("{name} is a Posthaste outbox")).hint("run a relay on it")
-                );
-            }
-            if let Some(kind) = &table.unsupported_kind {
-                return Err(Failure::bad_input(format!("{name} is {kind}, which is not supported"))
-                    .hint("name the ordinary or partitioned table that receives the rows; on MySQL it must use InnoDB"));
-            }
-            return Ok((name, table));
-        }
-    }
-    Err(if is_own {
-        Failure::bad_input(format!("--from {from} has the name of Posthaste's own outbox or of one of its tables")).hint(
-            "give the outbox another name: run `posthaste migrate --table posthaste_outbox`, and pass that --table \
-             to this and every other command; a table of velmie/outbox keeps its name, and needs only `posthaste migrate`",
-        )
-    } else {
-        Failure::failed(format!("there is no table {from:?}"))
-            .hint("check its schema and its upper and lower case")
-    })
-}
-
-async fn refuse_unsupported(
-    session: &mut Session,
-    source: &Name,
-    table: &Table,
-    columns: &Columns,
-) -> Result<(), Failure> {
-    let mut used = table.columns.iter().filter(|column| columns.used.contains(&column.name));
-    used.try_for_each(|column| check_type(column, session.dialect))?;
-    check_columns(columns, session.dialect)?;
-    match &columns.payload {
-        Some(payload) => check_payload(session, source, payload).await?,
-        None => Ok(()),
-    }
-}
-
-fn refuse_unsafe(
-    source: &Name,
-    table: &Table,
-    obstacles: &Obstacles,
-    adoption: &Adoption,
-) -> Result<(), Failure> {
-    if table.is_referenced && !adoption.keeps_rows {
-        return Err(Failure::bad_input(format!(
-            "a foreign key refers to {source}, so its rows cannot be deleted safely"
-        ))
-        .hint("pass --keep-rows, and delete old rows yourself"));
-    }
-    if obstacles.hides_rows && (adoption.marks_rows || adoption.imports_backlog || !adoption.keeps_rows) {
-        return Err(Failure::bad_input(format!(
-            "row-level security can hide rows of {source} from this user, so they would not be imported, marked or deleted"
-        ))
-        .hint("run the command as a role with BYPASSRLS"));
-    }
-    Ok(())
-}
-
-/// The adoption that the table already belongs to, or a new one. `all` are the recorded adoptions.
-async fn choose_adoption(
-    session: &mut Session,
-    source: &Name,
-    all: &[Adoption],
-) -> Result<(Adoption, Option<Relation>), Failure> {
-    let (found, relation) = identify(session, source, all).await?.unzip();
-    let mut adoption = found.unwrap_or_else(|| Adoption::new(session, source, all));
-    match relation {
-        Some(Relation::Recorded) => require_triggers(session, source).await?,
-        Some(Relation::Renamed) => adoption.rename(session, source),
-        Some(Relation::Leftover) => {
-            let text = format!("a trigger of {} already forwards {source}", adoption.source(session));
-            return Err(Failure::bad_input(text).hint(format!("run `{} --undo` first", command(&source))));
-        }
-        Some(Relation::Unrecorded) | None => {}
-    }
-
-    // Two triggers would publish each row twice.
-    let triggers = Trigger::on(session, source).await?;
-    let is_other = |trigger: &&Trigger| {
-        matches!(trigger.adoption(), Some((_, Role::Forward | Role::Mark)))
-            && trigger.role(session, &adoption).is_none()
-    };
-    if let Some(trigger) = triggers.iter().find(is_other) {
-        return Err(Failure::bad_input(format!("the trigger {} already forwards {source}", trigger.name))
-            .hint(
-                "run `posthaste adopt --undo --table OUTBOX --from TABLE` with the names that created it",
-            ));
-    }
-    Ok((adoption, relation))
 }
 
 fn advice(layout: Option<Layout>, marks_rows: bool) -> &'static str {

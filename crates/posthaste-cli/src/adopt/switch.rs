@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::dialect::Dialect;
-use super::plan::{Backlog, Plan};
+use super::draft::Backlog;
+use super::plan::Plan;
 use super::registry::Skipped;
 use super::removal::Removal;
 use super::session::{Fault, Session};

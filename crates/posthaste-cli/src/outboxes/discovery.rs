@@ -58,57 +58,32 @@ impl Finder {
         let any = Target { table: "outbox".to_owned(), ..target.clone() };
         let server = self.server.get_or_try_init(async || Server::open(&any)).await?;
         let catalog = server.catalog(patterns).await?;
-        // The comparison ignores the user, because a named outbox may reach the same table as another user.
-        let identify = |other: &Target| {
-            let default_schema = (other.url == target.url).then_some(catalog.default_schema.as_str());
-            identity(other, default_schema).map(|it| (it.database, it.table))
-        };
-        let mut taken: BTreeMap<_, _> =
-            claims.iter().filter_map(|claim| Some((identify(claim.target.as_ref()?)?, claim))).collect();
-        let (tables, unmatched) =
-            catalog.matching(patterns, |schema, table, suffix| server.derived(schema, table, suffix).ok());
-        self.find_aliases(&any, claims, tables.keys().map(|(_, table)| table.to_lowercase()).collect()).await;
-        if let Some((database, _)) = identify(&any) {
-            let aliases = lock(&self.aliases);
-            taken.extend(
-                claims
-                    .iter()
-                    .filter_map(|it| Some(((database.clone(), aliases.get(&it.name)?.clone()?), it))),
-            );
-        }
+        let side_table = |schema: &str, table: &str, suffix: &str| server.derived(schema, table, suffix).ok();
+        let (tables, unmatched) = catalog.matching(patterns, side_table);
+
+        let table_names = tables.keys().map(|(_, table)| table.to_lowercase()).collect();
+        self.find_aliases(&any, claims, table_names).await;
+        let claimed = ClaimedTables::new(&any, &catalog.default_schema, claims, &lock(&self.aliases));
+
         let mut matches = Matches { unmatched, ..Matches::default() };
         for ((schema, table), Match { exists, is_qualified }) in tables {
             let target = Target { table: server.spell(Some(schema), &table), ..target.clone() };
             let name = server.spell(is_qualified.then_some(schema), &table);
-            let claim = if taken.is_empty() { None } else { identify(&target).and_then(|it| taken.get(&it)) };
-            let problem = match (claim, server.derived(schema, &table, "")) {
-                (Some(claim), _) if !claim.is_assumed || claim.name == name => {
-                    matches.configured.insert(name, claim.name.clone());
+
+            let problem = match claimed.owner(&target) {
+                Some(owner) if !owner.is_assumed || owner.name == name => {
+                    matches.configured.insert(name, owner.name.clone());
                     continue;
                 }
-                (Some(Claim { name, .. }), _) => Some(
-                    Failure::failed(format!("it may be the outbox {name}, whose settings cannot be loaded"))
-                        .hint("correct those first"),
-                ),
-                (None, Err(error)) => {
-                    Some(Failure::failed(error.to_string()).hint("rename it, or exclude it from the pattern"))
-                }
-                (None, Ok(_)) if claims.iter().any(|claim| claim.name == name) => Some(
-                    Failure::failed("another outbox has this name in the configuration")
-                        .hint("rename that one"),
-                ),
-                (None, Ok(_)) => None,
+                Some(owner) => Some(may_belong_to(owner)),
+                None => check_table_name(server, schema, &table)
+                    .and_then(|()| check_name_is_free(&name, claims))
+                    .err(),
             };
-            match (problem, exists) {
-                (None, true) => matches.existing.push(Outbox { name, target }),
-                (None, false) => matches.missing.push(Outbox { name, target }),
-                (Some(problem), true) => matches.unusable.push((name, problem)),
-                (Some(problem), false) => matches.impossible.push((name, problem)),
-            }
+            matches.add(Outbox { name, target }, exists, problem);
         }
-        for outboxes in [&mut matches.existing, &mut matches.missing] {
-            outboxes.sort_by(|a, b| a.name.cmp(&b.name));
-        }
+
+        matches.sort();
         Ok(matches)
     }
 
@@ -147,4 +122,93 @@ impl fmt::Debug for Finder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Finder").finish_non_exhaustive()
     }
+}
+
+impl Matches {
+    fn add(&mut self, outbox: Outbox, exists: bool, problem: Option<Failure>) {
+        match (problem, exists) {
+            (None, true) => self.existing.push(outbox),
+            (None, false) => self.missing.push(outbox),
+            (Some(problem), true) => self.unusable.push((outbox.name, problem)),
+            (Some(problem), false) => self.impossible.push((outbox.name, problem)),
+        }
+    }
+
+    fn sort(&mut self) {
+        for outboxes in [&mut self.existing, &mut self.missing] {
+            outboxes.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+    }
+}
+
+/// A database and a table in it. It has no user, because a named outbox may reach the same table as another user.
+type Place = (Vec<String>, String);
+
+/// The tables of the named outboxes.
+struct ClaimedTables<'a> {
+    /// The database that the patterns search.
+    searched: &'a Target,
+    default_schema: &'a str,
+    owners: BTreeMap<Place, &'a Claim>,
+}
+
+impl<'a> ClaimedTables<'a> {
+    /// `aliases` has the tables that named outboxes reach in the searched database through another URL.
+    fn new(
+        searched: &'a Target,
+        default_schema: &'a str,
+        claims: &'a [Claim],
+        aliases: &BTreeMap<String, Option<String>>,
+    ) -> Self {
+        let mut tables = Self { searched, default_schema, owners: BTreeMap::new() };
+        for claim in claims {
+            if let Some(place) = claim.target.as_ref().and_then(|target| tables.place(target)) {
+                tables.owners.insert(place, claim);
+            }
+        }
+
+        let Some((database, _)) = tables.place(searched) else { return tables };
+        for claim in claims {
+            if let Some(Some(table)) = aliases.get(&claim.name) {
+                tables.owners.insert((database.clone(), table.clone()), claim);
+            }
+        }
+        tables
+    }
+
+    fn owner(&self, target: &Target) -> Option<&'a Claim> {
+        // This saves parsing a URL for each of many tables.
+        if self.owners.is_empty() {
+            return None;
+        }
+        self.owners.get(&self.place(target)?).copied()
+    }
+
+    fn place(&self, target: &Target) -> Option<Place> {
+        let default_schema = (target.url == self.searched.url).then_some(self.default_schema);
+        identity(target, default_schema).map(|found| (found.database, found.table))
+    }
+}
+
+fn may_belong_to(Claim { name, .. }: &Claim) -> Failure {
+    Failure::failed(format!("it may be the outbox {name}, whose settings cannot be loaded"))
+        .hint("correct those first")
+}
+
+fn check_table_name(server: &Server, schema: &str, table: &str) -> Result<(), Failure> {
+    match server.derived(schema, table, "") {
+        Ok(_) => Ok(()),
+        Err(error) => {
+            Err(Failure::failed(error.to_string()).hint("rename it, or exclude it from the pattern"))
+        }
+    }
+}
+
+fn check_name_is_free(name: &str, claims: &[Claim]) -> Result<(), Failure> {
+    if claims.iter().any(|claim| claim.name == name) {
+        return Err(
+            Failure::failed("another outbox has this name in the configuration").hint("rename that one")
+        );
+    }
+    Ok(())
 }

@@ -99,29 +99,57 @@ impl FromStr for Cursor {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let position = |part: &str| {
-            let (major, minor) = part.split_once('-').filter(|(_, minor)| minor.len() == 32)?;
-            let major = u64::from_str_radix(major, 16).ok()?.cast_signed();
-            Some(Position { major, minor: u128::from_str_radix(minor, 16).ok()? })
-        };
-        let fields: Vec<_> = text.trim().split('~').collect();
-        if let ([_, ..], [""]) = fields.as_chunks::<3>() {
-            let part = |[_, name, cursor]: &[&str; 3]| {
-                Ok(((*name).to_owned(), (!cursor.is_empty()).then(|| cursor.parse()).transpose()?))
-            };
-            return fields.as_chunks().0.iter().map(part).collect::<Result<_, _>>().map(Self::of_parts);
-        }
-
         let text = text.trim();
-        let in_index = |index: Index| Some((Order::Of(index), text.strip_prefix(index.cursor_prefix())?));
-        let (order, positions) = Index::ALL.into_iter().find_map(in_index).unwrap_or((Order::Default, text));
-        match positions.splitn(3, '_').map(position).collect::<Option<Vec<_>>>().as_deref() {
-            Some(&[after]) => Ok(Self::at(order, Some(after), None)),
-            Some(&[end, last]) => Ok(Self::at(order, None, Some((end, last)))),
-            Some(&[after, end, last]) => Ok(Self::at(order, Some(after), Some((end, last)))),
-            _ => Err(Error::invalid_input("invalid cursor; use the one that the previous page returned")),
+        let fields: Vec<_> = text.split('~').collect();
+
+        // A cursor for several tables repeats `p~NAME~CURSOR~`, so one empty field follows the groups of three.
+        let (groups, rest) = fields.as_chunks();
+        let is_for_several_tables = !groups.is_empty() && rest == [""];
+        if is_for_several_tables { parse_parts(groups) } else { parse_table_cursor(text) }
+    }
+}
+
+fn parse_parts(groups: &[[&str; 3]]) -> Result<Cursor, Error> {
+    let mut parts = BTreeMap::new();
+    for [_, name, text] in groups {
+        let cursor = if text.is_empty() { None } else { Some(text.parse()?) };
+        parts.insert((*name).to_owned(), cursor);
+    }
+    Ok(Cursor::of_parts(parts))
+}
+
+/// Parses the prefix of an index, if there is one, and up to three positions.
+fn parse_table_cursor(text: &str) -> Result<Cursor, Error> {
+    let (order, positions) = split_order(text);
+    let positions: Option<Vec<_>> = positions.splitn(3, '_').map(parse_position).collect();
+
+    match positions.as_deref() {
+        Some(&[after]) => Ok(Cursor::at(order, Some(after), None)),
+        Some(&[end, last]) => Ok(Cursor::at(order, None, Some((end, last)))),
+        Some(&[after, end, last]) => Ok(Cursor::at(order, Some(after), Some((end, last)))),
+        _ => Err(Error::invalid_input("invalid cursor; use the one that the previous page returned")),
+    }
+}
+
+fn split_order(text: &str) -> (Order, &str) {
+    for index in Index::ALL {
+        if let Some(rest) = text.strip_prefix(index.cursor_prefix()) {
+            return (Order::Of(index), rest);
         }
     }
+    (Order::Default, text)
+}
+
+/// Parses `MAJOR-MINOR` in hexadecimal. The fixed length of the second part reveals a truncated cursor.
+fn parse_position(text: &str) -> Option<Position> {
+    let (major, minor) = text.split_once('-')?;
+    if minor.len() != 32 {
+        return None;
+    }
+
+    let major = u64::from_str_radix(major, 16).ok()?.cast_signed();
+    let minor = u128::from_str_radix(minor, 16).ok()?;
+    Some(Position { major, minor })
 }
 
 /// Searches the tables one after another, and merges their matches.

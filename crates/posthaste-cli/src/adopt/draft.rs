@@ -1,0 +1,146 @@
+//! Prepares the registry's record of an adoption.
+
+use super::catalog::{Kind, Table};
+use super::expressions::Expressions;
+use super::health::{AdoptionHealth, health};
+use super::identify::{Relation, identify};
+use super::mapping::Mapping;
+use super::obstacles::Obstacles;
+use super::registry::{Adoption, VERSION};
+use super::session::{Name, Session};
+use super::support::command;
+use super::triggers::{Role, Trigger};
+use super::visibility::require_triggers;
+use crate::failure::Failure;
+
+/// What happens to the unsent rows that the table already has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backlog {
+    Import,
+    Skip,
+}
+
+/// A new record, or an update of the table's earlier one.
+pub(super) struct Draft {
+    pub(super) adoption: Adoption,
+    pub(super) earlier: Option<Adoption>,
+    /// The health of the earlier adoption.
+    pub(super) state: Option<AdoptionHealth>,
+    /// Whether the table had another name in the earlier adoption.
+    pub(super) is_renamed: bool,
+    /// The adoptions of other tables.
+    others: Vec<Adoption>,
+}
+
+impl Draft {
+    pub(super) async fn load(session: &mut Session, source: &Name) -> Result<Self, Failure> {
+        let mut others = Adoption::all(session).await?;
+        let (mut adoption, relation) = choose_adoption(session, source, &others).await?;
+        others.retain(|other| other.name != adoption.name);
+
+        let is_renamed = relation == Some(Relation::Renamed);
+        let earlier = (is_renamed || relation == Some(Relation::Recorded)).then(|| adoption.clone());
+        let state = match &earlier {
+            Some(earlier) => Some(health(session, earlier).await?),
+            None => None,
+        };
+
+        adoption.version = VERSION;
+        Ok(Self { adoption, earlier, state, is_renamed, others })
+    }
+
+    /// Records which columns are read, and what happens to a forwarded row.
+    pub(super) fn record_columns(&mut self, expressions: &Expressions<'_>, keep_rows: bool) {
+        let adoption = &mut self.adoption;
+        let columns = expressions.columns;
+        adoption.columns.clone_from(&columns.used);
+        adoption.has_integer_ids = columns.id.as_ref().is_some_and(|id| id.kind == Kind::Integer);
+
+        adoption.marks_rows = expressions.is_unsent().is_some();
+        adoption.sent_column = columns.marked().next().map(|it| it.name.clone()).unwrap_or_default();
+        adoption.sent_values = columns.status.as_ref().map(|it| it.values.clone()).unwrap_or_default();
+
+        // Forgetting the flag when the command is repeated must not delete rows.
+        adoption.keeps_rows |= keep_rows;
+    }
+
+    /// Records whether forwarded rows may stay unmarked or undeleted, now or from the earlier adoption.
+    pub(super) fn record_leftovers(&mut self, obstacles: &Obstacles, table: &Table) {
+        let adoption = &mut self.adoption;
+        obstacles.record(adoption, table);
+
+        let starts_marking = adoption.marks_rows && self.earlier.as_ref().is_some_and(|it| !it.marks_rows);
+        adoption.may_stay_unmarked |=
+            starts_marking || matches!(self.state, Some(AdoptionHealth::Unmarked(_)));
+        adoption.may_stay_undeleted |= matches!(self.state, Some(AdoptionHealth::Unpruned(_)));
+    }
+
+    /// Without a choice, rows are imported only if the table tells which are unsent.
+    pub(super) fn choose_backlog(&mut self, choice: Option<Backlog>) -> Backlog {
+        let default = if self.adoption.marks_rows { Backlog::Import } else { Backlog::Skip };
+        let backlog = choice.unwrap_or(default);
+        self.adoption.imports_backlog |= backlog == Backlog::Import;
+        backlog
+    }
+
+    /// Sets the prefix of the published ids. Returns a warning if the user has not asked for it.
+    pub(super) fn choose_id_prefix(
+        &mut self,
+        session: &Session,
+        source: &Name,
+        mapping: &Mapping,
+    ) -> Option<String> {
+        let adoption = &mut self.adoption;
+        if let Some(prefix) = &mapping.id_prefix {
+            adoption.id_prefix.clone_from(prefix);
+            return None;
+        }
+
+        let may_collide = adoption.has_integer_ids && self.others.iter().any(|other| other.has_integer_ids);
+        if self.earlier.is_some() || !may_collide {
+            return None;
+        }
+
+        let has_namesake = self.others.iter().any(|other| other.source(session).table == source.table);
+        let name = if has_namesake { source.to_string() } else { source.table.clone() };
+        adoption.id_prefix = format!("{name}:");
+        Some(format!(
+            "another adopted table has integer ids, and consumers would take equal ones for duplicates, so these \
+             begin with {:?}; pass --id-prefix '' to keep them",
+            adoption.id_prefix
+        ))
+    }
+}
+
+/// The adoption that the table already belongs to, or a new one. `all` are the recorded adoptions.
+async fn choose_adoption(
+    session: &mut Session,
+    source: &Name,
+    all: &[Adoption],
+) -> Result<(Adoption, Option<Relation>), Failure> {
+    let (found, relation) = identify(session, source, all).await?.unzip();
+    let mut adoption = found.unwrap_or_else(|| Adoption::new(session, source, all));
+    match relation {
+        Some(Relation::Recorded) => require_triggers(session, source).await?,
+        Some(Relation::Renamed) => adoption.rename(session, source),
+        Some(Relation::Leftover) => {
+            let text = format!("a trigger of {} already forwards {source}", adoption.source(session));
+            return Err(Failure::bad_input(text).hint(format!("run `{} --undo` first", command(&source))));
+        }
+        Some(Relation::Unrecorded) | None => {}
+    }
+
+    // Two triggers would publish each row twice.
+    let triggers = Trigger::on(session, source).await?;
+    let is_other = |trigger: &&Trigger| {
+        matches!(trigger.adoption(), Some((_, Role::Forward | Role::Mark)))
+            && trigger.role(session, &adoption).is_none()
+    };
+    if let Some(trigger) = triggers.iter().find(is_other) {
+        return Err(Failure::bad_input(format!("the trigger {} already forwards {source}", trigger.name))
+            .hint(
+                "run `posthaste adopt --undo --table OUTBOX --from TABLE` with the names that created it",
+            ));
+    }
+    Ok((adoption, relation))
+}
