@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 
 use posthaste::Key;
 use posthaste::internal::escape::printable;
+use posthaste::internal::ops::state_word;
 use posthaste::ops::{
     BlockingKey, Cause, Entry, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
 };
@@ -184,10 +185,18 @@ impl Printer {
             let own = copies.iter().filter(|copy| copy.info.id == info.id);
             let states: Vec<_> = own
                 .map(|it| {
-                    format!("{} at {}", it.info.state.as_str(), it.destination.as_deref().unwrap_or_default())
+                    format!(
+                        "{} at {}",
+                        state_word(it.info.state.as_str()),
+                        it.destination.as_deref().unwrap_or_default()
+                    )
                 })
                 .collect();
-            let state = if states.is_empty() { info.state.as_str().to_owned() } else { states.join(", ") };
+            let state = if states.is_empty() {
+                state_word(info.state.as_str()).to_owned()
+            } else {
+                states.join(", ")
+            };
             let title = format!("{}  {state}  {}  {}", info.id, info.event_type, key_text(info));
             self.title(outbox, &title)?;
         }

@@ -1,5 +1,6 @@
 //! Messages without their payloads, as table rows and as JSON.
 
+use posthaste::internal::ops::state_word;
 use posthaste::ops::{CANCELLED, Entry, format_aggregate};
 use posthaste::{Key, MessageInfo, State};
 use serde::Serialize;
@@ -53,7 +54,7 @@ pub(super) fn table(entries: &[(Option<&str>, &Entry)]) -> Table {
         let message = &entry.info;
         table.row(vec![
             (message.id.to_string(), Style::Plain),
-            (message.state.as_str().into(), state_style(message.state)),
+            (state_word(message.state.as_str()).into(), state_style(message.state)),
             (message.event_type.clone(), Style::Plain),
             (key_text(message), Style::Plain),
             (message.attempts.to_string(), Style::Plain),

@@ -89,7 +89,7 @@ Examples:
 const BLOCKING_SPLIT: &str = "no partitions were created: the last one holds more than 10,000 rows or 16 MiB, and \
     producers would wait while they are copied";
 const ALLOW_BLOCKING: &str =
-    "purge its processed messages, or run once with --allow-blocking at a quiet time";
+    "purge its published messages, or run once with --allow-blocking at a quiet time";
 
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {

@@ -4,6 +4,7 @@ mod history;
 
 use std::collections::BTreeMap;
 
+use posthaste::internal::ops::state_word;
 use posthaste::ops::{Entry, Filter, Operations, Search, SearchPage, SentIds};
 use posthaste::{MessageDetails, State};
 use serde::Serialize;
@@ -267,14 +268,14 @@ fn print(
     let mut table = Table::new();
     outbox.into_iter().for_each(|name| table.field("outbox", name));
     table.field("id", info.id.to_string());
-    let state = (info.state.as_str().to_owned(), state_style(info.state));
+    let state = (state_word(info.state.as_str()).to_owned(), state_style(info.state));
     table.row(vec![("state".into(), Style::Faint), state]);
     for copy in copies {
         let name = copy.destination.as_deref().unwrap_or_default();
         let own = &copy.info;
         let attempts = (own.attempts > 0).then(|| format!("attempts: {}", own.attempts));
         let facts = [
-            Some(own.state.as_str().to_owned()),
+            Some(state_word(own.state.as_str()).to_owned()),
             own.settled_at.map(timestamp),
             attempts,
             Some(remark(copy)),

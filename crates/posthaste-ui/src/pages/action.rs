@@ -51,7 +51,7 @@ const ACTIONS: [(&str, Option<Action>, &str); 7] = [
     (
         "Replay",
         Some(Action::Replay),
-        "Processed messages are published again with the same IDs, in their original order per key.",
+        "Published messages are sent again with the same IDs, in their original order per key.",
     ),
     ("Redrive", Some(Action::Redrive), "Dead letters become pending again, with their attempts reset."),
     ("Discard", Some(Action::Discard), "Dead letters are deleted permanently. This cannot be undone."),

@@ -45,7 +45,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
                 } @else if search.filter.is_empty() && search.after.is_none() {
                     (empty("The outbox is empty", "Messages appear here when their transaction commits."))
                 } @else {
-                    (empty("No messages match", "Try a wider filter. Processed messages are deleted after the retention period."))
+                    (empty("No messages match", "Try a wider filter. Published messages are deleted after the retention period."))
                 }
             }
         }

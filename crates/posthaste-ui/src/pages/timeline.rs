@@ -23,7 +23,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     let page = cx.app.operations.search(&search).await?;
     let timeline = html! {
         @if page.messages.is_empty() {
-            (empty("No messages found", "Processed messages are deleted after the retention period."))
+            (empty("No messages found", "Published messages are deleted after the retention period."))
         } @else {
             ol.timeline { @for entry in &page.messages { (item(cx, entry)) } }
         }

@@ -92,7 +92,7 @@ impl<'a> Destination<'a> {
             return badge(Tone::Warn, format!("paused for {}", format::duration(paused)));
         }
         match self.record.map_or(DeliveryState::NoRelay, |(_, health)| health.state) {
-            DeliveryState::Running => badge(Tone::Good, "active"),
+            DeliveryState::Running => badge(Tone::Good, "running"),
             DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
             DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
             DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),

@@ -11,7 +11,7 @@ use crate::query::Query;
 
 pub(crate) fn state(entry: &Entry) -> (Tone, &'static str) {
     match entry.info.state {
-        State::Processed => (Tone::Good, "processed"),
+        State::Processed => (Tone::Good, "published"),
         State::Dead if entry.is_cancelled() => (Tone::Neutral, "cancelled"),
         State::Dead => (Tone::Bad, "dead"),
         _ if entry.blocked_by.is_some() => (Tone::Warn, "blocked"),

@@ -110,7 +110,7 @@ async fn the_overview_starts_with_the_destinations_and_promises_no_delivery() {
     assert_eq!(between(&page.body, "<h2>", "<"), "Destinations");
     page.assert(200, &["Due, but not yet delivered"]);
     get(&router, &page.link("destinations/down")).await.assert(200, &[">unavailable<", "refused", "Try now"]);
-    get(&router, &page.link("destinations/a")).await.assert(200, &[">active<", "--config"]);
+    get(&router, &page.link("destinations/a")).await.assert(200, &[">running<", "--config"]);
     get(&router, "/destinations/other").await.assert(404, &[]);
     get(&router, "/relays").await.assert(200, &[">partly failing<"]);
 }

@@ -136,11 +136,11 @@ async fn the_state_is_unknown_without_reports_and_a_banner_shows_failures_as_tex
     let router = dashboard(&store).router().unwrap();
     let page = get(&router, "/").await;
     page.assert(200, &[">unknown<", "stores no report", "Throughput</h2><strong>–<"]);
-    assert!(!page.body.contains(">active<"));
+    assert!(!page.body.contains(">running<"));
 
     relay.report(&store, |_| {}).await;
     sleep(Duration::from_secs(6)).await;
-    assert!(!get(&router, "/").await.assert(200, &[">active<"]).body.contains("Delivery problems"));
+    assert!(!get(&router, "/").await.assert(200, &[">running<"]).body.contains("Delivery problems"));
 
     relay
         .report(&store, |it| {

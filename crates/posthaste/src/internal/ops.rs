@@ -14,6 +14,11 @@ pub fn state(status: i64, is_waiting: bool) -> State {
     }
 }
 
+/// The word for a state in text for people. JSON keeps the released `processed`.
+pub fn state_word(name: &str) -> &str {
+    if name == State::Processed.as_str() { "published" } else { name }
+}
+
 /// Rejects a destination that is not among the `known` ones.
 ///
 /// # Errors

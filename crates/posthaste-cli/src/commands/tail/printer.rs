@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use posthaste::MessageDetails;
 use posthaste::internal::escape::printable;
+use posthaste::internal::ops::state_word;
 use posthaste::ops::Entry;
 use serde::Serialize;
 use tokio::io::Interest;
@@ -93,7 +94,7 @@ fn write_text(output: &mut Output, line: &Line) -> io::Result<()> {
     cells.extend(line.outbox.clone().map(|name| (name, Style::Plain)));
     cells.extend([
         (info.id.to_string(), Style::Plain),
-        (format!("{:9}", info.state.as_str()), state_style(info.state)),
+        (format!("{:9}", state_word(info.state.as_str())), state_style(info.state)),
         (info.event_type.clone(), Style::Heading),
         (key_text(info), Style::Plain),
         (remark(&line.entry), Style::Faint),

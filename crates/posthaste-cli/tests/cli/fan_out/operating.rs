@@ -25,7 +25,7 @@ pub(super) fn dead_letters_and_replays_belong_to_one_destination(pair: &Pair) {
         states(&serde_json::from_str(&pair.ok(&format!("explain {id} --json"))).unwrap()),
         states(&shown)
     );
-    assert!(pair.ok(&format!("explain {id}")).contains("processed at a, dead at b"));
+    assert!(pair.ok(&format!("explain {id}")).contains("published at a, dead at b"));
     assert_eq!(pair.fixture.list(&["--state", "dead"])[0]["destination"], "b");
     assert_eq!(pair.fixture.status()["dead"], 1);
 
