@@ -1,4 +1,4 @@
-# Sourced by ci/python/install and ci/node/install.
+# Sourced by the scripts that install tools.
 
 # Runs `COMMAND DIRECTORY` unless it has already succeeded for the version description on stdin, and prints the directory.
 # Checkouts that set POSTHASTE_TEST_TOOLS to the same directory share their installations.
