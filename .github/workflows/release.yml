@@ -1,4 +1,5 @@
-# Builds and checks the release artifacts. For a tag, it attaches them to a draft release. It publishes to no registry.
+# Runs the tests, checks for known vulnerabilities, and builds the release artifacts.
+# For a tag, it then attaches them to a draft release. It publishes to no registry.
 name: Release
 
 on:
@@ -13,7 +14,55 @@ defaults:
     shell: bash
 
 jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - if: github.ref_type == 'tag'
+        run: ops/release/check-tag "$GITHUB_REF_NAME"
+
+  tests:
+    needs: version
+    permissions:
+      contents: read
+    uses: ./.github/workflows/tests.yml
+
+  advisories:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/micromamba
+      - run: ci/github/install-rust
+      - run: ci/advisories
+
+  image:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/micromamba
+      - run: ops/release/image
+
+  # Anyone who can read the repository can download a workflow's artifacts, so they too wait for the checks.
+  # They are built without a cache.
   build:
+    needs: [tests, advisories, image]
     strategy:
       fail-fast: false
       matrix:
@@ -33,9 +82,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Check that the tag names the version
-        if: github.ref_type == 'tag'
-        run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install the tools for Linux
         if: runner.os == 'Linux'
         run: |
@@ -44,8 +90,7 @@ jobs:
       - name: Install the tools for macOS
         if: runner.os == 'macOS'
         run: brew install openssl@3
-      - name: Install Rust
-        run: rustup toolchain install
+      - run: ci/github/install-rust
       - name: Build
         env:
           DEBFULLNAME: ${{ vars.DEBFULLNAME }}
@@ -61,6 +106,7 @@ jobs:
 
   # The clients are the same on every platform, so they are built once.
   clients:
+    needs: [tests, advisories, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -87,16 +133,14 @@ jobs:
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v7
         with:
           path: platforms
       - name: Merge and verify the checksums
-        run: |
-          mkdir dist
-          mv platforms/*/posthaste* dist
-          cat platforms/*/SHA256SUMS >dist/SHA256SUMS
-          cd dist
-          sha256sum --check SHA256SUMS
+        run: ops/release/collect dist platforms/*
       - name: Create a draft release
         env:
           GH_TOKEN: ${{ github.token }}

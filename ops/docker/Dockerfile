@@ -11,7 +11,9 @@ COPY . .
 RUN cargo build --release --locked -p posthaste-cli --features full
 
 FROM debian:bookworm-slim
+# The base image can lack Debian's latest security fixes.
 RUN apt-get update \
+    && apt-get upgrade -y \
     && apt-get install -y --no-install-recommends ca-certificates libssl3 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home posthaste
