@@ -1,4 +1,4 @@
-"""Executes the SQL of the README, docs/sql-contract.md, `enqueue --help` and the producer's grants."""
+"""Executes the SQL of the README, docs/sql-contract.md, docs/consuming.md, `enqueue --help` and the producer's grants."""
 
 import re
 from textwrap import dedent
@@ -55,6 +55,20 @@ def test_sql_contract(shop):
     paid = published[0]
     assert payload_of(paid) == (b'{"id": 7}' if shop.dialect == "mysql" else rb'{"path": "C:\\new"}')
     assert (paid["aggregate_id"], paid["headers"], paid["content_type"]) == ("7", {"tenant": "acme"}, "application/json")
+
+
+@on(*SERVERS)
+def test_the_routine_checks_neither_json_nor_size(db):
+    db.migrate()
+    payload = "{" * (1024 * 1024 + 1)
+    with db.engine.begin() as connection:
+        message_id = db.enqueue(connection, payload=payload, content_type="application/json")
+    assert payload_of(db.drain()[message_id]) == payload.encode()
+
+
+@on(*SERVERS, "sqlite")
+def test_the_inbox_statement(shop):
+    shop.sql(*statements(shop, sql_blocks("docs/consuming.md")) * 2)
     assert shop.sql("SELECT count(*) FROM outbox_inbox") == [(1,)]
 
 
