@@ -1,6 +1,6 @@
 //! Webhooks for [Posthaste](posthaste): an HTTP publisher with [Standard Webhooks](https://www.standardwebhooks.com)
 //! signatures, and optional CloudEvents headers, batches, OAuth 2 and proxies.
-//! `docs/webhooks.md` describes the requests and the failure classes.
+//! `docs/webhooks.md` describes the requests, and `docs/retries.md` the effect of each failure.
 //!
 //! **Audience:** applications.
 //!

@@ -23,7 +23,7 @@ use crate::{body, failure};
 /// Posts each record's payload, or [batches](HttpOptions::batch_size) of records, to a URL.
 /// A record counts as published on a 2xx response.
 ///
-/// An outage can affect a single URL. `docs/webhooks.md` lists the failure classes. Redirects are not followed. Clones
+/// An outage can affect a single URL. `docs/retries.md` lists the failures. Redirects are not followed. Clones
 /// share one pool of HTTP/1.1 connections, and one OAuth token.
 ///
 /// # Cancel safety

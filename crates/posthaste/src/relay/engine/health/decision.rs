@@ -1,4 +1,4 @@
-//! What a failure means: who waits, what it costs, and for how long. `docs/outages.md` has the table.
+//! What a failure means: who waits, what it costs, and for how long. `docs/retries.md` has the table.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The rows of the table in `docs/outages.md`, and the exceptions below it.
+//! The rows of the tables in `docs/retries.md` and `docs/outages.md`, and their exceptions.
 
 use super::Blocks::{All, Nothing, Repeats};
 use super::Scope::{Destination, Key};
