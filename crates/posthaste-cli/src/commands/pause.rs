@@ -98,7 +98,7 @@ pub(crate) fn run<'a>(
         let effects = pause.apply_all(outboxes, config).await?;
         let mut output = Output::new();
         let printed = if args.json {
-            output.json(&pause.json(&effects, config))
+            output.json(&pause.json(&effects))
         } else {
             output.line(pause.lines(&effects).join("\n"))
         };
@@ -196,7 +196,7 @@ impl PauseCommand<'_> {
         effects.outcomes.iter().map(line).collect()
     }
 
-    fn json(&self, effects: &Batch<Effect>, config: &Configuration) -> Value {
+    fn json(&self, effects: &Batch<Effect>) -> Value {
         let entry = |Outcome { name, result, .. }: &Outcome<Effect>| match result {
             Ok(Effect::Set { changed, backoff_ended }) => {
                 json!({ "name": name, "paused": self.paused, "changed": changed, "backoff_ended": backoff_ended })

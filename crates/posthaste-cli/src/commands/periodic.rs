@@ -15,7 +15,7 @@ use crate::config::Configuration;
 use crate::database::DatabaseUrl;
 use crate::durations;
 use crate::failure::{Failure, outbox_prefix, warn};
-use crate::outboxes::batch::{self, Missing};
+use crate::outboxes::batch::{self, Batch, Missing};
 use crate::outboxes::select::AllOutboxes;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, print_line};
@@ -83,7 +83,7 @@ impl Schedule {
         let runs = async {
             let mut is_first = true;
             loop {
-                let is_done = match batch::run(outboxes, config, missing, &work).await.map(|it| it.finish()) {
+                let is_done = match batch::run(outboxes, config, missing, &work).await.map(Batch::finish) {
                     Ok((_, checked)) if self.once => return checked,
                     Ok((results, checked)) => checked.is_ok() && results.iter().all(|(_, is_done)| *is_done),
                     Err(failure) if is_first || !failure.is_error() => return Err(failure),

@@ -90,7 +90,7 @@ pub(super) async fn execute(
     options: &Options,
     config: &Configuration,
 ) -> Result<(), Failure> {
-    let work = async |_: &Outbox, database| prepare(database, repair, options, config).await;
+    let work = async |_: &Outbox, database| prepare(database, repair, options).await;
     let mut jobs = filter::in_each_outbox(outboxes, config, &repair.filter, work).await?;
     let is_many = outboxes.is_many();
     jobs.print_failures("error");
@@ -113,7 +113,7 @@ pub(super) async fn execute(
         result = batches::run(&mut jobs, repair.action, options, is_many).await;
     }
     let total = Report::sum(repair, &jobs, &unknown);
-    let printed = total.print(is_many.then_some(&jobs), options, config);
+    let printed = total.print(is_many.then_some(&jobs), options);
     for outcome in &mut jobs.outcomes {
         match outcome.result.as_mut().ok().and_then(|job| job.failure.take()) {
             Some(failure) if !is_many => return Err(failure),
@@ -125,12 +125,7 @@ pub(super) async fn execute(
     if total.skipped.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-async fn prepare<'a>(
-    database: Database,
-    repair: &'a Repair,
-    options: &Options,
-    config: &Configuration,
-) -> Result<Job<'a>, Failure> {
+async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) -> Result<Job<'a>, Failure> {
     if let (Action::Purge, Some(older_than), Some(limit)) =
         (repair.action, repair.older_than, repair.total_limit)
         && repair.filter.is_empty()

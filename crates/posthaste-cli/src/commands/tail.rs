@@ -74,7 +74,6 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let mut printing = pin!(printing);
         let context = Context {
             outboxes,
-            config,
             filter,
             has_payloads: args.payload,
             started_at: SystemClock.now(),

@@ -8,7 +8,6 @@ use posthaste::{Admin, Error, State};
 use serde_json::{Value, json};
 
 use super::options::Options;
-use crate::config::Configuration;
 use crate::failure::{Failure, warn};
 use crate::outboxes::batch::{self, Batch, Outcome};
 use crate::output::{Output, messages, outbox_count};
@@ -163,12 +162,7 @@ impl<'a> Report<'a> {
     }
 
     /// Prints these totals, after the result of `each` outbox if there are many.
-    pub(super) fn print(
-        &self,
-        each: Option<&Batch<Job<'_>>>,
-        options: &Options,
-        config: &Configuration,
-    ) -> Result<(), Failure> {
+    pub(super) fn print(&self, each: Option<&Batch<Job<'_>>>, options: &Options) -> Result<(), Failure> {
         let mut output = Output::new();
         if options.json {
             let entry = |Outcome { name, result, .. }: &Outcome<Job<'_>>| {

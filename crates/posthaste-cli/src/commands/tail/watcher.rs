@@ -13,9 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::feed::{Feed, Status};
 use super::printer::Line;
 use crate::advice;
-use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
-use crate::outboxes::{Outbox, Outboxes, batch};
+use crate::outboxes::{Outbox, Outboxes};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// All outboxes together are polled at most a hundred times a second.
@@ -28,7 +27,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// What the watchers of all outboxes share.
 pub(super) struct Context<'a> {
     pub(super) outboxes: &'a Outboxes,
-    pub(super) config: &'a Configuration,
     pub(super) filter: Filter,
     pub(super) has_payloads: bool,
     pub(super) started_at: SystemTime,
