@@ -19,14 +19,14 @@ SET @posthaste_first = (SELECT IF(@posthaste_has_lanes
 SET @posthaste_indexed = (SELECT CONVERT(COALESCE(GROUP_CONCAT(DISTINCT COLUMN_NAME), '') USING utf8mb4)
     FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox'
     AND INDEX_NAME NOT IN ('posthaste_seq', 'posthaste_ready', 'posthaste_held', 'posthaste_by_idempotency_key', 'posthaste_by_aggregate', 'posthaste_by_time')
-    AND COLUMN_NAME IN ('seq', 'created_ts', 'next_attempt_at', 'parked', 'tombstone', 'content_type', 'idempotency_key', 'lane', 'held_key'));
+    AND COLUMN_NAME IN ('seq', 'created_ts', 'next_attempt_at', 'parked', 'tombstone', 'content_type', 'idempotency_key', 'lane', 'held_key', 'posthaste_history'));
 
 SET @posthaste_has_sequence = EXISTS (SELECT 1 FROM information_schema.STATISTICS
     WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox' AND INDEX_NAME = 'posthaste_seq');
 
 SET @posthaste_added = (SELECT CONVERT(COALESCE(GROUP_CONCAT(COLUMN_NAME), '') USING utf8mb4)
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox' AND @posthaste_table = 'adopted'
-    AND COLUMN_NAME IN ('seq', 'created_ts', 'next_attempt_at', 'parked', 'tombstone', 'content_type', 'idempotency_key', 'lane', 'held_key')
+    AND COLUMN_NAME IN ('seq', 'created_ts', 'next_attempt_at', 'parked', 'tombstone', 'content_type', 'idempotency_key', 'lane', 'held_key', 'posthaste_history')
     AND (COLUMN_COMMENT = 'posthaste' OR IF(COLUMN_NAME = 'seq', @posthaste_has_sequence, ORDINAL_POSITION >= @posthaste_first))
     AND NOT (COLUMN_NAME = 'next_attempt_at' AND FIND_IN_SET('next_attempt_at', @posthaste_indexed)));
 
