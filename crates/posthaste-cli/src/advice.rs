@@ -16,13 +16,16 @@ const NAME_OPTIONS: [&str; 3] = ["--destination", "--add-branch", "--remove-bran
 /// What a suggested relay needs only if no file has its destinations.
 const RELAY_PLACEHOLDERS: [&str; 2] = ["posthaste relay --to DESTINATION", "posthaste relay --config FILE"];
 
-static SELECTION: RwLock<Selection> = RwLock::new(Selection { options: Vec::new(), has_destinations: false });
+static SELECTION: RwLock<Selection> =
+    RwLock::new(Selection { options: Vec::new(), is_many: false, has_destinations: false });
 
 /// How this process has selected its outboxes.
 #[derive(Debug, Clone)]
 pub(crate) struct Selection {
     /// Each option with its value, without passwords.
     pub(crate) options: Vec<(&'static str, String)>,
+    /// Whether these options leave several outboxes to choose from.
+    pub(crate) is_many: bool,
     /// Whether the configuration file has the destinations.
     pub(crate) has_destinations: bool,
 }
@@ -62,7 +65,8 @@ impl Selection {
         }
 
         // One relay serves all outboxes.
-        let outbox = outbox.filter(|_| words.get(1) != Some(&"relay")).map(|name| ("--outbox", name));
+        let outbox =
+            outbox.filter(|_| self.is_many && words.get(1) != Some(&"relay")).map(|name| ("--outbox", name));
         let is_decided = |name: &str| match name {
             "--table" | "--outbox" => has("--table") || has("--outbox"),
             "--outboxes" => has("--table") || has(name),
@@ -141,8 +145,11 @@ mod tests {
 
     #[test]
     fn commands_get_the_options_that_they_lack() {
-        let selection =
-            Selection { options: vec![("--config", "a `b`.toml".into())], has_destinations: true };
+        let selection = Selection {
+            options: vec![("--config", "a `b`.toml".into())],
+            is_many: true,
+            has_destinations: true,
+        };
         let complete = |text: &str| replace_commands(text, |command| selection.complete(command, Some("-x")));
         let cases = [
             (

@@ -71,6 +71,7 @@ impl Configuration {
         let table =
             given("table", if self.has_outboxes() { Source::CommandLine } else { Source::Environment });
 
+        let is_many = self.has_outboxes() && self.outbox.is_none() && table.is_none();
         let options = [
             ("--config", self.file.clone()),
             // The variable is the place for a password, so a command must keep using it.
@@ -82,6 +83,7 @@ impl Configuration {
         ];
         Selection {
             options: options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+            is_many,
             has_destinations: self.file_has_destinations,
         }
     }

@@ -42,7 +42,7 @@ fn ids_other_than_uuid_v7_are_refused() {
     assert_refused(&["enqueue", "--event-type", "e", "--id", "7"], &["not a UUID"]);
     let version_4 = "f47ac10b-58cc-4372-a567-0e02b2c3d479";
     assert_refused(&["enqueue", "--event-type", "e", "--id", version_4], &["version 7"]);
-    for command in ["show", "redrive", "discard"] {
+    for command in ["list", "redrive", "discard"] {
         assert_refused(&[command, "7"], &["not a message id"]);
     }
 }

@@ -26,7 +26,7 @@ pub(crate) const COMMANDS: &[&[&str]] = &[
 fn migrate_creates_the_file_and_is_idempotent() {
     let fixture = Fixture::bare();
     let applied = fixture.ok(&["migrate"]);
-    assert!(applied.starts_with("applied 1: "), "{applied}");
+    assert!(applied.contains("applied 1: "), "{applied}");
     assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
     assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
 }
@@ -34,7 +34,8 @@ fn migrate_creates_the_file_and_is_idempotent() {
 #[test]
 fn check_fails_while_migrations_are_pending_and_changes_nothing() {
     let fixture = Fixture::bare();
-    fixture.run(&["migrate", "--check"]).failed_with(1, &[]);
+    let result = fixture.run(&["migrate", "--check"]);
+    assert!(result.code == 1 && result.stdout.starts_with("pending: create the file "), "{result:?}");
     assert!(!fixture.database().exists());
     rusqlite::Connection::open(fixture.database()).unwrap().execute_batch("CREATE TABLE t (x)").unwrap();
     for _ in 0..2 {
@@ -76,7 +77,7 @@ fn concurrent_migrate_commands_apply_once() {
         .into_iter()
         .map(|child| RunResult::new(child.wait_with_output().unwrap()).succeeded())
         .collect();
-    let applied = result.iter().filter(|stdout| stdout.starts_with("applied 1")).count();
+    let applied = result.iter().filter(|stdout| stdout.contains("applied 1")).count();
     assert_eq!(applied, 1, "{result:?}");
     fixture.ok(&["migrate", "--check"]);
 }

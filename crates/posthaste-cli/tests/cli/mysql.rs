@@ -13,11 +13,15 @@ fn migrate_creates_the_tables_once() {
         let pending = fixture.run(&["migrate", "--check"]);
         assert_eq!(
             (pending.code, pending.stdout.as_str()),
-            (1, "pending 1: outbox\npending 2: inbox\npending 3: destinations\n")
+            (
+                1,
+                "pending 1: outbox\npending 2: inbox\npending 3: destinations\n\
+                 pending enqueue-function (optional)\npending relay-health (optional)\n"
+            )
         );
         assert_eq!(
             fixture.ok(&["migrate", "--lanes", "16"]),
-            "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n"
+            "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\nadded enqueue-function\nadded relay-health\n"
         );
         assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
         assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
@@ -54,7 +58,10 @@ fn printed_migrations_create_the_same_tables() {
             let print = [&["migrate", "--print", "--no-enqueue-function"], options].concat();
             let script = run_at("mysql://nobody@127.0.0.1:1/nowhere", &print).succeeded();
             fixture.mysql().sql(&format!("USE {{}};\n{script}"));
-            assert_eq!(fixture.ok(&["migrate", "--check", "--add", "sequence"]), "up to date\n");
+            assert_eq!(
+                fixture.ok(&["migrate", "--check", "--add", "sequence"]),
+                "pending enqueue-function (optional)\n"
+            );
             fixture.enqueue_one(&["--event-type", "e", "--payload", "{}"]);
             assert_eq!(fixture.drain().len(), 1);
         }
@@ -83,12 +90,10 @@ fn a_velmie_table_is_upgraded_with_a_notice() {
                 .replace("{}.", &format!("{}.", fixture.mysql().name))
                 .as_str(),
         );
-        let result = fixture.run(&["migrate"]);
-        assert_eq!(
-            (result.code, result.stdout.as_str()),
-            (0, "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n"),
-            "{result:?}"
-        );
+        let result = fixture.run(&["migrate", "--add", "history"]);
+        assert_eq!(result.code, 0, "{result:?}");
+        assert!(result.stdout.starts_with("added history\napplied 1: outbox\n"), "{result:?}");
+        assert!(result.stdout.contains("altered outbox: ADD INDEX posthaste_ready"), "{result:?}");
         assert!(result.stderr.contains("ADD INDEX posthaste_ready"), "{result:?}");
         assert!(result.stderr.contains("reads the whole table"), "{result:?}");
         assert_eq!(fixture.drain()[0]["event_type"], "theirs");

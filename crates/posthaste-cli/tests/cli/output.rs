@@ -47,7 +47,7 @@ fn a_closed_stderr_does_not_cause_a_panic() {
     let fixture = Fixture::new();
     fixture.enqueue_one(&["--event-type", "e"]);
     for (arguments, code) in
-        [(&["relay", "--drain", "-v"][..], 0), (&["status", "--nonsense"], 2), (&["show", "7"], 2)]
+        [(&["relay", "--drain", "-v"][..], 0), (&["status", "--nonsense"], 2), (&["list", "7"], 2)]
     {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);

@@ -19,9 +19,16 @@ fn migrate_creates_the_tables_once() {
     let pending = fixture.run(&["migrate", "--check"]);
     assert_eq!(
         (pending.code, pending.stdout.as_str()),
-        (1, "pending 1: outbox\npending 2: inbox\npending 3: destinations\n")
+        (
+            1,
+            "pending 1: outbox\npending 2: inbox\npending 3: destinations\n\
+             pending enqueue-function (optional)\npending relay-health (optional)\n"
+        )
     );
-    assert_eq!(fixture.ok(&["migrate"]), "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n");
+    assert_eq!(
+        fixture.ok(&["migrate"]),
+        "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\nadded enqueue-function\nadded relay-health\n"
+    );
     assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
     assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
     assert_eq!(fixture.status()["lanes"]["total"], 64);
@@ -104,7 +111,10 @@ fn an_inbox_can_be_created_alone() {
     assert_eq!(fixture.ok(&["migrate", "--inbox-only"]), "applied 2: inbox\n");
     assert_eq!(fixture.ok(&["migrate", "--inbox-only", "--check"]), "up to date\n");
     fixture.run(&["status"]).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
-    assert_eq!(fixture.ok(&["migrate"]), "applied 1: outbox\napplied 3: destinations\n");
+    assert_eq!(
+        fixture.ok(&["migrate"]),
+        "applied 1: outbox\napplied 3: destinations\nadded enqueue-function\nadded relay-health\n"
+    );
 }
 
 #[test]

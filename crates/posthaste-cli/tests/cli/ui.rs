@@ -179,7 +179,7 @@ fn named_outboxes_are_listed_and_repaired_separately() {
         |name: &str| ui.status(&format!("POST /outboxes/{name}/actions/redrive?id={id}&confirmed=1"), "");
     assert_eq!((redrive("new"), redrive("orders")), ("503".to_owned(), "303".to_owned()));
     let line: Value = serde_json::from_str(&ui.process.wait_for_log("dashboard change")).unwrap();
-    assert_eq!(line["command"], format!("posthaste --outbox orders redrive {id}"));
+    assert_eq!(line["command"], format!("posthaste --config {config} --outbox orders redrive {id}"));
     assert_eq!(line["outbox"], "orders");
     assert_eq!(fixture.status()["ready"], 1);
 

@@ -18,14 +18,13 @@ pub(super) async fn of_process(plan: &Plan, settings: &RelayArgs) -> Vec<Finding
         .collect()
 }
 
-/// Checks that a relay could write, and read every column.
+/// Checks that a relay could read every column, and find a branch's outbox. The store has checked that it may write.
 pub(super) async fn of_database(
     target: &Target,
     database: &Database,
     config: &Configuration,
 ) -> Option<Finding> {
     let checks = async {
-        database.check_writable().await?;
         // Unlike a relay's read, this repairs no row.
         database.backend.show(MessageId::generate()).await?;
         Box::pin(parent::find(target, config)).await

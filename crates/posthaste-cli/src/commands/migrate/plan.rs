@@ -11,8 +11,8 @@ use crate::database::{Database, SchemaArgs, Target};
 use crate::failure::{Failure, diagnostic, outbox_prefix, sanitize, warn};
 use crate::output::print_line;
 
-/// The name of the migration that creates the outbox.
-const OUTBOX_MIGRATION: &str = "outbox";
+/// The names of the migration that creates the outbox. The wake trigger has the same version.
+const OUTBOX_MIGRATIONS: [&str; 2] = ["outbox", "create outbox"];
 
 /// The state that an outbox should have.
 #[derive(Clone, Copy)]
@@ -282,7 +282,7 @@ impl<'a> Planner<'a> {
 }
 
 pub(super) fn creates_outbox(migrations: &[Migration]) -> bool {
-    migrations.iter().any(|migration| migration.name == OUTBOX_MIGRATION)
+    migrations.iter().any(|migration| OUTBOX_MIGRATIONS.contains(&migration.name.as_str()))
 }
 
 async fn find_damage(database: &Database) -> Option<String> {

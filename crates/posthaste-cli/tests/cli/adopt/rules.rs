@@ -84,7 +84,7 @@ fn postgres_triggers_search_no_schema_that_others_may_write_to() {
     db.fixture.schema().role();
     db.fixture.schema().sql("GRANT CREATE ON SCHEMA {} TO {}");
     db.sql(&format!("{FUNCTIONS}; ALTER TABLE events ADD CHECK (outer_one(topic))"));
-    assert!(db.findings().contains("to be run again: the function"), "{}", db.findings());
+    assert!(db.findings().contains("adopted again: the function"), "{}", db.findings());
     db.adopt(EVENTS);
     db.sql("INSERT INTO events (topic) VALUES ('new')");
     assert_eq!((db.fixture.drain().len(), db.value("SELECT state FROM events").as_str()), (1, "new"));

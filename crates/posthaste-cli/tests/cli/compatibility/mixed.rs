@@ -38,7 +38,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(fixture: &Fixture, database: &s
     let mut messages = messages.split_inclusive('\n');
     let mut produce = || {
         for service in [&old, &new] {
-            assert_eq!(service.ok(&["migrate"]), "up to date\n");
+            assert!(!service.ok(&["migrate"]).contains("applied"));
             service.enqueue(&messages.by_ref().take(200).collect::<String>());
         }
         fixture.wait_for_status("drained", |status| status["ready"] == 0);
@@ -56,6 +56,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(fixture: &Fixture, database: &s
     produce();
 
     assert_eq!(new.ok(&ADD_INDEX), "added idempotency-key-index\n");
+    assert_eq!(new.ok(&["migrate", "--add", "history"]), "added history\n");
     produce();
 
     if matches!(database, "mysql" | "mariadb") {

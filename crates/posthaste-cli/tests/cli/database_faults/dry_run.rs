@@ -11,10 +11,7 @@ fn a_new_outbox_is_previewed(db: &Db) {
     let preview = dry_run();
     assert_eq!(dry_run(), preview);
     let applied = db.ok(&[&["migrate"], &options[..]].concat());
-    assert_eq!(applied.lines().count(), 4, "{applied}");
-    for line in applied.replace("applied", "would apply").replace("added", "would add").lines() {
-        assert!(preview.lines().any(|it| it == line), "{line}: {preview}");
-    }
+    assert_eq!(applied.replace("applied", "would apply").replace("added", "would add"), preview);
     assert_eq!(preview.contains("would add enqueue-function"), db.engine != Engine::Sqlite);
     assert_eq!(dry_run(), "up to date\n");
     if db.engine != Engine::Sqlite {

@@ -98,7 +98,7 @@ fn migrating_postgres_adds_the_overloads_and_keeps_grants_and_security_definer()
     );
     assert_eq!(db.ok(&["migrate", "--dry-run"]), "would update enqueue-function\n");
 
-    assert_eq!(db.run(&["migrate"]).stderr, "note: the enqueue routine is now updated\n");
+    assert_eq!(db.ok(&["migrate"]), "updated enqueue-function\n");
     assert_eq!(db.ok(&["migrate", "--dry-run"]), "up to date\n");
     assert!(doctor(&db, "").find("enqueue_function", "info").is_none());
     let call =

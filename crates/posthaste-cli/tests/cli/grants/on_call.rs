@@ -10,7 +10,7 @@ pub(super) fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
     site.deliver("a");
 
     for role in roles {
-        let doctor = site.run_as(role, "doctor");
+        let doctor = site.run_as(role, "doctor --retry-period 24h");
         let text = doctor.stdout;
         assert!(doctor.code == 0 && !text.contains("GRANT"), "{role}: {text}");
         let mut warnings = text.lines().filter(|line| line.starts_with("warning"));
@@ -18,7 +18,8 @@ pub(super) fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
             ["no relay is running", "transaction", "other outbox"].iter().any(|it| line.contains(it))
         };
         assert!(warnings.all(is_about_others), "{role}: {text}");
-        assert_eq!(text.contains(&format!("the {role}; not checked")), role != "relay", "{role}: {text}");
+        let named = text.lines().find(|line| line.contains("has the grants of")).unwrap_or_default();
+        assert_eq!(named.contains(role), role != "relay", "{role}: {text}");
     }
 
     site.db.sql(&format!("REVOKE INSERT ON outbox_relay FROM {}", site.name("relay")));

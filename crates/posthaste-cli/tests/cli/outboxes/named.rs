@@ -239,7 +239,9 @@ fn broken_outboxes_are_named_first_and_do_not_stop_the_others() {
     fixture.file("corrupt.db", "not a database ".repeat(100));
     let migrated = posthaste(&fixture, "migrate");
     migrated.failed_with(1, &["error: corrupt: ", "error: secret: ", "2 of 4 outboxes failed"]);
-    assert!(migrated.stdout.contains("orders: applied 1") && migrated.stdout.contains("billing: applied 1"));
+    for name in ["orders: ", "billing: "] {
+        assert!(migrated.stdout.lines().any(|line| line.starts_with(name) && line.contains("applied 1")));
+    }
     posthaste(&fixture, "enqueue --event-type e --payload x --outbox orders").succeeded();
 
     let status = posthaste(&fixture, "status --json");
