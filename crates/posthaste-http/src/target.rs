@@ -183,3 +183,16 @@ fn with_path_and_query(mut url: Url, text: &str) -> Result<Url, &'static str> {
     url.set_query(query);
     Ok(url)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_token_in_a_path_is_hidden() {
+        assert_eq!(
+            hide_tokens("v2/notifications/sekShort123/orders-2026"),
+            "v2/notifications/***/orders-2026"
+        );
+    }
+}

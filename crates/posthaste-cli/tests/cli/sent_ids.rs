@@ -43,6 +43,7 @@ fn a_broker_s_id_is_found_and_a_similar_key_is_not() {
     let fixture = Fixture::new();
     let id = enqueue(&fixture, "7");
     assert_eq!(fixture.show(&format!("{id}:shop@audit"))["id"], id);
+    assert!(fixture.ok(&["explain", "--idempotency-key", "outbox:7"]).contains(&id));
     fixture.run(&["show", "refund:7"]).failed_with(1, &["no matching message"]);
 }
 

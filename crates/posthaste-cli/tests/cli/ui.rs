@@ -186,7 +186,9 @@ fn named_outboxes_are_listed_and_repaired_separately() {
     fixture.ok(&["--outbox", "away", "migrate", "--config", &config]);
     ui.wait_for("/outboxes/away/", |page| page.contains("Backlog"));
     let alone = Ui::start(&fixture, &["--config", &config, "--outbox", "orders"]);
-    alone.wait_for("/relays", |page| page.contains("posthaste --outbox orders status"));
+    alone.wait_for("/relays", |page| {
+        page.contains(&format!("posthaste --config {config} --outbox orders status"))
+    });
 }
 
 #[test]

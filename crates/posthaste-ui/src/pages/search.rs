@@ -34,8 +34,12 @@ async fn results(cx: &Context) -> Result<Page, Error> {
         Some(_) => &[("cancel", "Cancel")],
     };
     let toolbar = html! { @for (verb, label) in actions { (action(cx, verb, &format!("{label} all matching"), &cx.query)) } };
+    let listed = if sent.is_empty() {
+        search.filter.clone()
+    } else {
+        Filter::by_ids(page.messages.iter().chain(&sent).map(|entry| entry.info.id))
+    };
     let body = html! {
-        @if !sent.is_empty() { (card("Sent with this ID", messages::table(cx, &sent))) }
         @if sent.is_empty() || matching > 0 {
             div.card {
                 @if !page.messages.is_empty() {
@@ -49,8 +53,9 @@ async fn results(cx: &Context) -> Result<Page, Error> {
                 }
             }
         }
+        @if !sent.is_empty() { (card("Sent with this ID", messages::table(cx, &sent))) }
         (messages::pagination(cx, "messages", &page))
-        (command(cx, &(search.filter.command("list") + if search.newest_first { " --newest-first" } else { "" })))
+        (command(cx, &(listed.command("list") + if search.newest_first { " --newest-first" } else { "" })))
     };
     Ok(Page { toolbar, body, ..Page::default() })
 }

@@ -109,6 +109,7 @@ on_each_database!(released_tables_are_converted_to_a_sequence);
 
 fn released_tables_are_converted_to_a_sequence(fixture: &Fixture, database: &str, release: &str) {
     restore(fixture, database, release);
+    fixture.ok(&["migrate"]);
     let convert = ["migrate", "--add", "sequence"];
     if matches!(database, "sqlite" | "postgres") {
         fixture.run(&convert).failed_with(2, &["is for MySQL"]);

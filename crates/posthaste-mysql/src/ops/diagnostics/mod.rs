@@ -181,7 +181,7 @@ impl Diagnostics<'_> {
         let mut session = self.table.connections.session(Purpose::Other, self.table.timeout).await?;
         let state = enqueue_procedure::visible_state(self.table, &mut session).await;
         let state = session.finish(state).await?;
-        let fix = "run `posthaste doctor` as the user who ran the migration";
+        let fix = "to check it, connect as the user who ran the migration";
         Ok(match state {
             Some(state) => checks::routine(check, &name, state),
             None => Finding::info(check, format!("not checked: this user may not read {name}"), fix),

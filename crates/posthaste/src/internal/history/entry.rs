@@ -30,7 +30,7 @@ pub struct HistoryEntry {
 pub struct Event {
     /// [`FAILED`](Self::FAILED), [`DEAD_LETTERED`](Self::DEAD_LETTERED), or the past tense of a repair.
     pub kind: String,
-    /// The number of an attempt that was counted.
+    /// The number of the attempt, unless it was not counted when it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,8 +72,7 @@ impl HistoryEntry {
 
     /// What happened, such as "attempt 2 failed after 31ms". It names the destination unless that is `known`.
     pub fn summary(&self, known: Option<&str>) -> String {
-        let mut subject =
-            self.event.attempt.map_or("an uncounted attempt".to_owned(), |it| format!("attempt {it}"));
+        let mut subject = self.event.attempt.map_or("an attempt".to_owned(), |it| format!("attempt {it}"));
         let destination = self.event.destination.as_deref();
         if let Some(name) = destination.filter(|name| *name != known.unwrap_or(DEFAULT_DESTINATION)) {
             subject.extend([" at ", name]);
