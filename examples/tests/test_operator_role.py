@@ -75,9 +75,8 @@ def assert_can_inspect(user, message_id):
     assert user.cli("list", "--idempotency-key", "k", "--json").stdout.count("\n") == 1
     assert "4711" in user.cli("show", message_id).stdout
     assert message_id in user.cli("explain", message_id).stdout
-    # `privileges` asks whether this user could run a relay.
-    findings = json.loads(user.cli("doctor", "--json", code=1).stdout)["findings"]
-    assert [it["check"] for it in findings if it["severity"] == "error"] == ["privileges"]
+    findings = json.loads(user.cli("doctor", "--json").stdout)["findings"]
+    assert [it["severity"] for it in findings if it["check"] == "privileges"] == ["info"]
     assert [it for it in findings if it["severity"] == "warning" and re.search("denied|GRANT", str(it))] == []
     with dashboard(user) as request:
         until(lambda: "Backlog" in request("GET", "/")[1])

@@ -287,7 +287,7 @@ def test_dead_letters_are_redriven_and_then_replayed(deployment):
     deployment.cli("redrive", "--all", "--all-outboxes")
     deployment.drain()
     with Operator(deployment, "A consumer missed messages") as operator:
-        assert "processed" in operator.run("list .*", dead)
+        assert "published" in operator.run("list .*", dead)
         assert "would replay 1 message" in operator.run("replay .* --dry-run")
         operator.run("replay .* 2h")
         assert deployment.drain() == deployment.only_at_the_alert("order.paid")
@@ -411,7 +411,7 @@ def test_doctor_suggests_a_relay_that_follows_the_routes(db, tmp_path):
     config.write_text("destinations = { shop.to = 'null', audit.to = 'null' }\n[[routes]]\nto = ['shop', 'audit']\n")
     db.migrate("--config", config)
 
-    assert "`posthaste relay`" in db.cli("doctor", POSTHASTE_CONFIG=str(config)).stdout
+    assert f"`posthaste relay --config {config}`" in db.cli("doctor", POSTHASTE_CONFIG=str(config)).stdout
     assert f"`posthaste relay --config {config}`" in db.cli("doctor", "--config", config).stdout
     # Without the file, a relay without --to would print the messages instead of delivering them.
     assert "`posthaste relay --to DESTINATION`" in db.cli("doctor", "--to", "null").stdout
