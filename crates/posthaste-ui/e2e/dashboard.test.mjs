@@ -112,7 +112,7 @@ test("a stuck key is explained, freed and replayed in order", async (t) => {
   await arrive(page, "order/7");
   await page.getByText("is delayed until").waitFor();
   await link(page.getByRole("listitem").filter({ hasText: "order.reminder" }), "Retry now").click();
-  assert.match(await confirm(page, "Retry 1 message", "done"), /^posthaste retry [0-9a-f-]{36}$/);
+  assert.match(await confirm(page, "Retry 1 message", "done"), /^posthaste --database-url \S+ retry [0-9a-f-]{36}$/);
   const freed = ["order.reminder", "payment.captured", "order.shipped", "email.requested"];
   assert.deepEqual(published(), freed);
 
@@ -134,7 +134,7 @@ test("dead letters are redriven by error and discarded by filter", async (t) => 
   await link(page, "Discard all matching").click();
   await arrive(page, "Discard 4 messages?");
   const [, ...equivalent] = (await page.locator(".command code").innerText()).split(" ");
-  assert.match(cli(...equivalent, "--dry-run"), /\b4 /);
+  assert.match(run([...equivalent, "--dry-run"]), /\b4 /);
   await confirm(page, "Discard 4 messages", "4 messages discarded");
   assert.equal(JSON.parse(cli("status", "--json")).dead, 1);
 });
@@ -144,7 +144,7 @@ test("a signed-in user pauses and resumes a destination", async (t) => {
   const { page } = await open(t, { httpCredentials }, { POSTHASTE_UI_PASSWORD: httpCredentials.password });
   const row = page.getByRole("row", { name: "billing" });
   await link(row, "Pause").press("Enter");
-  assert.equal(await confirm(page, "Pause billing", "billing paused"), "posthaste pause billing");
+  assert.match(await confirm(page, "Pause billing", "billing paused"), /^posthaste --database-url \S+ pause billing$/);
   await page.goto("/");
   await link(row, "Resume").press("Enter");
   await confirm(page, "Resume billing", "billing resumed");
