@@ -411,11 +411,11 @@ def test_doctor_suggests_a_relay_that_follows_the_routes(db, tmp_path):
     config.write_text("destinations = { shop.to = 'null', audit.to = 'null' }\n[[routes]]\nto = ['shop', 'audit']\n")
     db.migrate("--config", config)
 
-    assert f"`posthaste relay --config {config} --table outbox`" in db.cli("doctor", POSTHASTE_CONFIG=str(config)).stdout
-    assert f"`posthaste relay --config {config} --table outbox`" in db.cli("doctor", "--config", config).stdout
+    assert f"`posthaste relay --config {config} --table {db.table}`" in db.cli("doctor", POSTHASTE_CONFIG=str(config)).stdout
+    assert f"`posthaste relay --config {config} --table {db.table}`" in db.cli("doctor", "--config", config).stdout
     # Without the file, a relay without --to would print the messages instead of delivering them.
-    assert "`posthaste relay --to DESTINATION --table outbox`" in db.cli("doctor", "--to", "null").stdout
+    assert f"`posthaste relay --to DESTINATION --table {db.table}`" in db.cli("doctor", "--to", "null").stdout
 
     config.write_text("relay.to = 'null'")
-    assert f"`posthaste relay --config {config} --table outbox`" in db.cli("doctor", "--config", config).stdout
-    assert "`posthaste relay --to DESTINATION`" in db.cli("doctor", "--config", config, "--to", "stdout").stdout
+    assert f"`posthaste relay --config {config} --table {db.table}`" in db.cli("doctor", "--config", config).stdout
+    assert f"`posthaste relay --to DESTINATION --config {config} " in db.cli("doctor", "--config", config, "--to", "stdout").stdout

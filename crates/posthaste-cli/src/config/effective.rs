@@ -53,7 +53,8 @@ impl Configuration {
         let outbox = sources.get("outbox").map(|value| value.text.clone());
         let file = SourcedValue::find(matches, "config", false).map(|it| it.text).filter(|it| !it.is_empty());
         let has_to = in_file.contains_key("to") || in_file.contains_key("to_file");
-        let file_has_destinations = has_to || (file.is_some() && !routing.is_empty());
+        let is_replaced = sources.is_on_command_line("to") || sources.is_on_command_line("to_file");
+        let file_has_destinations = (has_to && !is_replaced) || (file.is_some() && !routing.is_empty());
         let to_in_file = in_file.get("to").cloned();
         Self { sources, routing, outbox_names: Vec::new(), outbox, file, file_has_destinations, to_in_file }
     }

@@ -46,7 +46,7 @@ impl History {
             return Ok(());
         }
 
-        let mut table = Table::with_headings(&["TIME", "EVENT", "BY", "ERROR"]);
+        let mut table = Table::with_headings(&["time", "event", "by", "error"]);
         for entry in &self.entries {
             let cells = [
                 timestamp(entry.time()),
