@@ -51,7 +51,7 @@ pub(crate) async fn record_attempts(table: &Table, attempts: &[FailedAttempt]) -
         let rows: Vec<_> = chunk.iter().map(attempt_row).collect();
         let statement = sql.record_attempts.bind(&[
             ("attempts", Literal::raw(rows.join(" UNION ALL "))),
-            ("prepend", prepend(&sql, "'null'", Literal::raw("v.event"))),
+            ("prepend", prepend(&sql, "NULL", Literal::raw("v.event"))),
             ("cancelled", bytes(CANCELLED.as_bytes())),
         ]);
 
@@ -75,7 +75,7 @@ pub(crate) async fn record_repair(
 
     let sql = Sql::new(&table.name);
     let statement = sql.record_repair.bind(&[
-        ("prepend", prepend(&sql, "JSON_QUOTE(CONVERT(USER() USING utf8mb4))", bytes(event.as_bytes()))),
+        ("prepend", prepend(&sql, "USER()", bytes(event.as_bytes()))),
         ("rows", primary_keys(ids.iter().copied())),
     ]);
     match update(session, &statement).await {
@@ -95,12 +95,9 @@ fn attempt_row(attempt: &FailedAttempt) -> String {
     )
 }
 
-/// `user` is an expression whose value is JSON.
+/// `user` is an SQL expression.
 fn prepend(sql: &Sql, user: &str, event: Literal) -> Literal {
-    // A template cannot contain an opening brace.
-    let prefix = bytes(br#"{"at":"#);
-    let values =
-        [("prefix", prefix), ("user", Literal::raw(user)), ("event", event), ("entries", int(MAX_ENTRIES))];
+    let values = [("user", Literal::raw(user)), ("event", event), ("entries", int(MAX_ENTRIES))];
     Literal::raw(sql.prepend.bind(&values))
 }
 

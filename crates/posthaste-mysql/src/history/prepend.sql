@@ -1,5 +1,6 @@
--- The assignment that adds an entry to the row t. The parts are joined as bytes, because their character sets differ.
-t.posthaste_history = SUBSTRING_INDEX(CONCAT_WS(X'0A', CONCAT(
-    :prefix, ROUND(UNIX_TIMESTAMP(NOW(6)) * 1000000),
-    ',"error":', CAST(COALESCE(JSON_QUOTE(CONVERT(t.last_error USING utf8mb4)), 'null') AS BINARY),
-    ',"user":', CAST(:user AS BINARY), ',"event":', :event, '}'), t.posthaste_history), X'0A', :entries)
+-- The assignment that adds an entry to the row t. last_error may have any character set.
+t.posthaste_history = SUBSTRING_INDEX(CONCAT_WS(X'0A', CAST(JSON_OBJECT(
+    'at', CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS SIGNED),
+    'error', CONVERT(t.last_error USING utf8mb4),
+    'user', CONVERT(:user USING utf8mb4),
+    'event', JSON_EXTRACT(CONVERT(:event USING utf8mb4), '$')) AS BINARY), t.posthaste_history), X'0A', :entries)

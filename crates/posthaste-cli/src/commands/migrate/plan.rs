@@ -1,18 +1,24 @@
 //! What a migration has to do. Nothing here changes the database.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use posthaste::internal::schema::{AUTOMATIC, Survey, is_for_branches};
-use posthaste::{Addition, DiagnoseOptions, Migration, Severity};
+use posthaste::{Addition, DiagnoseOptions, Error, ErrorKind, Migration, Severity};
+use tokio::time::{Instant, sleep};
 
 use super::branches::{FIRST_BRANCHES, Wanted, check_leftovers};
 use super::step::{Change, Step, Tense};
-use crate::database::{Database, SchemaArgs, Target};
+use crate::database::{Database, Kind, SchemaArgs, Target};
 use crate::failure::{Failure, diagnostic, outbox_prefix, sanitize, warn};
 use crate::output::print_line;
 
 /// The names of the migration that creates the outbox. The wake trigger has the same version.
 const OUTBOX_MIGRATIONS: [&str; 2] = ["outbox", "create outbox"];
+
+/// How long a migration waits for a lock. A query on PostgreSQL gives up sooner.
+const LOCK_WAIT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The state that an outbox should have.
 #[derive(Clone, Copy)]
@@ -128,10 +134,26 @@ impl<'a> Planner<'a> {
         if !self.plan.is_inbox_only {
             backend.check_engine().await?;
         }
-        let mut pending = backend.pending_migrations().await?;
+        let mut pending = self.pending_migrations().await?;
         self.goal.target.settings.schema.retain_selected(&mut pending);
         self.require(pending.iter().cloned().map(Change::Migrate));
         Ok(pending)
+    }
+
+    async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
+        // The check of the engine has reached the server, so the likely cause of a failure is a lock.
+        let waits = self.database.kind == Kind::Postgres && !self.plan.is_inbox_only;
+        let deadline = Instant::now() + LOCK_WAIT;
+        loop {
+            match self.database.backend.pending_migrations().await {
+                Err(error)
+                    if waits && error.kind() == ErrorKind::Unavailable && Instant::now() < deadline =>
+                {
+                    sleep(RETRY_DELAY).await;
+                }
+                pending => return pending,
+            }
+        }
     }
 
     /// Checks that a new outbox can be created, or that an existing table has the wanted partitions.

@@ -14,8 +14,11 @@ pub(super) fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
         let text = doctor.stdout;
         assert!(doctor.code == 0 && !text.contains("GRANT"), "{role}: {text}");
         let mut warnings = text.lines().filter(|line| line.starts_with("warning"));
+        // The tests share the server, which runs without autovacuum.
         let is_about_others = |line: &str| {
-            ["no relay is running", "transaction", "other outbox"].iter().any(|it| line.contains(it))
+            ["no relay is running", "transaction", "vacuum", "other outbox"]
+                .iter()
+                .any(|it| line.contains(it))
         };
         assert!(warnings.all(is_about_others), "{role}: {text}");
         let named = text.lines().find(|line| line.contains("has the grants of")).unwrap_or_default();
