@@ -22,7 +22,7 @@ fn the_suggested_grants_let_a_user_relay() {
         fix(&db, &user, "privileges", "error");
         ok(&db, &format!("relay --to null --drain {user}"));
         assert_eq!(db.status()["ready"], 0);
-        fix(&db, &format!("{user} --max-transaction-age 1000d"), "transactions", "info");
+        assert!(!doctor(&db, &user).expect("transactions", "info").contains("GRANT"));
         db.sql(&format!("REVOKE UPDATE ON outbox FROM {}", db.mysql().name));
         assert!(doctor(&db, &user).expect("privileges", "error").contains("`GRANT UPDATE ON"));
     }

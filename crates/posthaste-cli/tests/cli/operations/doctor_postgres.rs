@@ -116,7 +116,11 @@ fn what_holds_back_vacuum_is_named() {
 
     postgres_sql(&url, "DELETE FROM outbox");
     postgres_sql(&url, "VACUUM outbox");
-    let finding = until_some("a warning", || doctor(&fixture, &options).find("snapshot", "warning").cloned());
+    doctor(&fixture, &format!("{options} --max-transaction-age 1h")).expect("snapshot", "ok");
+
+    let impatient = format!("{options} --max-transaction-age 1ms");
+    let finding =
+        until_some("a warning", || doctor(&fixture, &impatient).find("snapshot", "warning").cloned());
     postgres_sql(&url, suggested_fix(finding["fix"].as_str().unwrap()));
-    doctor(&fixture, &options).expect("snapshot", "ok");
+    assert!(!doctor(&fixture, &options).expect("snapshot", "ok").contains("forgotten"));
 }
