@@ -44,7 +44,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/micromamba
       - run: ci/github/install-rust
-      - run: ci/advisories
+      - run: ci/lints/advisories
 
   image:
     needs: version

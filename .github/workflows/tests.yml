@@ -70,7 +70,7 @@ jobs:
       - run: ci/github/install-rust
       - id: prepare
         run: ci/github/prepare
-      - run: ci/workflows
+      - run: ci/lints/workflows
       # An entry cannot be replaced. It is saved only after a successful run, which has compiled every dependency.
       - uses: actions/cache@v5
         with:

@@ -1,4 +1,4 @@
-# Tests of alerts.yaml, run by ci/alerts. The outbox `orders` has the fault, and `billing` must neither hide nor share its alert.
+# Tests of alerts.yaml, run by ci/lints/alerts. The outbox `orders` has the fault, and `billing` must neither hide nor share its alert.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:

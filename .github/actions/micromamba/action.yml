@@ -1,5 +1,5 @@
 name: Install micromamba
-description: Puts micromamba on the PATH, for ci/tool and ci/cloud-server.
+description: Puts micromamba on the PATH, for ci/tools/conda and ci/servers/cloud.
 
 runs:
   using: composite

@@ -100,7 +100,7 @@ function openPrisma(db, options) {
     mysql: () => new PrismaMariaDb(`${db.url}?connectTimeout=120000&acquireTimeout=130000`, options),
     sqlite: () => new PrismaBetterSqlite3({ url: `file:${db.path}` }),
   };
-  // ci/clients/install generates these.
+  // ci/tools/clients/install generates these.
   const { PrismaClient } = createRequire(import.meta.url)(`prisma-for-${db.dialect}`);
   const prisma = new PrismaClient({ adapter: adapters[db.dialect]() });
   const root = options ? prisma.$extends({}) : prisma;

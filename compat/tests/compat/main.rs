@@ -1,17 +1,17 @@
-//! The scenarios of `examples/drivers`, with older driver versions.
+//! The scenarios of `tests/drivers`, with older driver versions.
 
-#[path = "../../../examples/drivers/tests/drivers/concurrent.rs"]
+#[path = "../../../tests/drivers/tests/drivers/concurrent.rs"]
 mod concurrent;
-#[path = "../../../examples/drivers/tests/drivers/database.rs"]
+#[path = "../../../tests/drivers/tests/drivers/database.rs"]
 mod database;
-#[path = "../../../examples/drivers/tests/drivers/scenarios.rs"]
+#[path = "../../../tests/drivers/tests/drivers/scenarios.rs"]
 mod scenarios;
 
-#[path = "../../../examples/drivers/tests/drivers/rusqlite.rs"]
+#[path = "../../../tests/drivers/tests/drivers/rusqlite.rs"]
 mod rusqlite;
-#[path = "../../../examples/drivers/tests/drivers/sea_orm.rs"]
+#[path = "../../../tests/drivers/tests/drivers/sea_orm.rs"]
 mod sea_orm;
-#[path = "../../../examples/drivers/tests/drivers/sqlx.rs"]
+#[path = "../../../tests/drivers/tests/drivers/sqlx.rs"]
 mod sqlx;
 mod together;
 

@@ -1,13 +1,10 @@
 //! End-to-end tests of the service, each in its own schema or database.
 
-#[path = "../../support/program.rs"]
-mod program;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use program::{Program, SIGNALS};
+use posthaste_test_program::{Program, SIGNALS};
 use sqlx::Executor;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};

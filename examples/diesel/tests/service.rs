@@ -1,12 +1,9 @@
 //! End-to-end tests of the service, each with its own database file.
 
-#[path = "../../support/program.rs"]
-mod program;
-
 use std::process::Command;
 
 use posthaste_example_diesel::{Order, Shop};
-use program::{Program, SIGNALS};
+use posthaste_test_program::{Program, SIGNALS};
 use tokio::sync::{mpsc, oneshot};
 
 #[tokio::test]

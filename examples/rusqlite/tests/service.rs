@@ -1,13 +1,10 @@
 //! End-to-end tests of the program, each with its own database file.
 
-#[path = "../../support/program.rs"]
-mod program;
-
 use std::process::Command;
 use std::sync::mpsc;
 
 use posthaste_example_rusqlite::Shop;
-use program::{Program, SIGNALS};
+use posthaste_test_program::{Program, SIGNALS};
 
 #[test]
 fn orders_are_published() {

@@ -1,12 +1,9 @@
 //! End-to-end tests of the service, each in its own schema or database.
 
-#[path = "../../support/program.rs"]
-mod program;
-
 use std::process::Command;
 
 use posthaste_example_sea_orm::Shop;
-use program::{Program, SIGNALS};
+use posthaste_test_program::{Program, SIGNALS};
 use sea_orm::ConnectionTrait;
 use tokio::sync::{mpsc, oneshot};
 

@@ -13,7 +13,7 @@ pub(crate) enum Kind {
 pub(crate) const KINDS: [Kind; 2] = [Kind::MySql, Kind::MariaDb];
 
 impl Kind {
-    /// The server's URL. `ci/mysql-server` and `ci/mariadb-server` start the servers.
+    /// The server's URL. `ci/servers/mysql` and `ci/servers/mariadb` start the servers.
     fn server_url(self) -> String {
         let (variable, default) = match self {
             Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),

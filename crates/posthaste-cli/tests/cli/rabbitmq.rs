@@ -12,7 +12,7 @@ use crate::support::{Fixture, numbered_lines};
 /// The URL of the test broker, which is started if necessary. Tests fail without one.
 pub(crate) fn broker() -> String {
     std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/servers/rabbitmq");
         let output = std::process::Command::new(script).arg("start").output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap().trim().to_owned()

@@ -31,7 +31,7 @@ impl DedicatedServer {
     }
 
     fn spawn(directory: &Path, port: u16, flags: &[&str]) -> Child {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/mysql-server");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/servers/mysql");
         Command::new(script)
             .arg("run")
             .arg(port.to_string())

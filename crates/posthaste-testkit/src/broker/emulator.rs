@@ -1,4 +1,4 @@
-//! A queue or topic in the emulators that `ci/cloud-server` runs. `ci/cloud/server.py` describes the protocol.
+//! A queue or topic in the emulators that `ci/servers/cloud` runs. `ci/servers/emulators/server.py` describes the protocol.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +64,7 @@ impl Emulated {
 
 async fn request(line: &str) -> String {
     let address = std::env::var("POSTHASTE_TEST_CLOUD").unwrap_or_default();
-    assert!(!address.is_empty(), "POSTHASTE_TEST_CLOUD is not set; use ./test, or see ci/cloud-server");
+    assert!(!address.is_empty(), "POSTHASTE_TEST_CLOUD is not set; use ./test, or see ci/servers/cloud");
     let mut stream = TcpStream::connect(address).await.expect("the emulators are running");
     stream.write_all(line.as_bytes()).await.expect("the emulators take a request");
     let mut response = String::new();

@@ -1,4 +1,4 @@
-//! An adopted table, its triggers and a relay's report keep working as a released binary wrote them (`ci/record-fixtures`).
+//! An adopted table, its triggers and a relay's report keep working as a released binary wrote them (`ci/releases/record-fixtures`).
 
 use serde_json::{Value, json};
 

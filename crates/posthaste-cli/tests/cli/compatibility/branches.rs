@@ -1,4 +1,4 @@
-//! Branches that a released binary wrote (`ci/record-fixtures`) keep their meaning.
+//! Branches that a released binary wrote (`ci/releases/record-fixtures`) keep their meaning.
 
 use super::{has_fan_out, load, recorded};
 use crate::adopt::client::field;

@@ -1,4 +1,4 @@
-//! Tables that the released binaries wrote (`ci/record-fixtures`) keep their meaning.
+//! Tables that the released binaries wrote (`ci/releases/record-fixtures`) keep their meaning.
 
 use posthaste::Inbox;
 use posthaste_mysql::{MySqlOptions, MySqlStore};

@@ -23,7 +23,7 @@ impl Server {
         let (home, port) = (tempfile::tempdir().unwrap(), posthaste_testkit::reserve_port());
         certificates::create(home.path());
         certificates::install(home.path(), "modern", home.path());
-        let mut command = Command::new(format!("{}/../../ci/{script}", env!("CARGO_MANIFEST_DIR")));
+        let mut command = Command::new(format!("{}/../../ci/servers/{script}", env!("CARGO_MANIFEST_DIR")));
         command.args(["run", &port.to_string()]).arg(home.path()).arg("--innodb-buffer-pool-size=32M");
         if with_tls {
             let files = [("ca", "ca.crt"), ("cert", "server.crt"), ("key", "server.key")];
@@ -174,18 +174,18 @@ async fn check_tls(script: &str, reload: &str, loads: fn(&str) -> bool) {
 #[tokio::test]
 async fn urls_and_certificates_work_on_mysql() {
     // MySQL validates its own certificate and refuses to load an X.509 v1 one.
-    check_tls("mysql-server", "ALTER INSTANCE RELOAD TLS", |name| ["modern", "other-name"].contains(&name))
+    check_tls("mysql", "ALTER INSTANCE RELOAD TLS", |name| ["modern", "other-name"].contains(&name))
         .await;
 }
 
 #[tokio::test]
 async fn urls_and_certificates_work_on_mariadb() {
-    check_tls("mariadb-server", "FLUSH SSL", |_| true).await;
+    check_tls("mariadb", "FLUSH SSL", |_| true).await;
 }
 
 #[tokio::test]
 async fn a_server_without_tls_is_used_only_if_the_url_allows_it() {
-    let server = Server::start("mariadb-server", false).await;
+    let server = Server::start("mariadb", false).await;
     server.check(
         "
         mysql://root@$DB?ssl-mode=PREFERRED                | | ok

@@ -28,7 +28,7 @@ impl Drop for Server {
 fn a_mariadb_galera_node_is_a_warning() {
     let fixture = Fixture::bare();
     let [port, group_port] = [(); 2].map(|()| posthaste_testkit::reserve_port());
-    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/mariadb-server"));
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/servers/mariadb"));
     command.args(["run", &port.to_string()]).arg(fixture.path("node"));
     command.args(["--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M", "--binlog-format=ROW"]);
     command.args([

@@ -22,7 +22,7 @@ fn query(url: &str, sql: &str) -> Result<Option<u64>, mysql_async::Error> {
 /// Starts a server with an outbox, and moves its folder away so that the next server can have the same path.
 fn start(fixture: &Fixture, host: &str, port: u16) -> (Server, String) {
     let folder = fixture.path("server");
-    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/mariadb-server"));
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/servers/mariadb"));
     command.args(["run", &port.to_string()]).arg(&folder).arg(format!("--bind-address={host}"));
     command.args(["--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M"]);
     command.arg("--tmpdir").arg(fixture.path(""));

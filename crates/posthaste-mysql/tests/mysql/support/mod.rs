@@ -46,7 +46,7 @@ impl Server {
         }
     }
 
-    /// The server's URL. `ci/mysql-server` and `ci/mariadb-server` start the servers.
+    /// The server's URL. `ci/servers/mysql` and `ci/servers/mariadb` start the servers.
     pub fn url(self) -> String {
         let (variable, default) = match self {
             Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),

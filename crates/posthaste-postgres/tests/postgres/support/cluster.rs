@@ -100,7 +100,7 @@ impl Drop for Cluster {
 }
 
 fn command(arguments: &[&str]) -> Command {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/postgres-server");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/servers/postgres");
     let mut command = Command::new(script);
     command.args(arguments);
     command

@@ -39,7 +39,7 @@ impl Pooler {
     }
 
     fn command(&self, action: &str) -> Command {
-        let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/pgbouncer"));
+        let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/servers/pgbouncer"));
         command.arg(action).arg(&self.directory);
         command
     }

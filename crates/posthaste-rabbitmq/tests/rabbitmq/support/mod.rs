@@ -26,7 +26,7 @@ use posthaste_testkit::helpers::eventually;
 /// The test broker's URL. The tests fail without a broker.
 pub fn url() -> String {
     std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/servers/rabbitmq");
         let output = std::process::Command::new(script).arg("start").output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap().trim().to_owned()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lapin::{Connection, ConnectionProperties};
 use tokio::time::Instant;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/servers/rabbitmq");
 /// Erlang starts slowly on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -1,0 +1,84 @@
+# Sourced by ./test: the environment variables and programs that tests run with.
+
+# Tests call ci/servers/mysql, which has to find its download.
+[ -z "${POSTHASTE_MYSQL_HOME:-}" ] || export POSTHASTE_TEST_MYSQL_HOME=$POSTHASTE_MYSQL_HOME
+for name in $(compgen -e); do
+  case $name in
+    POSTHASTE_TEST_* | POSTHASTE_SEED | POSTHASTE_SEEDS | POSTHASTE_HISTORY) ;;
+    POSTHASTE_* | PG* | MYSQL_* | MARIADB_* | RABBITMQ_* | DATABASE_URL | RUST_LOG | NOTIFY_SOCKET | WATCHDOG_* | \
+      AWS_* | GOOGLE_* | GCE_* | PUBSUB_* | OTEL_* | CLICOLOR* | COLUMNS | NEXTEST_RETRIES | NEXTEST_PROFILE) unset "$name" ;;
+  esac
+done
+
+# Cloud clients get dummy credentials, and neither read the caller's files nor ask a metadata server.
+export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test AWS_EC2_METADATA_DISABLED=true
+export AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null GOOGLE_APPLICATION_CREDENTIALS=/dev/null
+
+# Downloads keep the caller's proxy, but the clients in tests reach loopback directly. Tests of the binary start it with
+# an empty environment, and set the proxy variables that they need.
+no_proxy=${no_proxy:-${NO_PROXY:-}}
+[ "$no_proxy" = '*' ] || no_proxy=127.0.0.1,localhost,::1${no_proxy:+,$no_proxy}
+export no_proxy NO_PROXY=$no_proxy
+
+# The workspaces share one target directory, so that common dependencies are built once.
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+export CARGO_TARGET_DIR CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+export CARGO_NET_RETRY="${CARGO_NET_RETRY:-10}" CARGO_HTTP_TIMEOUT="${CARGO_HTTP_TIMEOUT:-120}"
+export CI=true PATH=$PATH:/usr/sbin:/sbin
+# Property tests draw the same cases in every run, unless the caller chooses another seed.
+export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
+# Under root, some servers run as another user and must be able to read their files.
+umask 022
+
+install_packages() {
+  { apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq -y install "$@"; } >&2 </dev/null
+}
+
+need_programs() { # PROGRAM:DEBIAN_PACKAGE…
+  local pair missing=()
+  for pair in "$@"; do
+    type -P "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+  done
+  [ ${#missing[@]} = 0 ] || retry_download install_packages "${missing[@]}"
+}
+
+need_tools() {
+  step "tools and dependencies"
+  cargo --version
+  cargo nextest --version >/dev/null 2>&1 || retry_download cargo install --locked cargo-nextest
+  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3 sqlite3:sqlite3
+  retry_download cargo fetch
+}
+
+# What librdkafka needs to be built.
+need_kafka_toolchain() {
+  need_programs make:make g++:g++ pkg-config:pkg-config
+  pkg-config --exists openssl zlib || retry_download install_packages libssl-dev zlib1g-dev
+}
+
+# Installs the pinned Python and Node.js packages, and exports the variables by which tests find them.
+need_script_packages() {
+  need_programs node:nodejs npm:npm
+  python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
+  POSTHASTE_TEST_PYTHON=$(retry_download ci/tools/python/install)
+  POSTHASTE_TEST_NODE_MODULES=$(retry_download ci/tools/node/install)
+  export POSTHASTE_TEST_PYTHON POSTHASTE_TEST_NODE_MODULES
+}
+
+# Diesel's blocking connections link to the C clients.
+need_client_libraries() {
+  need_programs pkg-config:pkg-config
+  pkg-config --exists libpq 2>/dev/null || need_programs pg_config:libpq-dev
+  pkg-config --exists libmariadb 2>/dev/null || pkg-config --exists mysqlclient 2>/dev/null ||
+    need_programs mysql_config:libmariadb-dev
+}
+
+# Prints a nextest filter for the tests that this machine cannot run, so that they count as skipped.
+unsupported_tests() {
+  printf 'none()'
+  skip() { echo "skipping $1: $2" >&2; printf ' | test(%s)' "$1"; }
+  type -P systemd-analyze >/dev/null || skip the_systemd_unit_is_valid "systemd-analyze is not installed"
+  mkdir -p "$scratch/mount"
+  { mount -t tmpfs -o size=1m tmpfs "$scratch/mount" && umount "$scratch/mount"; } 2>/dev/null ||
+    skip relay_waits_while_the_disk_is_full "this user cannot mount a file system"
+}
