@@ -9,6 +9,9 @@ on:
 
 permissions: {}
 
+env:
+  CARGO_INCREMENTAL: "0"
+
 defaults:
   run:
     shell: bash

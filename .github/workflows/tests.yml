@@ -1,4 +1,4 @@
-# Runs .ci/run, with Apache Kafka for the cluster:: tests. For a tag, the release workflow calls this one.
+# Runs .ci/run, with Apache Kafka for the cluster:: tests. The release and nightly workflows call this one.
 name: Tests
 
 on:
@@ -6,6 +6,11 @@ on:
     branches: ["**"]
   pull_request:
   workflow_call:
+    inputs:
+      full:
+        description: Run ./test full instead of .ci/run
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -22,7 +27,7 @@ defaults:
 jobs:
   tests:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: ${{ inputs.full && 360 || 180 }}
     # ./test installs its servers and Chromium as root from Debian's packages, so it runs in a container.
     container:
       image: rust:1-bookworm
@@ -51,6 +56,7 @@ jobs:
           --health-cmd "bash -c ': <>/dev/tcp/127.0.0.1/9092'"
           --health-interval 5s --health-timeout 5s --health-retries 36
     env:
+      CARGO_INCREMENTAL: "0"
       LANG: C.UTF-8
       POSTHASTE_TEST_KAFKA: kafka:9092
     steps:
@@ -60,6 +66,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The released binaries are built from the history.
+          fetch-depth: ${{ inputs.full && '0' || '1' }}
       - run: ci/github/require-kafka
       # Debian's Node.js is too old.
       - uses: actions/setup-node@v6
@@ -72,8 +80,12 @@ jobs:
         run: ci/github/prepare
       - run: ci/lints/workflows
       # An entry cannot be replaced. It is saved only after a successful run, which has compiled every dependency.
-      - uses: actions/cache@v5
+      - if: ${{ !inputs.full }}
+        uses: actions/cache@v5
         with:
           path: ~/.cache/posthaste-dependencies
           key: ${{ steps.prepare.outputs.cache-key }}
-      - run: .ci/run
+      - if: ${{ !inputs.full }}
+        run: .ci/run
+      - if: inputs.full
+        run: ./test full
