@@ -13,7 +13,7 @@ optional_crates=(posthaste-aws posthaste-kafka posthaste-pubsub)
 select_build() { # default|full|all
   case $1 in
     default) build=(--workspace "${optional_crates[@]/#/--exclude=}" --features posthaste-cli/failpoints) ;;
-    full) build=(--workspace --features posthaste-cli/failpoints,posthaste-cli/full) ;;
+    full) build=(--workspace --features posthaste-cli/failpoints,posthaste-cli/full,posthaste-aws/default) ;;
     all) build=(--workspace --all-features) ;;
   esac
 }

@@ -22,16 +22,22 @@ export no_proxy NO_PROXY=$no_proxy
 
 # The workspaces share one target directory, so that common dependencies are built once.
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-export CARGO_TARGET_DIR CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+export CARGO_TARGET_DIR
 export CARGO_NET_RETRY="${CARGO_NET_RETRY:-10}" CARGO_HTTP_TIMEOUT="${CARGO_HTTP_TIMEOUT:-120}"
-export CI=true PATH=$PATH:/usr/sbin:/sbin
+export PATH=$PATH:/usr/sbin:/sbin
 # Property tests draw the same cases in every run, unless the caller chooses another seed.
 export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 # Under root, some servers run as another user and must be able to read their files.
 umask 022
 
+# Parts run side by side, and apt fails instead of waiting for another process.
+with_apt_lock() { flock --close ci/runner/environment.sh "$@"; }
+
 install_packages() {
-  { apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq -y install "$@"; } >&2 </dev/null
+  {
+    with_apt_lock apt-get -qq update &&
+      DEBIAN_FRONTEND=noninteractive with_apt_lock apt-get -qq -y install "$@"
+  } >&2 </dev/null
 }
 
 need_programs() { # PROGRAM:DEBIAN_PACKAGE…
@@ -42,11 +48,14 @@ need_programs() { # PROGRAM:DEBIAN_PACKAGE…
   [ ${#missing[@]} = 0 ] || retry_download install_packages "${missing[@]}"
 }
 
+need_base_programs() {
+  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3 sqlite3:sqlite3
+}
+
 need_tools() {
   step "tools and dependencies"
   cargo --version
   cargo nextest --version >/dev/null 2>&1 || retry_download cargo install --locked cargo-nextest
-  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3 sqlite3:sqlite3
   retry_download cargo fetch
 }
 
@@ -56,13 +65,19 @@ need_kafka_toolchain() {
   pkg-config --exists openssl zlib || retry_download install_packages libssl-dev zlib1g-dev
 }
 
-# Installs the pinned Python and Node.js packages, and exports the variables by which tests find them.
-need_script_packages() {
-  need_programs node:nodejs npm:npm
+# Installs the pinned Python packages, and exports the variable by which tests find them.
+need_python_packages() {
   python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
   POSTHASTE_TEST_PYTHON=$(retry_download ci/tools/python/install)
+  export POSTHASTE_TEST_PYTHON
+}
+
+# The same for both Python and Node.js.
+need_script_packages() {
+  need_python_packages
+  need_programs node:nodejs npm:npm
   POSTHASTE_TEST_NODE_MODULES=$(retry_download ci/tools/node/install)
-  export POSTHASTE_TEST_PYTHON POSTHASTE_TEST_NODE_MODULES
+  export POSTHASTE_TEST_NODE_MODULES
 }
 
 # Diesel's blocking connections link to the C clients.

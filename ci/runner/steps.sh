@@ -3,6 +3,20 @@
 current_step='' step_started=0 durations=() failed_command=''
 trap 'failed_command=$BASH_COMMAND' ERR
 
+# Sends all further output through progress.py.
+show_progress() {
+  mkdir -p "$CARGO_TARGET_DIR"
+  [ ! -t 1 ] || [ -n "${NO_COLOR:-}" ] || export CARGO_TERM_COLOR=${CARGO_TERM_COLOR:-always}
+  exec > >(exec python3 ci/runner/progress.py "$CARGO_TARGET_DIR/test.log") 2>&1
+  progress_process=$!
+}
+
+# Waits until the last line is shown. A process that outlives the run may keep the pipe open, so a marker ends it.
+end_progress() {
+  printf '\0end of run\n'
+  wait "$progress_process" || true
+}
+
 finish_step() {
   [ -n "$current_step" ] || return 0
   durations+=("$(printf '%5d s  %s' $((SECONDS - step_started)) "$current_step")")

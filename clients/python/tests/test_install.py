@@ -13,7 +13,7 @@ from posthaste_client import DuplicateKey, Inbox, Outbox, PosthasteError
 from posthaste_client._install import render
 from posthaste_client._names import parse_table
 
-RELEASED = ROOT / "crates/posthaste-cli/tests/cli/compatibility/released"
+RELEASED = ROOT / "crates/posthaste-cli/tests/cli/releases/released"
 # Their tables have plain names, a hash, shortened side tables, and shortened names.
 BRANCHES = ",".join(["audit", "Audit-log", "x" * 40, "x" * 46, "x" * 64])
 

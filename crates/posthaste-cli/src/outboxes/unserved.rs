@@ -24,11 +24,6 @@ const MAX_LISTED: usize = 20;
 
 /// A warning for each database of the `examined` outboxes in which others are unserved.
 pub(crate) async fn check(examined: &[Target]) -> Vec<Finding> {
-    // Tests run in parallel in one database, and would find each other's outboxes.
-    if cfg!(debug_assertions) && std::env::var_os("POSTHASTE_TEST_SHARED_DATABASE").is_some() {
-        return Vec::new();
-    }
-
     let mut databases = BTreeMap::<_, Vec<_>>::new();
     for target in examined {
         databases.entry(identity(target, None).map(|it| it.database)).or_default().push(target);

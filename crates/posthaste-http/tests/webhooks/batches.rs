@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use posthaste::{BatchKeys, BatchOutcome, Batching, FailureClass, Publisher, Record};
 use posthaste_http::{HttpOptions, HttpPublisher, Parameters};
+use posthaste_test_support::Receiver;
 use posthaste_testkit::record;
 
-use crate::receiver::Receiver;
 use crate::{publish, publisher, with_headers};
 
 fn options(receiver: &Receiver) -> HttpOptions {

@@ -10,13 +10,13 @@ use posthaste::{
 };
 use posthaste_connect::metadata;
 use posthaste_http::{HttpOptions, HttpPublisher};
+use posthaste_test_support::{Event, Receiver, Request};
 use posthaste_testkit::publisher::survives_restart;
 use posthaste_testkit::{
     Arrival, Capabilities, Fault, FaultProxy, Outage, PublisherFixture, publisher_conformance, record,
 };
 
 use crate::DEADLINE;
-use crate::receiver::{Event, Receiver, Request};
 
 type Fixture = FixtureOf<false>;
 

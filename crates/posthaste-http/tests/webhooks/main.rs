@@ -5,7 +5,6 @@ mod batches;
 mod conformance;
 mod oauth;
 mod proxy;
-mod receiver;
 mod reference;
 mod requests;
 mod responses;

@@ -11,6 +11,7 @@ use axum::routing::post;
 use posthaste::FailureClass::{Failed, Unavailable};
 use posthaste::{BatchOutcome, Publisher};
 use posthaste_http::{HttpOptions, HttpPublisher, OAuthOptions, Parameters};
+use posthaste_test_support::Receiver;
 use posthaste_testkit::broker::{HttpStub, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually};
 use posthaste_testkit::{record, reserve_port};
 use serde_json::{Value, json};
@@ -18,7 +19,6 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::receiver::Receiver;
 use crate::{publish, publisher, with_headers};
 
 /// A token endpoint that issues `t1`, `t2` and so on, each once it has a permit.

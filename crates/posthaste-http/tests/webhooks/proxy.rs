@@ -3,10 +3,10 @@
 use posthaste::FailureClass::{Throttled, Unavailable};
 use posthaste::Publisher;
 use posthaste_http::{HttpOptions, OAuthOptions, Proxy};
+use posthaste_test_support::Receiver;
 use posthaste_testkit::broker::{ForwardProxy, HttpStub, assert_fails};
 use posthaste_testkit::{record, reserve_port};
 
-use crate::receiver::Receiver;
 use crate::tls::{acceptor, listen, options, serve};
 use crate::{publisher, with_headers};
 

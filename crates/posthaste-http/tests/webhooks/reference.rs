@@ -7,10 +7,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{BatchOutcome, Key, Publisher, Record};
 use posthaste_http::{CloudEvents, HttpOptions};
+use posthaste_test_macros::needs;
+use posthaste_test_support::{Receiver, Request};
 use posthaste_testkit::record;
 use serde_json::{Value, json};
 
-use crate::receiver::{Receiver, Request};
 use crate::{publish, publisher, with_headers};
 
 fn to_json(request: &Request) -> Value {
@@ -32,6 +33,7 @@ fn python(arguments: &[&str]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
+#[needs(python)]
 #[tokio::test]
 async fn the_reference_verifier_accepts_both_secrets_of_a_rotation() {
     let receiver = Receiver::new();
@@ -53,6 +55,7 @@ async fn the_reference_verifier_accepts_both_secrets_of_a_rotation() {
     assert_eq!(read(&altered, &secrets)["verified"], json!([false, false, false]));
 }
 
+#[needs(python)]
 #[tokio::test]
 async fn the_cloudevents_sdk_reads_every_attribute() {
     let receiver = Receiver::new();
@@ -73,6 +76,7 @@ async fn the_cloudevents_sdk_reads_every_attribute() {
     assert_eq!(read(&receiver.requests()[0], &[])["event"], expected);
 }
 
+#[needs(python)]
 #[tokio::test]
 async fn the_reference_libraries_verify_and_read_batches() {
     let (receiver, secret) = (Receiver::new(), format!("whsec_{}", STANDARD.encode([0xfb; 32])));

@@ -5,9 +5,9 @@ use std::time::Duration;
 use posthaste::{ErrorKind, FailureClass, Key, Publisher, Record};
 use posthaste_connect::kind::Config;
 use posthaste_http::{HttpOptions, HttpPublisher};
+use posthaste_test_support::Receiver;
 use posthaste_testkit::record;
 
-use crate::receiver::Receiver;
 use crate::{publish, with_headers};
 
 fn with_id(id: &str) -> Record {

@@ -6,12 +6,12 @@ use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::{PublishError, Publisher};
 use posthaste_http::HttpOptions;
+use posthaste_test_support::Receiver;
 use posthaste_testkit::broker::eventually;
 use posthaste_testkit::{FaultProxy, record};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::receiver::Receiver;
 use crate::{publish, publisher, with_headers};
 
 /// Publishes to a server that answers with `head`, and then repeats `filler` until the client hangs up.

@@ -4,11 +4,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use posthaste_http::{HttpOptions, HttpPublisher};
+use posthaste_test_support::Receiver;
 use posthaste_testkit::record;
 use sha2::Sha256;
 
 use crate::publish;
-use crate::receiver::Receiver;
 
 #[tokio::test]
 async fn quoted_and_wrapped_secrets_sign_with_the_intended_keys() {

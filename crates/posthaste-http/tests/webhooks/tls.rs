@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use posthaste::{FailureClass, Publisher};
 use posthaste_http::{HttpOptions, Parameters};
+use posthaste_test_support::Receiver;
 use posthaste_testkit::record;
 use rcgen::{CertifiedKey, KeyPair};
 use tokio::net::{TcpListener, TcpStream};
@@ -14,7 +15,6 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
-use crate::receiver::Receiver;
 use crate::{DEADLINE, publish, publisher};
 
 /// Writes a self-signed certificate and its key to one file.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use krafka::testing::FakeBroker;
 use posthaste::{Key, MessageId, Publisher, Record};
 use posthaste_kafka::KafkaPublisher;
+use posthaste_test_macros::needs;
 use posthaste_testkit::broker::with_header;
 use posthaste_testkit::record;
 use serde_json::{Value, json};
@@ -56,6 +57,7 @@ impl Topic {
     }
 }
 
+#[needs(python)]
 #[tokio::test]
 async fn an_independent_client_reads_each_key_in_order_from_its_partition() {
     let topic = Topic::create().await;
@@ -87,6 +89,7 @@ async fn an_independent_client_reads_each_key_in_order_from_its_partition() {
     assert_eq!(json!(by_key), json!(expected));
 }
 
+#[needs(python)]
 #[tokio::test]
 async fn the_reference_sdk_reads_cloudevents() {
     let topic = Topic::create().await;

@@ -5,17 +5,14 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts, OptsBuilder, Row};
 use posthaste::dialect::MySqlTable;
 use posthaste::ops::store::{ScanRequest, Source};
+use posthaste_test_macros::{needs, tier};
+use posthaste_test_support::shared::{mariadb_url, mysql_url};
 use uuid::Uuid;
 
 use crate::options::MySqlOptions;
 use crate::schema::layout;
 use crate::table::value::{Literal, after_id, created_ts, int, list, position, primary_keys, uuid};
 use crate::table::{Order, Statement};
-
-const URLS: [(&str, &str); 2] = [
-    ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
-    ("POSTHASTE_TEST_MARIADB", "mysql://root@127.0.0.1:3306/mysql"),
-];
 
 fn ids() -> Vec<Uuid> {
     (0..300_u128).map(|n| Uuid::from_u128(0x018C_C251_F400_7000_8000_0000_0000_0000 + n * 7)).collect()
@@ -165,13 +162,14 @@ fn layouts() -> [(String, Order); 2] {
     [(new, Order::Sequence), (released, Order::Time)]
 }
 
+#[needs(mysql, mariadb)]
+#[tier(extended)]
 #[tokio::test]
 async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
-    for ((variable, default), (create, order)) in
-        URLS.into_iter().flat_map(|url| layouts().map(|it| (url, it)))
+    for (url, (create, order)) in
+        [mysql_url(), mariadb_url()].iter().flat_map(|url| layouts().map(|it| (url, it)))
     {
-        let url = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
-        let opts = OptsBuilder::from_opts(Opts::from_url(&url).unwrap()).prefer_socket(false);
+        let opts = OptsBuilder::from_opts(Opts::from_url(url).unwrap()).prefer_socket(false);
         let mut conn = Conn::new(opts).await.unwrap();
         let database = format!("posthaste_test_{}", Uuid::new_v4().simple());
         conn.query_drop(format!("CREATE DATABASE {database}; USE {database}")).await.unwrap();

@@ -1,51 +1,51 @@
-//! The store against the conformance suite, on real servers.
+//! The store against the conformance suite, on real servers. CI runs only the topics in which a variant differs.
+
+use posthaste_test_macros::tier;
+use posthaste_testkit::{
+    branching_conformance, fetch_conformance, operations_conformance, store_conformance,
+};
 
 mod mysql_binary {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
     type Fixture = crate::support::Variant<false, true>;
     store_conformance!(Fixture);
-    posthaste_testkit::fetch_conformance!(Fixture);
-    posthaste_testkit::operations_conformance!(Fixture);
-    posthaste_testkit::branching_conformance!(Fixture);
+    fetch_conformance!(Fixture);
+    operations_conformance!(Fixture);
+    branching_conformance!(Fixture);
 }
 
+/// An outbox of the first release has other payloads, another order and another read path.
+#[tier(extended)]
 mod mysql_json {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
     type Fixture = crate::support::Variant<false, false>;
-    store_conformance!(Fixture);
-    posthaste_testkit::fetch_conformance!(Fixture);
-    posthaste_testkit::operations_conformance!(Fixture);
-
-    mod slow {
-        use super::Fixture;
-
-        posthaste_testkit::branching_conformance!(Fixture);
-    }
+    store_conformance! { #[tier(slow, except(content, order, read, fetch))] Fixture }
+    fetch_conformance!(Fixture);
+    operations_conformance! { #[tier(slow)] Fixture }
+    branching_conformance! { #[tier(slow)] Fixture }
 }
 
+/// MariaDB has other locks, time limits and DDL.
 mod mariadb_binary {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
     type Fixture = crate::support::Variant<true, true>;
-    store_conformance!(Fixture);
-    posthaste_testkit::fetch_conformance!(Fixture);
-    posthaste_testkit::operations_conformance!(Fixture);
-
-    mod slow {
-        use super::Fixture;
-
-        posthaste_testkit::branching_conformance!(Fixture);
-    }
+    store_conformance! { #[tier(slow, except(content, order, settle, together, schema))] Fixture }
+    fetch_conformance! { #[tier(slow)] Fixture }
+    operations_conformance!(Fixture);
+    branching_conformance!(Fixture);
 }
 
+/// MariaDB stores JSON as text. This variant also covers the rest of the first release's read path.
+#[tier(extended)]
 mod mariadb_json {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
     type Fixture = crate::support::Variant<true, false>;
-    store_conformance!(Fixture);
-    posthaste_testkit::fetch_conformance!(Fixture);
-    posthaste_testkit::operations_conformance!(Fixture);
-    posthaste_testkit::branching_conformance!(Fixture);
+    store_conformance! { #[tier(slow, except(content, order, held_back, per_key, blocked))] Fixture }
+    fetch_conformance! { #[tier(slow)] Fixture }
+    operations_conformance! { #[tier(slow)] Fixture }
+    branching_conformance! { #[tier(slow)] Fixture }
 }

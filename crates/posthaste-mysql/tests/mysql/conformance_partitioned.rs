@@ -1,21 +1,28 @@
-//! A partitioned outbox against the conformance suite, on real servers.
+//! A partitioned outbox against the conformance suite. Partitions affect the schema and concurrent writes.
 
+use posthaste_test_macros::tier;
+use posthaste_testkit::{
+    branching_conformance, fetch_conformance, operations_conformance, store_conformance,
+};
+
+#[tier(extended)]
 mod mysql_partitioned {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
     type Fixture = crate::support::Variant<false, true, true>;
-    store_conformance!(Fixture);
-    posthaste_testkit::fetch_conformance!(Fixture);
-    posthaste_testkit::operations_conformance!(Fixture);
-    posthaste_testkit::branching_conformance!(Fixture);
+    store_conformance! { #[tier(slow, except(together, schema))] Fixture }
+    fetch_conformance! { #[tier(slow)] Fixture }
+    operations_conformance! { #[tier(slow)] Fixture }
+    branching_conformance! { #[tier(slow)] Fixture }
 }
 
+#[tier(extended)]
 mod mariadb_partitioned {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
     type Fixture = crate::support::Variant<true, true, true>;
-    store_conformance!(Fixture);
-    posthaste_testkit::fetch_conformance!(Fixture);
-    posthaste_testkit::operations_conformance!(Fixture);
-    posthaste_testkit::branching_conformance!(Fixture);
+    store_conformance! { #[tier(slow, except(together, schema))] Fixture }
+    fetch_conformance! { #[tier(slow)] Fixture }
+    operations_conformance! { #[tier(slow)] Fixture }
+    branching_conformance! { #[tier(slow)] Fixture }
 }

@@ -6,6 +6,7 @@ use mysql_async::TxOpts;
 use mysql_async::prelude::Queryable;
 use posthaste::{Admin, ErrorKind, Message, RelayId, Store};
 use posthaste_mysql::{MySqlOptions, MySqlStore, PartitionPlan};
+use posthaste_test_macros::tier;
 use posthaste_testkit::helpers::{assert_error, lease_request, until};
 use posthaste_testkit::{Fault, FaultProxy};
 
@@ -132,6 +133,7 @@ async fn killed_connections_are_replaced() {
     }
 }
 
+#[tier(slow)]
 #[tokio::test]
 async fn every_call_times_out_when_all_traffic_is_dropped() {
     for server in SERVERS {

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use posthaste::{Publisher, Record};
 use posthaste_nats::NatsOptions;
+use posthaste_test_macros::needs;
 use posthaste_testkit::broker::Broker;
 use posthaste_testkit::{record, reserve_port};
 use serde_json::{Value, json};
@@ -33,6 +34,7 @@ async fn any_server_of_a_list_is_used() {
     }
 }
 
+#[needs(python)]
 #[tokio::test]
 async fn the_reference_sdk_reads_cloudevents() {
     let (server, record) = (Server::start().await, record("grüße \"100%\""));

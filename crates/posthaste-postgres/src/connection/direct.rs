@@ -92,6 +92,7 @@ mod tests {
         is_direct_to_primary(&client).await.unwrap()
     }
 
+    #[posthaste_test_macros::needs(postgres, pooler)]
     #[tokio::test]
     async fn server_is_distinguished_from_pooler() {
         for mode in ["sslmode=disable", "sslmode=prefer"] {

@@ -208,9 +208,10 @@ mod tests {
 
     use crate::connection::{Connections, Purpose, fixed_source};
 
+    #[posthaste_test_macros::needs(postgres)]
     #[tokio::test]
     async fn a_shared_pool_does_not_cache_occasional_statements() {
-        let url = std::env::var("POSTHASTE_TEST_POSTGRES").expect("POSTHASTE_TEST_POSTGRES is not set");
+        let url = posthaste_test_support::shared::postgres_url();
         let limit = Duration::from_secs(5);
         let connections = Connections::shared(fixed_source(&url), 1, limit);
         let sql = "SELECT count(*), current_setting('enable_seqscan') FROM pg_prepared_statements";
@@ -223,9 +224,10 @@ mod tests {
     }
 
     /// `DEALLOCATE ALL` simulates an undetected pooler that switches the server session.
+    #[posthaste_test_macros::needs(postgres)]
     #[tokio::test]
     async fn missing_prepared_statement_disables_preparation() {
-        let url = std::env::var("POSTHASTE_TEST_POSTGRES").expect("POSTHASTE_TEST_POSTGRES is not set");
+        let url = posthaste_test_support::shared::postgres_url();
         let limit = Duration::from_secs(5);
         let connections = Connections::private(fixed_source(&url), 1, limit);
         let query = async || {

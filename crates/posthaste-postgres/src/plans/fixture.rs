@@ -50,8 +50,7 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) async fn new(partition: Option<Partition>) -> Self {
-        let url = std::env::var("POSTHASTE_TEST_POSTGRES")
-            .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/test".to_owned());
+        let url = posthaste_test_support::shared::postgres_url();
         let connected = tokio_postgres::connect(&url, NoTls).await;
         let (client, connection) =
             connected.unwrap_or_else(|error| panic!("no PostgreSQL at {url}: {error}"));

@@ -4,6 +4,7 @@ mod cases;
 mod fixture;
 
 use posthaste::{Addition, Admin, ReadRequest, Store};
+use posthaste_test_macros::{needs, tier};
 use posthaste_testkit::helpers::read_request;
 use uuid::Uuid;
 
@@ -18,6 +19,8 @@ fn all_lanes() -> ReadRequest {
     ReadRequest { max_per_key: 64, max_scanned: 256, ..read_request(64, 1_024, 1 << 26) }
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn table_analysed_while_empty_is_read_by_index_as_it_grows() {
     let fixture = Fixture::new(None).await;
@@ -29,6 +32,8 @@ async fn table_analysed_while_empty_is_read_by_index_as_it_grows() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn due_rows_are_searched_by_index_whatever_the_statistics() {
     for partition in [None, Some(Partition::Month)] {
@@ -44,6 +49,8 @@ async fn due_rows_are_searched_by_index_whatever_the_statistics() {
     }
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn partitions_are_read_by_index() {
     let fixture = Fixture::new(Some(Partition::Month)).await;
@@ -59,6 +66,8 @@ async fn partitions_are_read_by_index() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(slow)]
 #[tokio::test]
 async fn a_million_pending_rows_are_read_by_index() {
     let fixture = Fixture::new(None).await;
@@ -75,6 +84,8 @@ async fn a_million_pending_rows_are_read_by_index() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(slow)]
 #[tokio::test]
 async fn ten_pending_rows_after_many_processed_ones_are_read_by_index() {
     let fixture = Fixture::new(None).await;
@@ -92,6 +103,8 @@ async fn ten_pending_rows_after_many_processed_ones_are_read_by_index() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn side_tables_of_every_size_are_read_by_index() {
     let fixture = Fixture::new(None).await;
@@ -112,6 +125,8 @@ async fn side_tables_of_every_size_are_read_by_index() {
 
 /// Analysing a table after all its messages were deleted gives the worst statistics: pages without rows. The planner
 /// then expects no rows, however much the table grows.
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn table_analysed_while_drained_is_read_by_index_as_it_grows() {
     let fixture = Fixture::new(None).await;
@@ -127,6 +142,8 @@ async fn table_analysed_while_drained_is_read_by_index_as_it_grows() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn only_a_search_by_time_reads_the_time_index() {
     for partition in [None, Some(Partition::Month)] {
@@ -151,6 +168,8 @@ async fn days_with_a_backlog() -> Fixture {
     fixture
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn a_read_checks_for_blocked_keys_only_if_rows_may_be_scheduled() {
     let fixture = days_with_a_backlog().await;
@@ -165,6 +184,8 @@ async fn a_read_checks_for_blocked_keys_only_if_rows_may_be_scheduled() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn one_scheduled_row_does_not_cause_a_probe_for_each_key() {
     let fixture = days_with_a_backlog().await;
@@ -177,6 +198,8 @@ async fn one_scheduled_row_does_not_cause_a_probe_for_each_key() {
     fixture.drop_schema().await;
 }
 
+#[needs(private_postgres)]
+#[tier(extended)]
 #[tokio::test]
 async fn a_batch_is_settled_by_ctid_in_its_own_partition() {
     let fixture = days_with_a_backlog().await;

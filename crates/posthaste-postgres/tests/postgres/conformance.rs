@@ -1,21 +1,36 @@
-//! The store against the conformance suite, on a real server and behind a pooler.
+//! The store against the conformance suite, on a real server. CI runs only the topics in which a variant differs.
 
-use posthaste_testkit::store_conformance;
+use posthaste_test_macros::tier;
+use posthaste_testkit::{
+    branching_conformance, fetch_conformance, operations_conformance, store_conformance,
+};
 
 use crate::support::PostgresFixture;
 
 store_conformance!(PostgresFixture);
-posthaste_testkit::fetch_conformance!(PostgresFixture);
-posthaste_testkit::operations_conformance!(PostgresFixture);
-posthaste_testkit::branching_conformance!(PostgresFixture);
+fetch_conformance!(PostgresFixture);
+operations_conformance!(PostgresFixture);
+branching_conformance!(PostgresFixture);
 
+/// A pooler affects sessions.
 mod pooled {
-    use posthaste_testkit::store_conformance;
+    use super::*;
 
-    use crate::support::PooledFixture;
+    type Fixture = crate::support::PooledFixture;
+    store_conformance! { #[tier(slow, except(together, schema, firm))] Fixture }
+    fetch_conformance! { #[tier(slow)] Fixture }
+    operations_conformance! { #[tier(slow)] Fixture }
+    branching_conformance! { #[tier(slow)] Fixture }
+}
 
-    store_conformance!(PooledFixture);
-    posthaste_testkit::fetch_conformance!(PooledFixture);
-    posthaste_testkit::operations_conformance!(PooledFixture);
-    posthaste_testkit::branching_conformance!(PooledFixture);
+/// Partitions affect the schema and concurrent writes.
+#[tier(extended)]
+mod partitioned {
+    use super::*;
+
+    type Fixture = crate::support::PartitionedFixture;
+    store_conformance! { #[tier(slow, except(together, schema))] Fixture }
+    fetch_conformance! { #[tier(slow)] Fixture }
+    operations_conformance! { #[tier(slow)] Fixture }
+    branching_conformance! { #[tier(slow)] Fixture }
 }

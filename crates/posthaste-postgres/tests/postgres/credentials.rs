@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use posthaste::{Admin, ErrorKind, RelayId, Store};
 use posthaste_postgres::{PasswordProvider, PostgresOptions, PostgresStore};
+use posthaste_test_support::Cluster;
 use posthaste_testkit::helpers::until;
 use tokio_postgres::Client;
-
-use crate::support::cluster::Cluster;
 
 /// A server with the role `locked`, whose password is `first`, and a superuser's connection.
 async fn server() -> (Cluster, Client) {

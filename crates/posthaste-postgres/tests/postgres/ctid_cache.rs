@@ -6,6 +6,7 @@ use posthaste::{
     Lane, LeaseRequest, Outcome, Record, RelayId, SettleReport, SettleRequest, Settlement, Store,
 };
 use posthaste_postgres::PostgresStore;
+use posthaste_test_macros::needs;
 use posthaste_testkit::helpers::{record_ref, until};
 
 use crate::support::{self, PostgresFixture, all_lanes};
@@ -135,6 +136,7 @@ async fn already_settled_records_are_reported_as_gone() {
     }
 }
 
+#[needs(private_postgres)]
 #[tokio::test]
 async fn dead_record_at_its_cached_ctid_stays_dead() {
     for delete in [false, true] {

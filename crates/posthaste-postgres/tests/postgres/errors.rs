@@ -5,6 +5,7 @@ use std::time::Duration;
 use posthaste::tokio_postgres_0_7::Prepared;
 use posthaste::{Admin, Error, ErrorKind, Message, RelayId, Store};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_test_macros::tier;
 use posthaste_testkit::helpers::{assert_error, lease_request, retry_on};
 use posthaste_testkit::{Fault, FaultProxy};
 
@@ -205,6 +206,7 @@ async fn plain_insert_that_violates_a_constraint_is_refused() {
     assert_eq!(fixture.schema.value::<i64>("SELECT count(*) FROM {}outbox").await, 0);
 }
 
+#[tier(slow)]
 #[tokio::test]
 async fn blackholed_connection_times_out_and_is_replaced() {
     let Some(schema) = Schema::new().await else { return };

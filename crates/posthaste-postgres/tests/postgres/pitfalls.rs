@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use posthaste::{Admin, Error, ListFilter, Message, Relay, RelayHandle, Store, Summary};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_test_macros::needs;
 use posthaste_testkit::helpers::until;
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 use tokio::task::JoinHandle;
@@ -89,6 +90,7 @@ async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
 
 /// Renewals continue while another session holds an old snapshot, so each must update only one narrow row within its
 /// page.
+#[needs(private_postgres)]
 #[tokio::test]
 async fn renewing_a_lease_writes_one_row() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };

@@ -9,9 +9,9 @@ use futures_util::future::join_all;
 use posthaste::fan_out::Branches;
 use posthaste::{Admin, BoxError, ErrorKind, LeaseRequest, Message, Relay, RelayId, Store, publish_fn};
 use posthaste_postgres::{PostgresOptions, PostgresPool, PostgresStore};
+use posthaste_test_support::Cluster;
 use posthaste_testkit::helpers::{eventually, until};
 
-use crate::support::cluster::Cluster;
 use crate::support::{self, Schema, all_lanes, enqueue};
 
 /// The outboxes `o0`, `o1` and so on in one schema, whose name is the pool's `application_name`.

@@ -10,6 +10,7 @@ use posthaste::{
     Admin, BoxError, DeadSelection, Message, Mode, Purge, Record, Relay, RelayHandle, publish_fn,
 };
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_test_macros::needs;
 use posthaste_testkit::FaultProxy;
 use posthaste_testkit::helpers::until;
 use tokio::sync::mpsc;
@@ -191,9 +192,10 @@ async fn documented_inserts_are_published() {
 
 /// A pooler in transaction mode delivers no notifications, so the relay must detect it and poll.
 /// `POSTHASTE_TEST_POSTGRES_POOLER` is the pooler's URL.
+#[needs(private_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_polls_through_a_pooler() {
-    let pooler = support::pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
+    let pooler = support::pooler_url();
     let Some(schema) = Schema::new().await else { return };
     let address = support::address_of(&pooler);
     let proxy = FaultProxy::start(address.as_str());

@@ -6,6 +6,7 @@ use futures_util::FutureExt;
 use posthaste::dialect::PostgresTable;
 use posthaste::{LeaseRequest, RelayId, Store};
 use posthaste_postgres::PostgresStore;
+use posthaste_test_macros::tier;
 use posthaste_testkit::helpers::{maintenance_request, until};
 use posthaste_testkit::{Fault, FaultProxy};
 use tokio::task::JoinSet;
@@ -66,6 +67,7 @@ async fn relay_that_cannot_listen_requests_no_notifications() {
 }
 
 /// The listener sends one probe notification, which must not be lost among those of producers.
+#[tier(slow)]
 #[tokio::test]
 async fn listener_probe_succeeds_among_many_notifications() {
     let proxy = FaultProxy::start(support::address());

@@ -12,6 +12,7 @@ use posthaste::{
 };
 use posthaste_sqlite::rusqlite::Connection;
 use posthaste_sqlite::{SqliteOptions, SqliteStore, Synchronous, fair_busy_timeout};
+use posthaste_test_macros::tier;
 
 use crate::support::{Database, LaneOwner, begin, read_from};
 
@@ -79,6 +80,7 @@ async fn maintenance_tolerates_a_reader_that_pins_the_wal() {
     assert_eq!(wal_size(&database), 0);
 }
 
+#[tier(slow)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_log_stays_small_under_load() {
     const PRODUCERS: usize = 4;

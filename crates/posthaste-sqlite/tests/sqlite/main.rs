@@ -4,6 +4,7 @@
 mod client_cases;
 mod conformance;
 mod enqueue;
+mod extended;
 mod files;
 mod id_generator;
 mod locks;
@@ -12,5 +13,4 @@ mod plain_sql;
 mod purge;
 mod read;
 mod schema;
-mod simulation;
 mod support;

@@ -12,11 +12,14 @@ pub use fixture::NetworkFixture;
 pub use operation::Operation;
 pub use suite::{ends_in_time, is_woken_again, only_takes_longer};
 
-/// Generates one test per network fault for a [`NetworkFixture`].
+/// Generates one test per network fault for a [`NetworkFixture`]. An attribute before the type applies to each test.
 #[macro_export]
 macro_rules! network_matrix {
     ($fixture:ty) => {
-        $crate::network_matrix! { @ends $fixture:
+        $crate::network_matrix!(#[cfg(true)] $fixture);
+    };
+    (#[$each_test:meta] $fixture:ty) => {
+        $crate::network_matrix! { @ends #[$each_test] $fixture:
             what_a_blackhole_swallows_ends_in_time = $crate::Fault::Blackhole,
             what_is_never_answered_ends_in_time = $crate::Fault::Mute,
             what_is_reset_ends = $crate::Fault::Reset,
@@ -26,12 +29,14 @@ macro_rules! network_matrix {
             what_trickles_ends_in_time = $crate::Fault::Throttle(25),
         }
 
+        #[$each_test]
         #[tokio::test]
         async fn what_is_slow_only_takes_longer() {
             $crate::network::only_takes_longer::<$fixture>().await;
         }
     };
-    (@ends $fixture:ty: $($test:ident = $fault:expr,)*) => {$(
+    (@ends #[$each_test:meta] $fixture:ty: $($test:ident = $fault:expr,)*) => {$(
+        #[$each_test]
         #[tokio::test]
         async fn $test() {
             $crate::network::ends_in_time::<$fixture>($fault).await;

@@ -100,12 +100,16 @@ pub fn run_seed_on<F: StoreFixture>(seed: u64) {
 /// Defines tests that run a relay with the simulation's workloads and oracle on a [`StoreFixture`].
 ///
 /// The store must follow the system clock and implement `Store::fetch`. Longer tests are in a module named `slow`.
+/// An attribute before the type applies to each of the other tests.
 #[macro_export]
 macro_rules! store_simulation {
     ($fixture:ty) => {
+        $crate::store_simulation!(#[cfg(true)] $fixture);
+    };
+    (#[$each_test:meta] $fixture:ty) => {
         type SimulationFixture = $fixture;
 
-        $crate::store_simulation! { @scenarios SimulationFixture,
+        $crate::store_simulation! { @scenarios #[$each_test] SimulationFixture,
             a_delayed_backlog_is_read_in_runs: DelayedBacklog,
             a_paused_destination_starves_no_other: PausedDestination,
             a_mixed_backlog_drains_beside_a_paused_destination: MixedBacklog,
@@ -114,13 +118,14 @@ macro_rules! store_simulation {
             due_messages_are_found_after_a_blocked_due_backlog: BlockedDueBacklog,
         }
 
+        #[$each_test]
         #[test]
         fn a_random_workload_is_delivered_in_order() {
             $crate::simulation::run_seed_on::<SimulationFixture>(1);
         }
 
         mod slow {
-            $crate::store_simulation! { @scenarios super::SimulationFixture,
+            $crate::store_simulation! { @scenarios #[cfg(true)] super::SimulationFixture,
                 a_down_destination_starves_no_other: DownDestination,
                 a_slow_destination_starves_no_other: SlowDestination,
                 due_messages_are_found_after_a_blocked_ready_backlog: BlockedReadyBacklog,
@@ -132,7 +137,8 @@ macro_rules! store_simulation {
             }
         }
     };
-    (@scenarios $fixture:ty, $($name:ident: $scenario:ident,)*) => {$(
+    (@scenarios #[$each_test:meta] $fixture:ty, $($name:ident: $scenario:ident,)*) => {$(
+        #[$each_test]
         #[test]
         fn $name() {
             $crate::simulation::run_scenario_on::<$fixture>($crate::simulation::Scenario::$scenario);

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::fixture::StoreFixture;
 
 /// Generates the store conformance tests in a module named `store_conformance`, with a submodule per topic. Invoke it
-/// once per module, with a type that implements [`StoreFixture`](crate::StoreFixture).
+/// once per module, with a type that implements [`StoreFixture`](crate::StoreFixture). An attribute before the
+/// type applies to each topic's module, also in the other conformance macros of stores.
 ///
 /// ```
 /// use posthaste_testkit::{MemoryFixture, store_conformance};
@@ -17,7 +18,14 @@ use super::fixture::StoreFixture;
 #[macro_export]
 macro_rules! store_conformance {
     ($fixture:ty) => {
+        $crate::store_conformance!(
+            #[cfg(true)]
+            $fixture
+        );
+    };
+    (#[$each_topic:meta] $fixture:ty) => {
         $crate::__store_tests! {
+            #[$each_topic]
             mod store_conformance for $fixture;
             content from new {
                 every_byte_value_comes_out_as_it_went_in,
@@ -343,12 +351,16 @@ macro_rules! store_conformance {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __store_tests {
-    (mod $name:ident for $fixture:ty; $($topic:ident from $make:ident { $($behaviour:ident,)* })*) => {
+    (
+        #[$each_topic:meta]
+        mod $name:ident for $fixture:ty;
+        $($topic:ident from $make:ident { $($behaviour:ident,)* })*
+    ) => {
         mod $name {
             #[allow(unused_imports, reason = "the fixture may be named by a path from the root")]
             use super::*;
 
-            $(mod $topic {
+            $(#[$each_topic] mod $topic {
                 #[allow(unused_imports, reason = "the fixture may be named by a path from the root")]
                 use super::*;
 
@@ -369,7 +381,14 @@ macro_rules! __store_tests {
 #[macro_export]
 macro_rules! fetch_conformance {
     ($fixture:ty) => {
+        $crate::fetch_conformance!(
+            #[cfg(true)]
+            $fixture
+        );
+    };
+    (#[$each_topic:meta] $fixture:ty) => {
         $crate::__store_tests! {
+            #[$each_topic]
             mod fetch_conformance for $fixture;
             due_runs from new {
                 a_run_continues_after_admitted_records_until_one_is_not_due,
@@ -385,7 +404,14 @@ macro_rules! fetch_conformance {
 #[macro_export]
 macro_rules! operations_conformance {
     ($fixture:ty) => {
+        $crate::operations_conformance!(
+            #[cfg(true)]
+            $fixture
+        );
+    };
+    (#[$each_topic:meta] $fixture:ty) => {
         $crate::__store_tests! {
+            #[$each_topic]
             mod operations_conformance for $fixture;
             search from new {
                 every_condition_pages_in_both_directions,
@@ -413,7 +439,14 @@ macro_rules! operations_conformance {
 #[macro_export]
 macro_rules! branching_conformance {
     ($fixture:ty) => {
+        $crate::branching_conformance!(
+            #[cfg(true)]
+            $fixture
+        );
+    };
+    (#[$each_topic:meta] $fixture:ty) => {
         $crate::__store_tests! {
+            #[$each_topic]
             mod branching_conformance for $fixture;
             branching from new {
                 a_copy_differs_only_in_its_position_header,
@@ -431,6 +464,7 @@ macro_rules! branching_conformance {
             }
         }
         $crate::__store_tests! {
+            #[$each_topic]
             mod through_branch for $crate::store::ThroughBranch<$fixture>;
             content from new {
                 every_byte_value_comes_out_as_it_went_in,

@@ -7,6 +7,7 @@ use posthaste::{
     Admin, DeadPolicy, DeadSelection, ErrorKind, FailureClass, MessageId, Mode, PublishError, Publisher,
     Record, RetryPolicy, State,
 };
+use posthaste_test_macros::tier;
 use posthaste_testkit::{Call, Gate, PublishLog, ScriptedPublisher, Step};
 use tokio::sync::Notify;
 
@@ -130,6 +131,7 @@ async fn a_poison_message_is_dead_lettered_without_affecting_others() {
     }
 }
 
+#[tier(slow)]
 #[tokio::test(start_paused = true)]
 async fn the_poison_is_dead_lettered_with_a_long_backlog() {
     for lane in 0..12 {

@@ -10,6 +10,7 @@ use posthaste::{
     Admin, DeadPolicy, Destination, ErrorKind, FailureClass, Key, Message, Relay, RelayBuilder, RetryPolicy,
     Route, State,
 };
+use posthaste_test_macros::tier;
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 
 use crate::support::*;
@@ -45,6 +46,7 @@ async fn repair(store: &TestStore, action: Action, filter: Filter) -> u64 {
     plan.apply_all().await.expect("the store works")
 }
 
+#[tier(extended)]
 #[tokio::test(start_paused = true)]
 async fn an_hour_of_trouble_at_one_destination_delays_and_repeats_nothing_at_the_other() {
     let gate = Gate::closed();

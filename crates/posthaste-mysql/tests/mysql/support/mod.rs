@@ -22,6 +22,7 @@ use posthaste::{
     ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
+use posthaste_test_support::shared::{mariadb_url, mysql_url};
 use posthaste_testkit::helpers::{TransactionRequest, after_test, read_request, spawn_transaction};
 use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture};
 use tokio::sync::mpsc;
@@ -46,13 +47,11 @@ impl Server {
         }
     }
 
-    /// The server's URL. `ci/servers/mysql` and `ci/servers/mariadb` start the servers.
     pub fn url(self) -> String {
-        let (variable, default) = match self {
-            Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
-            Self::MariaDb => ("POSTHASTE_TEST_MARIADB", "mysql://root@127.0.0.1:3306/mysql"),
-        };
-        std::env::var(variable).unwrap_or_else(|_| default.to_owned())
+        match self {
+            Self::MySql => mysql_url(),
+            Self::MariaDb => mariadb_url(),
+        }
     }
 
     pub fn opts(self) -> Opts {

@@ -7,7 +7,6 @@
     reason = "each test uses only some of the helpers, and may panic"
 )]
 
-pub mod cluster;
 pub mod cutting_proxy;
 pub mod pooler;
 pub mod producers;
@@ -18,16 +17,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::{Admin, Message, Outbox, ReadRequest, Store};
 use posthaste_postgres::{Partition, PostgresOptions, PostgresStore};
+pub use posthaste_test_support::shared::{pooler_url, postgres_url as server_url};
 use posthaste_testkit::helpers::{TransactionRequest, after_test, read_request, spawn_transaction};
 use posthaste_testkit::{FaultProxy, FixtureTransaction, Payloads, StoreFixture};
 use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls};
-
-/// The server's URL. `POSTHASTE_TEST_POSTGRES` overrides it.
-pub fn server_url() -> String {
-    std::env::var("POSTHASTE_TEST_POSTGRES")
-        .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/test".to_owned())
-}
 
 /// The server's URL for a role that needs no password.
 pub fn url_as(role: &str) -> String {
@@ -56,11 +50,6 @@ pub fn url_through(proxy: &FaultProxy) -> String {
 
 fn server() -> tokio_postgres::Config {
     server_url().parse().unwrap()
-}
-
-/// The pooler's URL, if one is configured.
-pub fn pooler_url() -> Option<String> {
-    std::env::var("POSTHASTE_TEST_POSTGRES_POOLER").ok().filter(|url| !url.is_empty())
 }
 
 /// Opens a new connection. A missing server fails the test.
@@ -270,7 +259,7 @@ impl<const POOLED: bool> StoreFixture for Variant<POOLED> {
 
     async fn unmigrated() -> Option<Self> {
         if POOLED {
-            let pooler = pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
+            let pooler = pooler_url();
             PostgresFixture::at(pooler, |options| options).await.map(Self)
         } else {
             PostgresFixture::with(|options| options.partition(Partition::Month)).await.map(Self)

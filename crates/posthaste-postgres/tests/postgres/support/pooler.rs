@@ -1,6 +1,6 @@
 //! A dedicated pooler in transaction mode for one test, which may kill it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// A `PgBouncer` process. Dropping it stops the process and deletes its files.
@@ -39,7 +39,7 @@ impl Pooler {
     }
 
     fn command(&self, action: &str) -> Command {
-        let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/servers/pgbouncer"));
+        let mut command = Command::new(posthaste_test_support::server_script("pgbouncer"));
         command.arg(action).arg(&self.directory);
         command
     }

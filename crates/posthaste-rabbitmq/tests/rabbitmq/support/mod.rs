@@ -8,8 +8,6 @@
     reason = "each test uses only some of the helpers"
 )]
 
-pub mod node;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,17 +19,8 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use posthaste::{FailureClass, MessageId, PublishError, Publisher, Record};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
+pub use posthaste_test_support::shared::rabbitmq_url as url;
 use posthaste_testkit::helpers::eventually;
-
-/// The test broker's URL. The tests fail without a broker.
-pub fn url() -> String {
-    std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/servers/rabbitmq");
-        let output = std::process::Command::new(script).arg("start").output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap().trim().to_owned()
-    })
-}
 
 /// The host and port in a URL.
 pub fn address(url: &str) -> String {

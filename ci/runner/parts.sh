@@ -1,0 +1,241 @@
+# Sourced by ./test: the parts that ./test --help describes.
+
+formatting() {
+  step "formatting"
+  local workspace
+  for workspace in . examples compat compare; do in_workspace $workspace cargo fmt --all --check; done
+}
+
+clippy() { # default|all TARGET_OPTION…
+  step "clippy: $1 features"
+  use_build "$1"
+  cargo clippy "${build[@]}" "${@:2}" -- -D warnings
+}
+
+public_api() {
+  step "documentation and public API"
+  need_kafka_toolchain
+  ci/api/check
+}
+
+lints() {
+  formatting
+  step "import cycles"
+  python3 ci/lints/import_cycles.py crates/*/src
+  step "alerting rules"
+  retry_download with_apt_lock ci/lints/alerts --install
+  ci/lints/alerts
+  step "dependencies, licences, and tests cited in the documentation"
+  ci/lints/dependencies
+  ci/lints/licences
+  ci/lints/packages >/dev/null
+  ci/lints/cases
+  step "reuse of compiled dependencies"
+  retry_download in_workspace examples cargo fetch
+  python3 ci/build/reuse.py
+  step "Python and JavaScript"
+  need_script_packages
+  ci/lints/python
+  ci/lints/node
+  "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider ci/{api,build,runner}/tests
+  clippy all --all-targets
+  # Finds code that is unused without a feature. With --examples, Cargo reuses the dependencies of the previous step.
+  clippy default --bins --examples
+}
+
+main_tests() {
+  compile default
+  run_tests "tests" "not $extended - $slow" --test-threads "$threads"
+}
+
+extended_tests() {
+  compile default
+  run_tests "extended tests" "$extended - $slow" --test-threads "$threads"
+}
+
+optional_tests() { # PART
+  compile full
+  run_tests "$1" "(${optional[$1]}) - $slow" --test-threads "$threads"
+}
+
+slow_tests() {
+  compile full
+  run_tests "slow tests" "$slow" --profile slow
+}
+
+# Builds only the core, with a driver adapter and the trace context. These tests are short, so it is not optimized.
+# The other two packages select the features of the default build, so that its dependencies are reused.
+core_features() {
+  step "features of the core"
+  cargo nextest run --package posthaste --package posthaste-cli --package posthaste-test-deps \
+    --features posthaste/diesel-2,posthaste/opentelemetry-0_33 --lib --test spans --test trace \
+    --config profile.dev.package.posthaste.opt-level=0 -E 'kind(test) | test(/^(drivers|outbox)::/)'
+}
+
+every_test_has_a_part() {
+  step "features: every test belongs to a part"
+  local in_default in_no_part
+  # The full build comes last, so that its binary is in place for the next part.
+  in_default=$(test_names default 'all()')
+  in_no_part=$(test_names full "not ($(printf '%s | ' "${optional[@]}") $slow)" | comm -23 - <(echo "$in_default"))
+  [ -z "$in_no_part" ] || { printf 'No part runs these tests. Give them a #[tier]:\n%s\n' "$in_no_part" >&2; false; }
+}
+
+features() {
+  optional_tests features
+  step "features: documentation tests"
+  select_build full
+  cargo test "${build[@]}" --doc --quiet
+  every_test_has_a_part
+  core_features
+}
+
+# Runs a command with the URLs of the servers and the path of the binary.
+with_binary_and_servers() { env "${server_urls[@]}" POSTHASTE_TEST_BINARY="$CARGO_TARGET_DIR/debug/posthaste" "$@"; }
+
+drivers() { # WORKSPACE
+  need_servers
+  local -x "${server_urls[@]}"
+  step "$1: dependencies"
+  need_client_libraries
+  retry_download in_workspace "$1" cargo fetch
+  step "$1: clippy"
+  in_workspace "$1" cargo clippy --workspace --all-targets -- -D warnings
+  if [ "$1" = examples ]; then
+    step "examples: code that must not compile"
+    tests/drivers/refused
+  fi
+  step "$1: build and documentation tests"
+  in_workspace "$1" cargo test --workspace --doc --quiet
+  step "$1: tests"
+  local nextest=(cargo nextest run --workspace --config-file "$PWD/.config/nextest-drivers.toml")
+  in_workspace "$1" "${nextest[@]}"
+  step "$1: the MariaDB tests on MySQL"
+  POSTHASTE_TEST_MARIADB=$POSTHASTE_TEST_MYSQL in_workspace "$1" "${nextest[@]}" -E 'test(mysql)'
+}
+
+producers() {
+  step "producers: install"
+  need_programs curl:curl
+  need_script_packages
+  retry_download with_apt_lock ci/lints/alerts --install
+  need_servers
+  compile default
+  step "producers in other languages"
+  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual \
+    --ignore tests/manual/frameworks
+}
+
+# Sets `client_packages` to the directory of the drivers and frameworks.
+prepare_clients() { # TITLE
+  step "$1: install"
+  need_script_packages
+  need_client_libraries
+  need_programs make:make g++:g++
+  python3 -c 'import os, sysconfig; os.stat(sysconfig.get_path("include") + "/Python.h")' 2>/dev/null ||
+    retry_download install_packages python3-dev
+  client_packages=$(retry_download ci/tools/clients/install)
+  need_servers
+  compile default
+}
+
+python_client_tests() { # PYTEST_ARGUMENT…
+  with_binary_and_servers "$client_packages/bin/python" -m pytest -q -p no:cacheprovider clients/python "$@"
+}
+
+clients() {
+  prepare_clients "clients"
+  step "clients: formatting and types"
+  ci/lints/clients
+  step "clients: Python, and both examples"
+  python_client_tests
+  step "clients: SQLAlchemy 2.0"
+  PYTHONPATH=$client_packages/previous python_client_tests -k 'sqlalchemy and not mysql and not mariadb'
+  step "clients: TypeScript"
+  with_binary_and_servers node --test --test-reporter dot --test-timeout 1200000 clients/typescript/tests/*.test.mjs
+}
+
+old_clients() {
+  prepare_clients "old clients"
+  step "old clients"
+  PYTHONPATH=$client_packages/previous python_client_tests -k 'sqlalchemy or alembic or django or celery'
+}
+
+frameworks() {
+  step "frameworks: install"
+  local packages=(ruby-railties ruby-activerecord ruby-pg ruby-mysql2 default-jdk-headless junit4 libpostgresql-jdbc-java
+    libmariadb-java golang-go golang-github-lib-pq-dev golang-github-go-sql-driver-mysql-dev)
+  dpkg -s "${packages[@]}" >/dev/null 2>&1 || retry_download install_packages --no-install-recommends "${packages[@]}"
+  need_script_packages
+  need_servers
+  compile default
+  step "frameworks"
+  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual/frameworks
+}
+
+browser_tests() {
+  step "browser: install"
+  need_script_packages
+  [ -n "${POSTHASTE_TEST_CHROMIUM:-}" ] || need_programs chromium:chromium
+  compile default
+  step "browser: tests"
+  POSTHASTE_TEST_BINARY=$CARGO_TARGET_DIR/debug/posthaste \
+    node --test --test-reporter spec --test-timeout 1200000 crates/posthaste-ui/e2e/dashboard.test.mjs
+}
+
+installation() {
+  step "installation"
+  need_kafka_toolchain
+  need_programs dpkg-shlibdeps:dpkg-dev lintian:lintian systemd-analyze:systemd node:nodejs npm:npm
+  python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
+  ci/releases/install
+}
+
+mixed_deployment() {
+  local release binary
+  need_kafka_toolchain
+  for release in ${POSTHASTE_TEST_RELEASE:-$(ls crates/posthaste-cli/tests/cli/releases/released)}; do
+    step "released binary $release"
+    binary=$(ci/releases/released-binary "$release")
+  done
+  export POSTHASTE_TEST_RELEASED_BINARIES=${binary%/*}
+  compile default
+  run_tests "mixed deployment" 'test(/^(releases::mixed|databases::life)::/)' --run-ignored all
+}
+
+server_version() { # SERVER VERSION
+  step "$1 $2: install"
+  local bin selection="package(posthaste-$1) | package(posthaste-cli) & test($1)"
+  bin=$(install_server "$1" "$2")
+  local -x "POSTHASTE_TEST_${1^^}_BIN=$bin" "POSTHASTE_TEST_${1^^}=" POSTHASTE_TEST_POSTGRES_POOLER=
+
+  # Neither the servers of an earlier part nor those of ./test up have this version.
+  stop_servers
+  compile default
+  POSTHASTE_TEST_SERVERS=$scratch
+  # The repeats of a matrix are included, because the version can affect them.
+  run_tests "$1 $2" "($selection) - test(mariadb_json) - ($slow - test(/::on_$1::slow\$/))" --test-threads "$threads"
+  stop_servers
+}
+
+run_part() { # PART
+  case $1 in
+    tests) main_tests ;;
+    lints) lints ;;
+    extended) extended_tests ;;
+    features) features ;;
+    api) public_api ;;
+    traces | kafka | cloud) optional_tests "$1" ;;
+    slow) slow_tests ;;
+    browser) browser_tests ;;
+    examples) drivers examples ;;
+    old-drivers) drivers compat ;;
+    producers) producers ;;
+    clients) clients ;;
+    old-clients) old_clients ;;
+    install) installation ;;
+    frameworks) frameworks ;;
+    mixed) mixed_deployment ;;
+    *) server_version "${1%-*}" "${1#*-}" ;;
+  esac
+}

@@ -1,0 +1,30 @@
+//! The commands and the relay on each kind of database.
+
+mod admin;
+pub(crate) mod adopt;
+mod backup;
+mod bad_input;
+mod cleanup;
+mod counts;
+mod enqueue;
+mod extended;
+mod fan_out;
+mod history;
+mod http;
+mod init;
+mod lag;
+mod life;
+mod logs;
+mod migration_plan;
+mod mysql;
+mod operations;
+pub(crate) mod outboxes;
+mod postgres;
+mod relay;
+mod search_indexes;
+mod secrets;
+mod shared_table;
+mod startup_checks;
+mod strict;
+mod tail;
+mod ui;

@@ -1,0 +1,11 @@
+//! `posthaste adopt` on every database.
+
+mod backlog;
+mod forwarding;
+mod go_outbox;
+mod keys;
+mod lifecycle;
+mod missed;
+pub(crate) mod renames;
+mod rules;
+mod types;

@@ -1,0 +1,71 @@
+//! Rows that go past the trigger.
+
+use posthaste_test_macros::matrix;
+
+use crate::support::{EVENTS, Fixture, field};
+
+#[track_caller]
+fn expect(db: &Fixture, start: &str) {
+    let findings = db.findings();
+    assert!(findings.starts_with(start), "{findings}");
+}
+
+const PLAIN: &str =
+    "--from events --id-column id --topic-column topic --key-column account --payload-column body";
+
+fn insert(topic: &str) -> String {
+    format!("INSERT INTO events (topic, account) VALUES ('{topic}', 'a')")
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn doctor_finds_a_missed_row_and_adopt_publishes_it(db: &Fixture) {
+    db.create_events("events");
+    for (options, first) in [(EVENTS, ""), (PLAIN, "--no-backlog")] {
+        db.execute("INSERT INTO events (topic, state) VALUES ('earlier', 'sent')");
+        db.adopt(&format!("{options} {first}"));
+        expect(db, "ok");
+        db.bypass_triggers(&insert("missed"));
+        db.execute(&insert("forwarded"));
+        expect(db, "error \"1 row of");
+        assert_eq!([0, 1].map(|_| db.adopt(options)["imported"].clone()), [1, 0]);
+        expect(db, "ok");
+        db.bypass_triggers(&insert("left"));
+        let result = db.run_line(&format!("adopt {options} --no-backlog"));
+        assert!(result.code == 0 && result.stderr.contains("leaves them unpublished"), "{result:?}");
+        expect(db, "ok");
+        assert_eq!(field(&db.drain(), "event_type"), ["forwarded", "missed"]);
+        db.adopt("--from events --undo");
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn skipped_and_expired_rows_are_not_missed(db: &Fixture) {
+    db.create_events("events");
+    db.execute(&insert("skipped"));
+    db.adopt(&format!("{PLAIN} --no-backlog --keep-rows"));
+    db.execute(&insert("expired"));
+    db.execute("DELETE FROM outbox_key");
+    expect(db, "ok");
+    db.execute(&insert("forwarded"));
+    expect(db, "ok");
+    db.bypass_triggers(&insert("missed"));
+    expect(db, "error \"1 row of");
+    assert_eq!(db.adopt(PLAIN)["imported"], 1);
+    expect(db, "ok");
+    assert_eq!(field(&db.drain(), "event_type"), ["expired", "forwarded", "missed"]);
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn missed_rows_among_skipped_random_ids_are_counted(db: &Fixture) {
+    db.execute("CREATE TABLE t (id VARCHAR(9) PRIMARY KEY, payload TEXT)");
+    db.execute("INSERT INTO t (id) VALUES ('m'), ('z')");
+    db.adopt("--from t --event-type e --no-backlog");
+    db.execute("INSERT INTO t (id) VALUES ('a'), ('b')");
+    db.execute("DELETE FROM outbox_key");
+    expect(db, "ok");
+    db.bypass_triggers("INSERT INTO t (id) VALUES ('c')");
+    assert_eq!(db.adopt("--from t --event-type e")["imported"], 0);
+    expect(db, "error \"1 row of");
+    assert_eq!(db.adopt("--from t --event-type e --backlog")["imported"], 3);
+    expect(db, "ok");
+}

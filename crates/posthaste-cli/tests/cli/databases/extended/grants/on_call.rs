@@ -1,0 +1,57 @@
+//! `doctor` and the history, as each documented role.
+
+use posthaste_test_macros::matrix;
+
+use super::{ROLES, Site};
+use crate::databases::history::events;
+
+#[matrix(postgres, mysql, mariadb)]
+fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
+    site.ok("migrate --add-branch a,b --add history");
+    let roles = [&ROLES[..], &["migrator"]].concat();
+    site.create_roles(&roles);
+    site.deliver("a");
+
+    for role in roles {
+        let doctor = site.run_as(role, "doctor --retry-period 24h");
+        let text = doctor.stdout;
+        assert!(doctor.code == 0 && !text.contains("GRANT"), "{role}: {text}");
+        let mut warnings = text.lines().filter(|line| line.starts_with("warning"));
+        // The tests share the server, which runs without autovacuum.
+        let is_about_others = |line: &str| {
+            ["no relay is running", "transaction", "vacuum", "other outbox"]
+                .iter()
+                .any(|it| line.contains(it))
+        };
+        assert!(warnings.all(is_about_others), "{role}: {text}");
+        let named = text.lines().find(|line| line.contains("has the grants of")).unwrap_or_default();
+        assert_eq!(named.contains(role), role != "relay", "{role}: {text}");
+    }
+
+    site.db.execute(&format!("REVOKE INSERT ON outbox_relay FROM {}", site.name("relay")));
+    let doctor = site.run_as("relay", "doctor");
+    assert!(doctor.code == 1 && doctor.stdout.contains("GRANT INSERT"), "{}", doctor.stdout);
+}
+
+#[matrix(postgres, mysql, mariadb)]
+fn repairs_are_recorded_once_the_operator_has_the_grant(site: &Site) {
+    let fixture = &site.db;
+    site.ok("migrate");
+    site.create_roles(&["operator", "relay", "producer"]);
+    site.ok("migrate --add history");
+    let id = fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]);
+
+    site.run_as("operator", &format!("cancel {id} --yes")).succeeded();
+    site.grant(&["operator"]);
+    site.run_as("operator", &format!("redrive {id}")).succeeded();
+    let message = fixture.show(&id);
+    assert_eq!(events(&message), ["redriven"]);
+    assert!(message["history"][0]["database_user"].as_str().unwrap().starts_with(&site.name("operator")));
+
+    // A new branch inherits the column and the grant.
+    fixture.drain();
+    site.ok("migrate --add-branch a,b");
+    site.deliver("copied");
+    site.run_as("operator", "replay --event-type copied --destination b --yes").succeeded();
+    assert!(site.run_as("operator", "show --event-type copied").succeeded().contains("history at b:"));
+}

@@ -1,0 +1,66 @@
+//! `migrate`, `migrate --check` and `migrate --dry-run` name the same steps.
+
+use posthaste_test_macros::{matrix, needs};
+
+use crate::support::{Engine, Fixture};
+
+/// The lines without the words that differ between the three forms.
+fn steps(output: &str) -> Vec<String> {
+    let verbs = [
+        "pending",
+        "pending:",
+        "would",
+        "(optional)",
+        "apply",
+        "applied",
+        "add",
+        "added",
+        "create",
+        "created",
+        "update",
+        "updated",
+    ];
+    let step = |line: &str| {
+        let words = line.split(' ').take_while(|word| *word != "in").filter(|word| !verbs.contains(word));
+        words.collect::<Vec<_>>().join(" ")
+    };
+    output.lines().map(step).collect()
+}
+
+/// Migrates, and returns the exit code that `--check` had, and the steps.
+fn migrate(db: &Fixture, options: &str) -> (i32, Vec<String>) {
+    let run = |mode: &str| db.run_line(format!("migrate{mode} {options}").trim());
+    let checked = run(" --check");
+    let planned = steps(&run(" --dry-run").succeeded());
+    assert_eq!(steps(&checked.stdout), planned, "{}", checked.stderr);
+    assert_eq!(steps(&run("").succeeded()), planned);
+    assert_eq!(run(" --check").succeeded(), "up to date\n");
+    (checked.code, planned)
+}
+
+#[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = bare_on)]
+fn the_three_forms_agree(db: &Fixture) {
+    assert_eq!(migrate(db, "--add time-index --add-branch a").0, 1);
+
+    let (code, steps) = migrate(db, "--add history --add-branch b");
+    let expected = [
+        "history",
+        "history to the branch of a",
+        "the branch of b",
+        "history to the branch of b",
+        "time-index to the branch of b",
+    ];
+    assert_eq!((code, steps), (1, expected.map(str::to_owned).to_vec()));
+
+    db.execute("ALTER TABLE outbox_relay DROP COLUMN report");
+    assert_eq!(migrate(db, ""), (0, vec!["relay-health".to_owned()]));
+}
+
+#[needs(postgres)]
+#[test]
+fn the_repair_of_the_postgres_wake_row_is_planned() {
+    let db = Fixture::on(Engine::Postgres);
+    db.execute("DELETE FROM outbox_wake");
+    let (code, steps) = migrate(&db, "");
+    assert!(code == 0 && steps[0].starts_with("3: "), "{steps:?}");
+}

@@ -1,0 +1,167 @@
+//! The addition `relay-health`, and settles that the database refuses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{
+    Admin, Count, DueRecords, ErrorKind, Keys, LeaseRequest, Outcome, ReadRequest, RecordRef, RelayId,
+    RelayReport, Scan, SettleRequest, Settlement, Store,
+};
+use posthaste_mysql::{MySqlOptions, MySqlStore};
+use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_sqlite::{SqliteOptions, SqliteStore};
+use posthaste_test_macros::{matrix, needs};
+use tokio::runtime::Runtime;
+
+use crate::support::{Engine, Fixture, doctor, fix, numbered_lines, until_some};
+
+pub(super) fn open(db: &Fixture) -> (Arc<dyn Store>, Arc<dyn Admin>) {
+    fn both(store: impl Store + Admin) -> (Arc<dyn Store>, Arc<dyn Admin>) {
+        let store = Arc::new(store);
+        (store.clone(), store)
+    }
+    match db.engine {
+        Engine::Sqlite => both(SqliteStore::open(db.database(), SqliteOptions::default()).unwrap()),
+        Engine::Postgres => both(PostgresStore::new(PostgresOptions::new(db.url())).unwrap()),
+        Engine::MySql | Engine::MariaDb => both(MySqlStore::new(MySqlOptions::new(db.url())).unwrap()),
+    }
+}
+
+fn lease() -> LeaseRequest {
+    LeaseRequest::new(RelayId::random(), Duration::from_mins(5))
+}
+
+#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+fn a_store_notices_when_the_column_is_dropped_or_added(db: &Fixture) {
+    let (runtime, (store, admin), request) = (Runtime::new().unwrap(), open(db), lease());
+    let reports = || runtime.block_on(admin.relay_reports()).unwrap().len();
+    let renew = || {
+        assert!(!runtime.block_on(store.renew(&request, &RelayReport::default())).unwrap().lanes.is_empty());
+    };
+    renew();
+    assert_eq!(reports(), 1, "a new outbox has the column");
+    for (json, readable) in
+        [(r#"{"destinations": [{"name": "a", "new": 1}], "newer": []}"#, 1), ("[1", 0), ("7", 0)]
+    {
+        db.sql(&format!("UPDATE outbox_relay SET report = '{json}'"));
+        assert_eq!(reports(), readable, "{json}");
+        renew();
+    }
+    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
+    renew();
+    assert_eq!(reports(), 0);
+    fix(db, "", "relay_health", "warning");
+    renew();
+    renew();
+    assert_eq!(reports(), 1);
+    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
+    assert_eq!(db.ok(&["migrate", "--add", "relay-health"]), "added relay-health\n");
+}
+
+#[needs(postgres)]
+#[test]
+fn migrate_succeeds_without_the_column_while_postgres_or_sqlite_is_locked() {
+    for engine in [Engine::Postgres, Engine::Sqlite] {
+        let db = Fixture::many_lanes(engine);
+        db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
+        let _reader = (engine == Engine::Postgres).then(|| db.schema().hold("SELECT FROM {}.outbox_relay"));
+        let writer = rusqlite::Connection::open(db.database()).unwrap();
+        writer.execute_batch("BEGIN IMMEDIATE").unwrap();
+        let result = db.run(&["migrate"]);
+        assert!(result.code == 0 && result.stderr.contains("warning: adding relay-health"), "{result:?}");
+        db.run(&["migrate", "--add", "relay-health"]).failed_with(1, &["lock"]);
+        drop(writer);
+        doctor(&db, "").expect("relay_health", "warning");
+    }
+}
+
+/// Statements that refuse the update of the key `1`, each with the statement that undoes it.
+fn refusals(engine: Engine) -> Vec<(&'static str, &'static str)> {
+    let check = (
+        "ALTER TABLE outbox ADD CONSTRAINT frozen CHECK (status = 0 OR aggregate_id <> '1')",
+        "ALTER TABLE outbox DROP CONSTRAINT frozen",
+    );
+    let trigger = match engine {
+        Engine::Sqlite => {
+            let create = "CREATE TRIGGER frozen BEFORE UPDATE ON outbox WHEN OLD.aggregate_id = '1'
+                          BEGIN SELECT RAISE(FAIL, 'no'); END";
+            let audit = "CREATE TABLE audit (id CHECK (id <> '1')); CREATE TRIGGER frozen AFTER UPDATE ON outbox
+                         BEGIN INSERT INTO audit VALUES (NEW.aggregate_id); END";
+            return vec![(create, "DROP TRIGGER frozen"), (audit, "DROP TRIGGER frozen")];
+        }
+        Engine::Postgres => (
+            "CREATE FUNCTION frozen() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE insufficient_privilege; END $$;
+             CREATE TRIGGER frozen BEFORE UPDATE ON outbox FOR EACH ROW WHEN (OLD.aggregate_id = '1') EXECUTE FUNCTION frozen()",
+            "DROP FUNCTION frozen CASCADE",
+        ),
+        Engine::MySql | Engine::MariaDb => (
+            "CREATE TRIGGER frozen BEFORE UPDATE ON outbox FOR EACH ROW SET NEW.status = IF(OLD.aggregate_id = '1', 99999, NEW.status)",
+            "DROP TRIGGER frozen",
+        ),
+    };
+    vec![check, trigger]
+}
+
+#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+fn a_refused_row_fails_its_batch_as_a_database_error(db: &Fixture) {
+    db.enqueue(&numbered_lines(3, 3));
+    let (runtime, (store, admin), request) = (Runtime::new().unwrap(), open(db), lease());
+    let lanes = runtime.block_on(store.lease(&request)).unwrap().lanes;
+    let scan = |lease: &posthaste::LaneLease| Scan {
+        lane: lease.lane,
+        after: None,
+        until: None,
+        due: DueRecords::Skip,
+    };
+    let read = ReadRequest {
+        scans: lanes.iter().map(scan).collect(),
+        keys: Keys::Except(Vec::new()),
+        in_hand: Vec::new(),
+        max_rows: 100,
+        max_per_key: 100,
+        max_bytes: 1_000,
+        max_scanned: 100,
+        name_blocked: false,
+    };
+    let records = runtime.block_on(store.read(&read)).unwrap().records;
+    let settlements = records.iter().map(|record| {
+        let token = lanes.iter().find(|lease| lease.lane == record.lane).unwrap().token;
+        let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token };
+        Settlement { record, outcome: Outcome::Processed }
+    });
+    let settle =
+        SettleRequest { relay: request.relay, delete_processed: false, settlements: settlements.collect() };
+    for (refuse, undo) in refusals(db.engine) {
+        db.sql(refuse);
+        let error = runtime.block_on(store.settle(&settle)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Database, "{refuse}: {error}");
+        assert_eq!(
+            runtime.block_on(admin.count_processed(None)).unwrap(),
+            Some(Count::default()),
+            "{refuse}"
+        );
+        db.sql(undo);
+    }
+    assert_eq!(runtime.block_on(store.settle(&settle)).unwrap().applied, 3);
+}
+
+#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+fn only_the_key_of_a_refused_row_waits(db: &Fixture) {
+    for (refuse, undo) in refusals(db.engine) {
+        let id = db.enqueue_one(&["--event-type", "e", "--aggregate", "t/1", "--payload", "0"]);
+        db.enqueue(&numbered_lines(30, 10));
+        db.sql(refuse);
+        let mut relay = db.start(&["relay", "--to", "null"]);
+        assert!(relay.wait_for_log("refuses to update this message's row").contains(&id));
+        db.enqueue_one(&["--event-type", "later", "--aggregate", "t/2", "--payload", "0"]);
+        until_some("no other pending key", || {
+            let pending = db.list(&["--state", "pending"]);
+            (pending.len() == 4 && pending.iter().all(|message| message["aggregate_id"] == "1")).then_some(())
+        });
+        db.sql(undo);
+        db.until_settled();
+        relay.signal("TERM");
+        assert_eq!(relay.end().0, Some(0));
+        db.sql("DELETE FROM outbox");
+    }
+}

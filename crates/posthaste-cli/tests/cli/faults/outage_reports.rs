@@ -1,0 +1,179 @@
+//! How the commands, `/readyz` and the metrics report a failing webhook.
+
+use posthaste_test_macros::matrix;
+use posthaste_test_support::Receiver;
+use serde_json::{Value, json};
+
+use crate::support::{Fixture, HttpRelay, json_lines};
+
+fn start(fixture: &Fixture, url: &str, options: &[&str]) -> HttpRelay {
+    HttpRelay::start(fixture, &[&["--to", url, "--lease=3s", "--publish-timeout=2m"], options].concat())
+}
+
+fn wait_for_destination(fixture: &Fixture, what: &str, wanted: impl Fn(&Value) -> bool) {
+    fixture.wait_for_status(what, |status| wanted(&status["destinations"][0]));
+}
+
+fn has_reason(incident: &Value, reason: &str) -> bool {
+    incident["reason"].as_str().is_some_and(|text| text.contains(reason))
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = binary)]
+fn an_outage_is_shown_with_its_cause_until_it_ends(fixture: &Fixture) {
+    let receiver = Receiver::new();
+    receiver.kill();
+    let id = fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/7"]);
+    let relay = start(fixture, &receiver.url("/"), &[]);
+    wait_for_destination(fixture, "unavailable", |it| {
+        it["state"] == "unavailable" && has_reason(&it["outage"], "connection refused")
+    });
+    for command in [
+        &["status"][..],
+        &["explain"],
+        &["explain", &id],
+        &["explain", "--aggregate", "order/7"],
+        &["doctor"],
+    ] {
+        let text = fixture.run(command).stdout;
+        assert!(
+            text.contains("default unavailable since ") && text.contains("connection refused"),
+            "{command:?}: {text}"
+        );
+    }
+    for command in [&["explain", "--json"][..], &["explain", "--json", &id]] {
+        assert_eq!(json_lines(&fixture.ok(command))[0]["cause"], "unavailable");
+    }
+    relay.until_unready("connection refused");
+    assert!(has_reason(&relay.readiness().1["destinations"][0]["outage"], "connection refused"));
+    relay.until_metric_matches(
+        "positive",
+        "posthaste_destination_outage_seconds{destination=\"default\"}",
+        |it| it > 0.0,
+    );
+
+    receiver.start();
+    wait_for_destination(fixture, "running", |it| it["state"] == "running" && it["outage"].is_null());
+    fixture.wait_for_status("idle", |status| status["in_flight"] == 0 && status["published"] == 1);
+    assert!(!fixture.ok(&["status"]).contains("unavailable"));
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = binary)]
+fn lag_grows_across_retries_and_ignores_a_delay(fixture: &Fixture) {
+    let receiver = Receiver::new();
+    receiver.refuse("/e", 500, None);
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/1", "--delay", "1h"]);
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/1"]);
+    assert_eq!(fixture.status()["lag_seconds"], 0.0);
+
+    fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/2"]);
+    let relay = start(fixture, &receiver.url("/{event_type}"), &["--retry-base=1h", "--retry-cap=1h"]);
+    fixture.wait_for_status("overdue, but not ready", |status| {
+        status["lag_seconds"].as_f64() > Some(0.0) && status["oldest_ready_age_seconds"] == 0.0
+    });
+    relay.until_metric_matches("positive", "posthaste_lag_seconds", |it| it > 0.0);
+}
+
+#[test]
+fn it_is_an_outage_if_the_only_target_fails_and_the_only_relay_is_no_standby() {
+    let (fixture, receiver) = (Fixture::new(), Receiver::new());
+    receiver.refuse("/e", 500, None);
+    fixture.enqueue_one(&["--event-type", "e"]);
+    let relay =
+        start(&fixture, &receiver.url("/{event_type}"), &["--retry-base=1ms", "--set=keep_error_body=true"]);
+    relay.until_unready("HTTP 500");
+    relay.until_metric_matches(
+        "lasting",
+        "posthaste_destination_outage_seconds{destination=\"default\"}",
+        |it| it > 4.5,
+    );
+    assert_eq!(relay.readiness().1["destinations"][0]["standby"], false);
+    assert_eq!(fixture.run(&["doctor"]).code, 1);
+}
+
+#[test]
+fn doctor_reports_a_webhook_that_returns_502_as_unavailable() {
+    let (fixture, receiver) = (Fixture::new(), Receiver::new());
+    fixture.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"502\"}}\n".repeat(20));
+    let relay = start(&fixture, &receiver.url("/"), &[]);
+    wait_for_destination(&fixture, "failing", |it| {
+        it["state"] == "unavailable" && has_reason(&it["outage"], "502")
+    });
+    relay.until_unready("502");
+    let result = fixture.run(&["doctor", "--to", &receiver.url("/")]);
+    assert!(
+        result.code == 1 && result.stdout.contains("502") && !result.stdout.contains("(HTTP) is available"),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn a_drain_reports_why_messages_remain() {
+    for (path, failing) in
+        [("/", "because destination default is"), ("/{event_type}", "/e of destination default is")]
+    {
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
+        fixture.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"401\"}}\n".repeat(20));
+        let result = fixture.run(&["relay", "--drain", "--retry-base=1ms", "--to", &receiver.url(path)]);
+        assert!(
+            result.code == 0 && result.stderr.contains(&format!("{failing} failing: HTTP 401")),
+            "{result:?}"
+        );
+    }
+}
+
+#[test]
+fn resume_and_retry_end_a_retry_after() {
+    for command in [&["resume", "default"][..], &["retry", "--all"]] {
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
+        receiver.refuse("/limited", 429, Some(3600));
+        fixture.enqueue_one(&["--event-type", "limited"]);
+        let relay = start(&fixture, &receiver.url("/{event_type}"), &[]);
+        wait_for_destination(&fixture, "waiting for an hour", |it| {
+            it["targets"][0]["retry_in_seconds"].as_u64() > Some(3_000)
+                && has_reason(&it["targets"][0], "429")
+        });
+        assert_eq!(receiver.refused("/limited"), 1);
+        relay.until_metric("posthaste_destination_failing_targets{destination=\"default\"}", 1.0);
+        let status = fixture.ok(&["status"]);
+        assert!(
+            status.contains("/limited throttled since ") && status.contains("posthaste resume default"),
+            "{status}"
+        );
+        fixture.enqueue_one(&["--event-type", "other"]);
+        fixture.wait_for_status("delivering to the other path", |_| receiver.requests().len() == 1);
+
+        receiver.accept("/limited");
+        assert!(!fixture.run(&["retry", "--all", "--dry-run"]).stderr.contains("again now"));
+        let result = fixture.run(command);
+        assert!(result.code == 0 && result.stderr.contains("again now"), "{result:?}");
+        wait_for_destination(&fixture, "recovered", |it| {
+            it["targets"] == json!([]) && receiver.requests().len() == 2
+        });
+    }
+}
+
+#[test]
+fn the_grace_period_can_be_set_for_the_relay_and_for_a_destination() {
+    let receiver = Receiver::new();
+    let url = receiver.url("/");
+    let fast = "[relay]\nretry_base = \"1ms\"\nmax_in_flight = 77\n";
+    let settings = "grace_period = \"0s\"\nfixed_concurrency = true\n";
+    for (name, config) in [
+        ("default", format!("{fast}to = \"{url}\"\n{settings}")),
+        ("hook", format!("{fast}[destinations.hook]\nto = \"{url}\"\n{settings}")),
+    ] {
+        let fixture = Fixture::new();
+        let relay = HttpRelay::new(fixture.start(&[
+            "relay",
+            "--http=127.0.0.1:0",
+            "--config",
+            &fixture.file("posthaste.toml", config),
+        ]));
+        relay.until_metric(
+            &format!("posthaste_destination_concurrency_limit{{destination=\"{name}\"}}"),
+            77.0,
+        );
+        fixture.enqueue(r#"{"event_type":"e","headers":{"reply-status":"500"}}"#);
+        fixture.wait_for_status("dead", |status| status["dead"] == 1);
+    }
+}

@@ -1,0 +1,4 @@
+//! Repeated restarts under load, which only `./test full` runs.
+
+mod broker;
+mod crowd;

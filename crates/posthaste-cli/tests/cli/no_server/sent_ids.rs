@@ -1,0 +1,55 @@
+//! `show` and the dashboard find a message by the id that its consumer has received.
+
+use posthaste_test_support::Receiver;
+
+use crate::support::{Fixture, Ui, json_lines};
+
+fn enqueue(fixture: &Fixture, key: &str) -> String {
+    fixture.enqueue_one(&["--event-type", "order.paid", "--payload", "1", "--idempotency-key", key])
+}
+
+#[test]
+fn every_id_of_a_webhook_leads_to_its_message() {
+    let long = "k".repeat(250);
+    let keys = ["order.paid:7", "100% é/a, b", "01890a5d-ac96-474b-bcce-b302099a8057", &long];
+    for template in ["", "{outbox}:{message_id}", "billing.{event_type}:{message_id}:v1", "x-{id}"] {
+        let fixture = Fixture::new();
+        let receiver = Receiver::new();
+        let relay = format!("[relay]\nto = '{}'\nmax_in_flight = 1", receiver.url("/"));
+        let config = fixture.file("relay.toml", format!("{relay}\n[destination]\nmessage_id = '{template}'"));
+        let mut ids = keys.map(|key| enqueue(&fixture, key)).to_vec();
+        ids.push(fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]));
+        fixture.ok(&["relay", "--drain", "--config", &config]);
+        assert_eq!(receiver.requests().len(), ids.len());
+
+        let ui = Ui::start(&fixture, &["--config", &config]);
+        for (request, id) in receiver.requests().iter().zip(ids) {
+            let sent = &request.headers["webhook-id"];
+            for operand in [sent.clone(), format!("--idempotency-key={sent}")] {
+                assert_eq!(
+                    json_lines(&fixture.ok(&["show", &operand, "--json", "--config", &config]))[0]["id"],
+                    id
+                );
+            }
+            let query = sent.replace('%', "%25").replace(' ', "%20");
+            let page = ui.send(&format!("GET /messages?idempotency_key={query}"), "");
+            assert!(page.contains(&format!("messages/{id}")), "{sent}: {page}");
+        }
+    }
+}
+
+#[test]
+fn a_broker_s_id_is_found_and_a_similar_key_is_not() {
+    let fixture = Fixture::new();
+    let id = enqueue(&fixture, "7");
+    assert_eq!(fixture.show(&format!("{id}:shop@audit"))["id"], id);
+    assert!(fixture.ok(&["explain", "--idempotency-key", "outbox:7"]).contains(&id));
+    fixture.run(&["show", "refund:7"]).failed_with(1, &["no matching message"]);
+}
+
+#[test]
+fn an_id_that_two_messages_may_have_names_both() {
+    let fixture = Fixture::new();
+    let ids = ["a.b", "a%2Eb"].map(|key| enqueue(&fixture, key));
+    fixture.run(&["show", "a%2Eb"]).failed_with(1, &["more than one", &ids[0], &ids[1]]);
+}

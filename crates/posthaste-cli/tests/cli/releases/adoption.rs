@@ -1,0 +1,112 @@
+//! An adopted table, its triggers and a relay's report keep working as a released binary wrote them (`ci/releases/record-fixtures`).
+
+use posthaste_test_macros::{matrix, slow_repeat};
+use serde_json::{Value, json};
+
+use super::{every_release, has_adoption, load, recorded, releases, sample};
+use crate::databases::adopt::renames::rename_triggers;
+use crate::support::{EVENTS, Engine, Fixture, Schema, field, until};
+
+fn restore(engine: Engine, database: &str, release: &str) -> Fixture {
+    let db = match engine {
+        // The names of the triggers contain a hash of the schema's name.
+        Engine::Postgres => Fixture::bare_in(Schema::named("posthaste_adopted")),
+        _ => Fixture::bare_on(engine),
+    };
+    load(&db, database, &recorded(release, &format!("{database}-adopted.sql")));
+    db
+}
+
+fn adoption_severity(db: &Fixture) -> Value {
+    let report: Value = serde_json::from_str(&db.run_line("doctor --json").stdout).unwrap();
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    findings.find(|it| it["check"] == "adoption").map_or(Value::Null, |it| it["severity"].clone())
+}
+
+/// The stored rows, those that the released triggers forward now, and the trigger that deletes old rows.
+fn check_forwarding(db: &Fixture, left: &str) {
+    db.execute("INSERT INTO events (topic, account, body) VALUES ('new', 'a', 'grüße')");
+    assert_eq!(db.value("SELECT count(*) FROM events WHERE state <> 'sent'"), "0");
+
+    let published = db.drain();
+    let long = "x".repeat(200);
+    assert_eq!(field(&published, "event_type"), ["imported", "forwarded", &long, "new"]);
+    assert_eq!(field(&published, "idempotency_key"), ["3", "5", "6", "7"]);
+    assert_eq!(field(&published, "aggregate_id"), ["a"; 4]);
+    assert_eq!(field(&published, "payload"), ["grüße"; 4]);
+    assert_eq!(published[1]["content_type"], "text/plain");
+    assert_eq!(published[1]["headers"], json!({ "tenant": "acme" }));
+    assert_eq!(field(&db.list(&["--state", "dead"]), "last_error"), ["no route"]);
+    assert_eq!(field(&db.list(&["--state", "waiting"]), "event_type"), ["delayed"]);
+
+    let _relay = db.start(&["relay", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
+    until("the receipts have expired", || db.value("SELECT count(*) FROM outbox_key") == "0");
+    assert_eq!(db.value("SELECT count(*) FROM events"), left);
+}
+
+fn check_missed_row(db: &Fixture) {
+    db.bypass_triggers("INSERT INTO events (topic) VALUES ('missed')");
+    assert!(db.findings().starts_with("error \"1 row of"), "{}", db.findings());
+    db.execute("DELETE FROM events WHERE topic = 'missed'");
+}
+
+fn check_undo(db: &Fixture) {
+    db.adopt("--from events --undo");
+    db.execute("INSERT INTO events (topic, account) VALUES ('undone', 'a')");
+    assert_eq!(db.value("SELECT topic FROM events WHERE state = 'new'"), "undone");
+    assert_eq!(adoption_severity(db), Value::Null);
+}
+
+/// The recorded relay was killed while its webhook refused connections.
+fn check_report(db: &Fixture) {
+    db.execute(&format!(
+        "UPDATE outbox_relay SET leased_until = {}",
+        db.pick("7258118400000", "'2200-01-01'", "'2200-01-01'")
+    ));
+    let status = db.status();
+    assert_eq!(status["destinations"][0]["state"], "unavailable", "{status}");
+    assert!(status["destinations"][0]["outage"]["reason"].as_str().unwrap().contains("connection refused"));
+}
+
+#[matrix(sqlite, postgres, mysql, mariadb)]
+#[slow_repeat(every_release)]
+fn a_released_adoption_keeps_working(engine: Engine) {
+    let database = engine.key();
+    for release in sample(releases().filter(|release| has_adoption(release))) {
+        let db = restore(engine, database, release);
+        db.run_line("migrate --check").succeeded();
+        let reuses_ids = engine == Engine::Sqlite && release == "6c31427";
+        assert_eq!(adoption_severity(&db), if reuses_ids { "warning" } else { "ok" });
+        assert_eq!(db.findings().contains("SQLite reuses that id"), reuses_ids);
+        check_forwarding(&db, if reuses_ids { "1" } else { db.pick("2", "1", "1") });
+        check_missed_row(&db);
+        let findings = db.findings();
+        rename_triggers(&db, "_gho");
+        assert_eq!(db.findings(), findings);
+        check_undo(&db);
+        drop(db);
+
+        let db = restore(engine, database, release);
+        db.run_line("migrate").succeeded();
+        rename_triggers(&db, "_gho");
+        assert_eq!(db.adopt(EVENTS)["imported"], 0);
+        assert_eq!(adoption_severity(&db), "ok");
+        check_forwarding(&db, db.pick("2", "1", "1"));
+        drop(db);
+
+        check_report(&restore(engine, database, release));
+    }
+}
+
+#[test]
+fn doctor_names_what_the_released_sqlite_triggers_get_wrong() {
+    let db = restore(Engine::Sqlite, "sqlite", "6c31427");
+    db.execute(
+        "ALTER TABLE events ADD aggregatetype TEXT; ALTER TABLE events ADD tracingspancontext TEXT; \
+         CREATE TRIGGER frozen BEFORE UPDATE ON events BEGIN SELECT RAISE(IGNORE); END; \
+         INSERT INTO events (topic) VALUES ('unmarked')",
+    );
+    let findings = db.findings();
+    assert!(findings.contains("trace context") && findings.contains("not marked as sent"), "{findings}");
+    assert_eq!(db.adopt(EVENTS)["imported"], 0);
+}

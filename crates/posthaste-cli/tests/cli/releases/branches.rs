@@ -1,0 +1,82 @@
+//! Branches that a released binary wrote (`ci/releases/record-fixtures`) keep their meaning.
+
+use posthaste_test_macros::{matrix, slow_repeat};
+use posthaste_test_support::Receiver;
+
+use super::{every_release, has_fan_out, load, recorded, releases, sample};
+use crate::support::{Engine, Fixture, field};
+
+pub(super) const CONFIG: &str = "--config=fan-out.toml";
+pub(super) const DESTINATIONS: [&str; 2] = ["audit", "broker"];
+
+/// Writes the file of [`CONFIG`], which sends every message to a webhook for each of the [`DESTINATIONS`].
+pub(super) fn webhooks(fixture: &Fixture) -> [Receiver; 2] {
+    let receivers = [Receiver::new(), Receiver::new()];
+    let [audit, broker] = receivers.each_ref().map(|receiver| receiver.url("/"));
+    let configuration = format!(
+        "relay.send_position = true\ndestinations.audit.to = '{audit}'\ndestinations.broker.to = '{broker}'\n\
+         [[routes]]\nto = {DESTINATIONS:?}"
+    );
+    fixture.file("fan-out.toml", configuration);
+    receivers
+}
+
+fn header(receiver: &Receiver, name: &str) -> Vec<String> {
+    receiver.requests().iter().map(|request| request.headers[name].clone()).collect()
+}
+
+#[matrix(sqlite, postgres, mysql, mariadb)]
+#[slow_repeat(every_release)]
+fn released_branches_work_without_migrating(engine: Engine) {
+    let database = engine.key();
+    for release in sample(releases().filter(|release| has_fan_out(release))) {
+        let fixture = &Fixture::bare_on(engine);
+        load(fixture, database, &recorded(release, &format!("{database}-branches.sql")));
+        let [audit, broker] = webhooks(fixture);
+        let event_types = |receiver| header(receiver, "x-outbox-event-type");
+        // The recorded messages are older than any usual retention period.
+        let drain = || {
+            fixture.ok(&[
+                "relay",
+                CONFIG,
+                "--drain",
+                "--lease=5m",
+                "--publish-timeout=2m",
+                "--retain=forever",
+            ])
+        };
+
+        for (destination, state, expected) in [
+            ("audit", "processed", &["published", "dead", "parking", "behind-parking", "half-published"][..]),
+            ("broker", "processed", &["published"]),
+            ("broker", "dead", &["dead", "parking"]),
+        ] {
+            let listed = fixture.list(&["--destination", destination, "--state", state]);
+            assert_eq!(field(&listed, "event_type"), expected);
+        }
+        fixture
+            .run(&["enqueue", "--event-type=e", "--idempotency-key=used"])
+            .failed_with(1, &["idempotency key"]);
+
+        drain();
+        assert_eq!(event_types(&audit), ["pending", "unmoved"]);
+        assert_eq!(broker.received(), 0, "it was paused");
+
+        fixture.ok(&["resume", "broker"]);
+        drain();
+        assert_eq!(event_types(&broker), ["half-published", "pending", "unmoved"]);
+        for name in ["webhook-id", "x-outbox-position"] {
+            assert_eq!(header(&broker, name)[1..], header(&audit, name));
+        }
+
+        fixture.ok(&["migrate", CONFIG]);
+        for (repair, event_type) in [("redrive", "parking"), ("redrive", "dead"), ("replay", "published")] {
+            fixture.ok(&[repair, "--event-type", event_type, "--destination=broker", "--yes"]);
+            drain();
+        }
+        assert_eq!(event_types(&broker)[3..], ["parking", "behind-parking", "dead", "published"]);
+        assert_eq!(header(&broker, "tenant"), ["acme"; 7]);
+        assert!(broker.requests().iter().all(|request| request.body == "\"grüße\""));
+        assert_eq!(audit.received(), 2);
+    }
+}

@@ -1,0 +1,15 @@
+//! Long suites, which plain `./test` leaves to CI.
+
+mod additions;
+mod adoption;
+mod backfill;
+mod backlog;
+mod cost;
+mod dedicated_server;
+mod drain;
+mod freeze;
+mod locking;
+mod network;
+mod partitions;
+mod sequence;
+mod simulation;

@@ -1,0 +1,7 @@
+//! Long suites, which plain `./test` leaves to CI.
+
+mod backpressure;
+mod network;
+mod node;
+mod relay;
+mod unresponsive;

@@ -1,0 +1,3 @@
+//! Long suites, which plain `./test` leaves to CI.
+
+mod simulation;

@@ -1,0 +1,9 @@
+//! Long suites, which plain `./test` leaves to CI.
+
+mod group_crashes;
+mod healthy_messages;
+mod partial_failures;
+mod peers;
+mod random_faults;
+mod starvation;
+mod unavailable_destinations;
