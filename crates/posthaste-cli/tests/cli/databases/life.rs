@@ -58,17 +58,17 @@ fn live(engine: Engine, shape: Shape) {
     assert_eq!(covered, commands(), "give each command a stage, or list it as exempt");
 }
 
-#[matrix(extended(mysql), slow(sqlite, postgres, mariadb))]
+#[matrix(extended(mysql, mariadb), slow(sqlite, postgres))]
 fn a_plain_outbox(engine: Engine) {
     live(engine, Shape::Plain);
 }
 
-#[matrix(sqlite, extended(mariadb), slow(postgres, mysql))]
+#[matrix(postgres, slow(sqlite, mysql, mariadb))]
 fn a_fanned_out_outbox(engine: Engine) {
     live(engine, Shape::FannedOut);
 }
 
-#[matrix(extended(postgres), slow(sqlite, mysql, mariadb))]
+#[matrix(extended(sqlite), slow(postgres, mysql, mariadb))]
 fn tenants_that_fan_out(engine: Engine) {
     live(engine, Shape::Tenants);
 }

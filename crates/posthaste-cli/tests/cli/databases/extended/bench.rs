@@ -92,13 +92,14 @@ fn latency_is_measured_with_a_backlog_on_sqlite() {
 }
 
 #[needs(postgres)]
+#[tier(slow)]
 #[test]
 fn latency_is_measured_with_a_backlog_on_postgres() {
     let fixture = Fixture::bare_on(Engine::Postgres);
     check_latency_with_backlog(&fixture, &["blocked-key", "unavailable", "uncommitted"]);
 }
 
-#[matrix(mysql, mariadb)]
+#[matrix(slow(mysql, mariadb))]
 fn latency_is_measured_with_a_backlog_on_mysql(engine: Engine) {
     check_latency_with_backlog(&Fixture::bare_on(engine), &["blocked-key", "unavailable", "uncommitted"]);
 }
@@ -137,7 +138,7 @@ fn postgres_is_measured_and_its_schemas_removed() {
     bench(&fixture, &["enqueue", "--unprepared", "--batch", "7", "--keys", "0", "--no-floor"]);
 }
 
-#[matrix(mysql, mariadb)]
+#[matrix(mysql, slow(mariadb))]
 fn mysql_is_measured_and_its_databases_removed(engine: Engine) {
     let fixture = Fixture::bare_on(engine);
     let reports = check_all(&fixture);
@@ -228,6 +229,7 @@ fn a_round_trip_is_simulated_on_postgres() {
 }
 
 #[needs(mysql)]
+#[tier(slow)]
 #[test]
 fn a_round_trip_is_simulated_on_mysql() {
     check_round_trip(&Fixture::bare_on(Engine::MySql));

@@ -36,7 +36,7 @@ fn crash_with_routes(db: &Fixture) {
     crash(db, &["--route=*=a,b", "--set=destinations.a.to=null", "--set=destinations.b.to=stdout"]);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_drain_takes_over_from_a_dead_relay(db: &Fixture) {
     crash(db, &[]);
     step_back(db, &["outbox"]);
@@ -46,7 +46,7 @@ fn a_drain_takes_over_from_a_dead_relay(db: &Fixture) {
     assert_eq!(check_numbered(&db.drain(), 20), 0);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_relay_without_routes_takes_over_from_a_dead_one_with_routes(db: &Fixture) {
     crash_with_routes(db);
     step_back(db, BRANCHED);
@@ -63,7 +63,7 @@ fn a_dead_relay_does_not_keep_a_branch_in_use() {
     until("the branch is removed", || db.run(&["migrate", "--remove-branch=a"]).code == 0);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_live_relay_keeps_a_long_lease(db: &Fixture) {
     let runtime = Runtime::new().unwrap();
     let (store, admin) = open(db);
@@ -81,7 +81,7 @@ fn a_live_relay_keeps_a_long_lease(db: &Fixture) {
     assert_eq!(renew(&holder), held);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn the_maintenance_lease_needs_a_live_holder(db: &Fixture) {
     let runtime = Runtime::new().unwrap();
     let (store, _) = open(db);

@@ -4,7 +4,7 @@ use posthaste_test_macros::{matrix, needs};
 
 use crate::support::{Engine, Fixture};
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_new_outbox_is_previewed(db: &Fixture) {
     let options = ["--table=events", "--add=aggregate-index"];
     let dry_run = || db.ok(&[&["migrate", "--dry-run"], &options[..]].concat());
@@ -19,7 +19,7 @@ fn a_new_outbox_is_previewed(db: &Fixture) {
     }
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_missing_addition_is_previewed(db: &Fixture) {
     db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
     for _ in 0..2 {
@@ -28,7 +28,7 @@ fn a_missing_addition_is_previewed(db: &Fixture) {
     db.run(&["migrate", "--dry-run", "--check"]).failed_with(2, &["--check"]);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_refusal_is_previewed(db: &Fixture) {
     db.sql("CREATE TABLE letters (x int); CREATE TABLE events_key (x int)");
     for table in ["--table=letters", "--table=events"] {

@@ -31,7 +31,7 @@ fn lease() -> LeaseRequest {
     LeaseRequest::new(RelayId::random(), Duration::from_mins(5))
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_store_notices_when_the_column_is_dropped_or_added(db: &Fixture) {
     let (runtime, (store, admin), request) = (Runtime::new().unwrap(), open(db), lease());
     let reports = || runtime.block_on(admin.relay_reports()).unwrap().len();
@@ -102,7 +102,7 @@ fn refusals(engine: Engine) -> Vec<(&'static str, &'static str)> {
     vec![check, trigger]
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_refused_row_fails_its_batch_as_a_database_error(db: &Fixture) {
     db.enqueue(&numbered_lines(3, 3));
     let (runtime, (store, admin), request) = (Runtime::new().unwrap(), open(db), lease());
@@ -145,7 +145,7 @@ fn a_refused_row_fails_its_batch_as_a_database_error(db: &Fixture) {
     assert_eq!(runtime.block_on(store.settle(&settle)).unwrap().applied, 3);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn only_the_key_of_a_refused_row_waits(db: &Fixture) {
     for (refuse, undo) in refusals(db.engine) {
         let id = db.enqueue_one(&["--event-type", "e", "--aggregate", "t/1", "--payload", "0"]);

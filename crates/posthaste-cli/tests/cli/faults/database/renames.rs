@@ -64,7 +64,9 @@ fn postgres_functions_follow_a_renamed_schema_also_in_open_sessions() {
 #[needs(postgres)]
 #[test]
 fn copied_postgres_functions_write_to_their_own_schema() {
-    let (original, copy) = (postgres(), postgres());
+    let original = postgres();
+    let copy = Fixture::bare_in(original.schema().sibling());
+    copy.ok(&["migrate", "--lanes", "70", "--wake-trigger"]);
     let (from, to) = (&original.schema().name, &copy.schema().name);
     // Imitates a restore under another name: the same bodies in a second schema.
     copy.schema().raw_sql(&format!(

@@ -7,7 +7,7 @@ use crate::support::{Engine, Fixture, check_numbered, json_lines, numbered_lines
 const CAUSE: &str = "rows are missing from the side tables";
 const NAMED: &str = "[destinations.out]\nto = 'stdout'\n[[routes]]\nevent_type = '*'\nto = 'out'\n";
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn migrate_restores_missing_rows(db: &Fixture) {
     let config = db.file("named.toml", NAMED);
     let drain = || json_lines(&db.ok(&["relay", "--drain", "--quiet", "--config", &config]));
@@ -39,7 +39,7 @@ fn migrate_restores_missing_rows(db: &Fixture) {
     assert_eq!(db.ok(&["migrate"]), "up to date\n");
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_relay_exits_if_a_side_table_is_missing(db: &Fixture) {
     db.sql("DROP TABLE outbox_inbox");
     let migrate = db.run(&["migrate"]);
@@ -51,7 +51,7 @@ fn a_relay_exits_if_a_side_table_is_missing(db: &Fixture) {
     }
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = many_lanes)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_running_relay_reports_the_cause_and_recovers(db: &Fixture) {
     let mut relay = db.start(&["relay", "--to", "stdout"]);
     db.enqueue_one(&["--event-type", "before"]);
