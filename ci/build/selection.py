@@ -27,7 +27,8 @@ TESTKIT = ROOT / "crates/posthaste-testkit/src"
 TESTKIT_MACRO = re.compile(r"(_conformance|network_matrix|store_simulation)!")
 ATTRIBUTE = re.compile(r"#\[(?:matrix|needs)\(([^]]*)")
 
-SWITCHES = {"--no-capture", "--nocapture", "--no-fail-fast", "--fail-fast", "--no-run", "--release"}
+SWITCHES = {"--no-capture", "--nocapture", "--no-fail-fast", "--fail-fast", "--no-run", "--release", "--exact", "--"}
+OPTIONS_WITH_VALUE = {"-j", "--test-threads", "-P", "--profile", "--run-ignored", "--skip"}
 
 
 @dataclass(frozen=True)
@@ -96,7 +97,7 @@ def test_names(arguments: list[str]) -> list[str]:
     """The name filters. The list is empty if a word could also be an option's value."""
     names = []
     for previous, word in zip(["", *arguments], arguments, strict=False):
-        if word.startswith("-"):
+        if word.startswith("-") or previous in OPTIONS_WITH_VALUE:
             continue
         if previous.startswith("-") and "=" not in previous and previous not in SWITCHES:
             return []

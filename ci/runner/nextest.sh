@@ -63,13 +63,19 @@ selected_tests() { # NEXTEST_ARGUMENT…
     code=0
     python3 ci/build/selection.py $name "$@" >"$scratch/selection" || code=$?
     if [ $code = 0 ]; then
+      [ $name = default ] || echo "Looking in the build \"$name\", which has more features. Its first compilation takes minutes."
       use_build $name
       mapfile -d '' arguments <"$scratch/selection"
       NEXTEST_TEST_THREADS=$threads cargo nextest run "${arguments[@]}" || code=$?
     fi
-    [ $code = $no_tests ] || return $code
+    [ $code = $no_tests ] || break
   done
 
-  echo "no test matches: $*" >&2
-  return $no_tests
+  # The result stays the last line, without a summary of the steps.
+  current_step=''
+  if [ $code = $no_tests ]; then
+    echo "no test matches: $*" >&2
+    ! is_in "$1" "${all_parts[@]}" || echo "for that part, run ./test full $1" >&2
+  fi
+  return $code
 }

@@ -64,6 +64,9 @@ need_servers() {
 servers_up() { # [SERVER…]
   [ $# -gt 0 ] || set -- "${default_servers[@]}"
   need_base_programs
+  # This refuses an unknown name before anything is created.
+  ci/servers/shared install "$@"
+
   if [ ! -O $kept_servers ]; then
     local directory
     directory=$(create_directory posthaste-up)
@@ -75,6 +78,7 @@ servers_up() { # [SERVER…]
 }
 
 servers_down() {
+  [ $# = 0 ] || { echo "./test down stops all servers, and takes no arguments" >&2; exit 2; }
   if [ -O $kept_servers ]; then
     remove_directory "$(realpath $kept_servers)"
     echo "The servers are stopped, and their data is deleted."

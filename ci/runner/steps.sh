@@ -36,9 +36,10 @@ summarize() { # EXIT_CODE
   printf '%s\n' "${durations[@]}"
   printf '%5d s  total\n' $SECONDS
   [ "$1" != 0 ] || return 0
+  [ "$1" != 130 ] || { echo "interrupted in the step: $current_step" >&2; return 0; }
   {
     printf '\n== FAILED with exit code %s in the step: %s\n' "$1" "$current_step"
-    echo "command: $failed_command"
+    [[ $failed_command = return* ]] || echo "command: $failed_command"
     df -h . /tmp
     # Repeated here, so that the end of a truncated log still names the failed tests.
     find target/nextest {examples,compat}/target/nextest -name junit.xml -newermt "-$((SECONDS - step_started + 1)) seconds" \

@@ -22,9 +22,10 @@ def targets(build, line):
     [
         ("default", "-p posthaste-sqlite", ["--lib", "--test=sqlite"]),
         ("default", "--package=posthaste-sql* --lib", ["--lib"]),
-        ("default", "-p posthaste-sqlite --test-threads 1234567", ["--lib", "--test=sqlite"]),
+        ("default", "-p posthaste-sqlite --max-fail 1234567", ["--lib", "--test=sqlite"]),
         ("default", "-p posthaste-sqlite a_rollback_leaves_nothing", ["--test=sqlite"]),
         ("default", "a_poison_message_is_dead_lettered_without --no-capture", ["--test=relay"]),
+        ("default", "-j 1 -- --exact databases::admin::status_counts_each_state::on_sqlite", ["--test=cli"]),
         ("default", "admin::status_counts_each_state::on_mariadb", ["--test=cli"]),
         ("default", "-p posthaste-kafka -p posthaste-sqlite", []),
         ("full", "-p posthaste-kafka -p posthaste-sqlite", ["--lib", "--test=kafka", "--test=sqlite"]),

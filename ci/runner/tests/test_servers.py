@@ -58,3 +58,13 @@ def test_a_missing_server_names_the_remedy(run):
 def test_a_given_server_is_used(run):
     given = "POSTHASTE_TEST_POSTGRES=postgres://user@127.0.0.1:1/db"
     assert run(f"{given} NEXTEST_ENV=variables ci/runner/setup postgres && cat variables") == given + "\n"
+
+
+def test_wrong_arguments_change_nothing(run):
+    assert "unknown server: postgress" in run("./test up postgress", code=2)
+    assert "No servers are up" in run("./test down")
+
+    urls = run("./test up postgres")
+    assert "takes no arguments" in run("./test down mysql", code=2)
+    assert "./test up" in run("./test down --help")
+    assert listening(urls) == [True]
