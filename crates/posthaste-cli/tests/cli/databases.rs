@@ -18,7 +18,7 @@ mod logs;
 mod migration_plan;
 mod mysql;
 mod operations;
-pub(crate) mod outboxes;
+mod outboxes;
 mod postgres;
 mod relay;
 mod search_indexes;

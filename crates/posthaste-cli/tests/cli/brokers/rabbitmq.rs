@@ -8,7 +8,7 @@ use lapin::{Connection, ConnectionProperties, ExchangeKind};
 use posthaste_test_macros::needs;
 use posthaste_test_support::shared::rabbitmq_url;
 
-use crate::databases::outboxes::identity::{drain, tenants};
+use crate::no_server::identity::{drain, tenants};
 use crate::support::{Fixture, exchange, numbered_lines, run};
 
 #[needs(rabbitmq)]

@@ -7,7 +7,7 @@ use posthaste_test_macros::{needs, tier};
 use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};
 use posthaste_testkit::reserve_port;
 
-use crate::databases::outboxes::identity::{drain, tenants};
+use crate::no_server::identity::{drain, tenants};
 use crate::support::{Fixture, numbered_lines};
 
 const DRAIN: [&str; 6] = ["relay", "--drain", "--fail-fast", "--publish-timeout=100s", "--lease=5m", "--to"];

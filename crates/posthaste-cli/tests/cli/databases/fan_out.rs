@@ -1,6 +1,5 @@
 //! Routes to several destinations.
 
-mod addresses;
 mod delivery;
 mod leaving;
 mod on_call;

@@ -1,35 +1,13 @@
-//! `posthaste init`, and what the other commands do with its file.
-
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
+//! The file of `posthaste init` on each database.
 
 use posthaste_test_macros::matrix;
 use posthaste_test_support::Receiver;
 
-use crate::support::{Fixture, RunResult, bare_command, isolated_command, run};
+use crate::no_server::init::{init, with_file};
+use crate::support::Fixture;
 
-/// Nothing listens on port 1.
-const DATABASE: &str = "postgres://app:s3cret@127.0.0.1:1/shop";
-const WEBHOOK: &str = "http://127.0.0.1:1/events";
 /// A number that MySQL's JSON layout rounds.
 const PAYLOAD: &str = r#"{"z":0.12345678901234567890123,"a":1}"#;
-
-fn init(fixture: &Fixture, database: &str, to: &str) -> RunResult {
-    let mut command = bare_command(&["init", "--database-url", database, "--to", to]);
-    command.current_dir(fixture.path(""));
-    run(command, b"")
-}
-
-/// Runs a command with only the file, in another directory.
-fn with_file(fixture: &Fixture, line: &str) -> RunResult {
-    let mut command = bare_command(&line.split(' ').collect::<Vec<_>>());
-    command.arg("--config").arg(fixture.path("posthaste.toml"));
-    run(command, b"")
-}
-
-fn read(fixture: &Fixture, name: &str) -> String {
-    fs::read_to_string(fixture.path(name)).unwrap()
-}
 
 #[matrix(sqlite, postgres, mysql, mariadb, fixture = bare_on)]
 fn migrate_and_relay_need_only_the_file(db: &Fixture) {
@@ -53,85 +31,4 @@ fn migrate_and_relay_need_only_the_file(db: &Fixture) {
     assert_eq!(request.body, PAYLOAD.as_bytes());
     assert!(request.headers["webhook-signature"].starts_with("v1,"));
     assert!(ok("explain --aggregate order/7 --json").contains("parked"));
-}
-
-#[test]
-fn secrets_are_private_and_ignored_by_git() {
-    let fixture = Fixture::bare();
-    let printed = init(&fixture, DATABASE, &format!("{WEBHOOK}?code=s3cret")).succeeded();
-    assert!(printed.contains("posthaste migrate --config posthaste.toml"), "{printed}");
-
-    let secret = read(&fixture, "posthaste-secrets/webhook-secret");
-    let checked = with_file(&fixture, "config check").succeeded();
-    for text in [&printed, &checked, &read(&fixture, "posthaste.toml")] {
-        assert!(!text.contains("s3cret") && !text.contains(secret.trim()), "{text}");
-    }
-    for name in ["webhook-secret", "database-url", "destination-url"] {
-        let metadata = fs::metadata(fixture.path("posthaste-secrets").join(name)).unwrap();
-        assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{name}");
-    }
-
-    let mut git = isolated_command("sh", &["-c", "git init --quiet && git add . && git ls-files"]);
-    git.current_dir(fixture.path(""));
-    assert_eq!(run(git, b"").succeeded(), "posthaste.toml\n");
-
-    let other = Fixture::bare();
-    init(&other, DATABASE, WEBHOOK).succeeded();
-    assert_ne!(read(&other, "posthaste-secrets/webhook-secret"), secret);
-}
-
-#[test]
-fn every_kind_of_url_gives_a_valid_file_without_its_password() {
-    for (database, to) in [
-        ("sqlite:a \"b\".db", "redis://:s3cret@127.0.0.1:1?stream=events"),
-        ("host=127.0.0.1 port=1 user=app password='s3cret x'", "nats://s3cret@127.0.0.1:1?subject=events"),
-        ("postgres://app@127.0.0.1:1/shop?password=s3cret", "'http://ann:s3cret@127.0.0.1:1/'"),
-        ("\"mysql+pymysql://app:s3cret@127.0.0.1:1/shop\"", "amqp://ann:s3cret@127.0.0.1:1?exchange=events"),
-    ] {
-        let fixture = Fixture::bare();
-        init(&fixture, database, to).succeeded();
-        assert!(!read(&fixture, "posthaste.toml").contains("s3cret"), "{database} {to}");
-
-        let checked = with_file(&fixture, "config check").succeeded();
-        assert!(checked.contains("retried for about 1d") && checked.contains("key is parked"), "{checked}");
-    }
-}
-
-#[test]
-fn nothing_is_overwritten_or_left_half_written() {
-    let count_files = |fixture: &Fixture| fs::read_dir(fixture.path("")).unwrap().count();
-    for name in ["posthaste.toml", "posthaste-secrets"] {
-        let fixture = Fixture::bare();
-        fixture.file(name, "mine");
-        init(&fixture, DATABASE, WEBHOOK).failed_with(2, &[name, "already exists"]);
-        assert_eq!(read(&fixture, name), "mine");
-        assert_eq!(count_files(&fixture), 1);
-    }
-
-    let fixture = Fixture::bare();
-    init(&fixture, "oracle://127.0.0.1:1/shop", WEBHOOK).failed_with(2, &["oracle"]);
-    init(&fixture, DATABASE, "ftp://127.0.0.1:1").failed_with(2, &["--to"]);
-    assert_eq!(count_files(&fixture), 0);
-}
-
-#[test]
-fn a_mistyped_second_destination_can_be_rolled_back() {
-    let fixture = Fixture::bare();
-    let receiver = Receiver::new();
-    init(&fixture, "sqlite:outbox.db", &receiver.url("/events")).succeeded();
-    let ok = |line| with_file(&fixture, line).succeeded();
-    let original = read(&fixture, "posthaste.toml");
-
-    let second = "[destinations.audit]\nto = 'null'\n[[routes]]\nto = ['main', 'audit']\n";
-    fixture
-        .file("posthaste.toml", format!("{original}to = '{WEBHOOK}'\n{second}").replacen("\nto", "\n#to", 1));
-    ok("migrate");
-    ok("enqueue --event-type e --aggregate order/7 --payload 1");
-    ok("relay --once");
-    assert_eq!(fixture.list(&["--destination", "main"]).len(), 1);
-
-    fixture.file("posthaste.toml", original);
-    ok("enqueue --event-type e --aggregate order/7 --payload 2");
-    ok("relay --drain");
-    assert_eq!(receiver.requests().into_iter().map(|it| it.body).collect::<Vec<_>>(), ["1", "2"]);
 }

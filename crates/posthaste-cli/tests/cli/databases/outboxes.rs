@@ -1,6 +1,5 @@
 //! Many outboxes: their configuration, their discovery, and the commands that work on all of them.
 
-pub(crate) mod identity;
 mod isolation;
 mod named;
 mod operating;
