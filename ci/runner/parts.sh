@@ -189,6 +189,8 @@ installation() {
   need_programs dpkg-shlibdeps:dpkg-dev lintian:lintian systemd-analyze:systemd node:nodejs npm:npm
   python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
   ci/releases/install
+  # It has replaced the binary of the tests.
+  compiled=''
 }
 
 mixed_deployment() {
