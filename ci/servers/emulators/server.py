@@ -31,7 +31,7 @@ Reader = Callable[[], list[str]]
 
 
 def documented_consumer(page: str) -> Any:
-    text = (Path(__file__).parents[2] / "docs" / page).read_text(encoding="utf-8")
+    text = (Path(__file__).parents[3] / "docs" / page).read_text(encoding="utf-8")
     names: dict[str, Any] = {}
     exec(text.split("```python\n")[1].split("```")[0], names)
     return names["decode"]
