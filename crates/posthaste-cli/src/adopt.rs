@@ -6,10 +6,10 @@
 
 mod catalog;
 mod check;
-mod dialect;
 mod doubts;
 mod draft;
 mod expressions;
+mod files;
 mod health;
 mod identify;
 mod mapping;
@@ -19,7 +19,6 @@ mod plan;
 mod registry;
 mod removal;
 mod results;
-mod session;
 mod source;
 mod support;
 mod switch;
@@ -29,10 +28,8 @@ mod values;
 mod visibility;
 
 pub(crate) use self::check::diagnose;
-pub(crate) use self::dialect::{Dialect, fill};
 pub(crate) use self::draft::Backlog;
 pub(crate) use self::mapping::Mapping;
 pub(crate) use self::plan::Plan;
-pub(crate) use self::session::{Name, Session};
 pub(crate) use self::switch::install;
 pub(crate) use self::undo::Undo;

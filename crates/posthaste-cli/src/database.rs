@@ -2,11 +2,13 @@
 //! [`Target::connect_to`].
 
 mod credentials;
+pub(crate) mod dialect;
 mod handle;
 mod mysql;
 mod pools;
 mod postgres;
 mod producer;
+pub(crate) mod session;
 mod settings;
 mod sqlite;
 mod url;

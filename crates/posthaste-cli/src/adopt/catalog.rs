@@ -1,7 +1,8 @@
 //! What the database's catalog says about a table.
 
-use super::dialect::{Dialect, Values, fill, sql};
-use super::session::{Fault, Name, Row, Session, unquote};
+use super::files::sql;
+use crate::database::dialect::{Dialect, Values, fill};
+use crate::database::session::{Fault, Name, Row, Session, unquote};
 
 /// The kinds of column that need different conversions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -7,14 +7,14 @@ use posthaste::Finding;
 use tokio::time::timeout;
 
 use super::catalog::Table;
-use super::dialect::Dialect;
 use super::health::{AdoptionHealth, health};
 use super::registry::{Adoption, RECEIPT, REGISTRY};
 use super::results::{CHECK, Results};
-use super::session::{Fault, Session};
 use super::support::command;
 use super::triggers::{Role, Trigger};
 use crate::database::Target;
+use crate::database::dialect::Dialect;
+use crate::database::session::{Fault, Session};
 use crate::failure::Failure;
 
 const TIMEOUT: Duration = Duration::from_secs(20);

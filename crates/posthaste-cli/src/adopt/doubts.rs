@@ -1,11 +1,11 @@
 //! Warnings about what a supported table leaves uncertain.
 
 use super::catalog::{Column, Kind, Table};
-use super::dialect::{Dialect, Values, fill};
 use super::expressions::Expressions;
 use super::mapping::{Columns, Layout, Mapping};
-use super::session::{Fault, Name, Session};
 use super::visibility::sees_triggers;
+use crate::database::dialect::{Dialect, Values, fill};
+use crate::database::session::{Fault, Name, Session};
 
 /// The warnings about the options and the user, which apply whatever rows the table has.
 pub(super) async fn setup(

@@ -7,10 +7,10 @@ use super::identify::{Relation, identify};
 use super::mapping::Mapping;
 use super::obstacles::Obstacles;
 use super::registry::{Adoption, VERSION};
-use super::session::{Name, Session};
 use super::support::command;
 use super::triggers::{Role, Trigger};
 use super::visibility::require_triggers;
+use crate::database::session::{Name, Session};
 use crate::failure::Failure;
 
 /// What happens to the unsent rows that the table already has.

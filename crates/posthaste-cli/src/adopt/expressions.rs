@@ -2,8 +2,8 @@
 //! them fail.
 
 use super::catalog::{Column, Kind};
-use super::dialect::Dialect::{self, MySql, Postgres, Sqlite};
 use super::mapping::Columns;
+use crate::database::dialect::Dialect::{self, MySql, Postgres, Sqlite};
 
 pub(super) struct Expressions<'a> {
     pub(super) dialect: Dialect,

@@ -1,11 +1,11 @@
 //! Checks that the triggers and the routine of an adoption exist, and can work.
 
 use super::catalog::Table;
-use super::dialect::{Dialect, fill};
 use super::registry::Adoption;
-use super::session::{Fault, Name, Session};
 use super::triggers::{Role, Trigger};
 use super::visibility::{is_hidden, sees_triggers};
+use crate::database::dialect::{Dialect, fill};
+use crate::database::session::{Fault, Name, Session};
 
 /// The state of an adoption, from best to worst.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

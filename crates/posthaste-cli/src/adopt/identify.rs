@@ -2,8 +2,8 @@
 
 use super::catalog::Table;
 use super::registry::Adoption;
-use super::session::{Fault, Name, Session};
 use super::triggers::{Role, Trigger};
+use crate::database::session::{Fault, Name, Session};
 
 /// How a table is related to its adoption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

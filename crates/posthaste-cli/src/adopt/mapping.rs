@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 
 use super::catalog::{Column, Kind, Table};
-use super::dialect::Dialect;
+use crate::database::dialect::Dialect;
 use crate::failure::Failure;
 
 /// Debezium's column for the trace context.

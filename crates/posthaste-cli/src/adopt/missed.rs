@@ -3,11 +3,11 @@
 //! Such a row has no mark, or no receipt. The same is true of a row that the adoption skipped, and of a row that
 //! outlived its receipt.
 
-use super::dialect::{Dialect, Values, fill};
 use super::expressions::Expressions;
 use super::registry::{Adoption, Skipped};
-use super::session::{Fault, Session};
 use super::values::row_values;
+use crate::database::dialect::{Dialect, Values, fill};
+use crate::database::session::{Fault, Session};
 
 /// `doctor` examines this many rows, if the key tells which are the newest.
 const RECENT_ROWS: u32 = 100_000;

@@ -1,10 +1,11 @@
 //! The rules of a table that can keep its rows from being found, marked as sent or deleted.
 
 use super::catalog::{Table, about, checks, keywords};
-use super::dialect::{Dialect, sql};
+use super::files::sql;
 use super::mapping::Columns;
 use super::registry::Adoption;
-use super::session::{Fault, Name, Session};
+use crate::database::dialect::Dialect;
+use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
 /// The obstacles of one table. Each obstacle is a description, such as `the trigger "audit"`.

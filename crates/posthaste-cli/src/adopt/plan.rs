@@ -1,18 +1,19 @@
 //! A validated adoption, and the SQL that carries it out.
 
-use super::dialect::{Dialect, Values, fill, owned, sql};
 use super::doubts;
 use super::draft::{Backlog, Draft};
 use super::expressions::Expressions;
+use super::files::sql;
 use super::health::{AdoptionHealth, has_routine};
 use super::mapping::{Columns, Layout, Mapping};
 use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::{Adoption, Skipped, VERSION, hash};
 use super::removal::Removal;
-use super::session::Session;
 use super::source::Source;
 use crate::database::Target;
+use crate::database::dialect::{Dialect, Values, fill, owned};
+use crate::database::session::Session;
 use crate::failure::Failure;
 use crate::output::counted;
 

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{Column, Table};
-use super::dialect::{Dialect, Values};
-use super::session::{Fault, Name, Session};
+use crate::database::dialect::{Dialect, Values};
+use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
 /// The suffix of the registry's name.

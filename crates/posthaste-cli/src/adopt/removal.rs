@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::dialect::{Dialect, Values, fill, sql};
+use super::files::sql;
 use super::registry::{Adoption, is_same};
-use super::session::{Fault, Name, Session};
 use super::triggers::{Role, Trigger};
+use crate::database::dialect::{Dialect, Values, fill};
+use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
 pub(super) struct Removal {

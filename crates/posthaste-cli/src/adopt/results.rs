@@ -3,16 +3,16 @@
 use posthaste::Finding;
 
 use super::catalog::{Column, Kind, Table};
-use super::dialect::Dialect;
 use super::expressions::Expressions;
 use super::mapping::{Columns, Status, TRACE_CONTEXT, status_literal};
 use super::missed::{Missed, Rows};
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
-use super::session::{Fault, Name, Session};
 use super::support::command;
 use super::support::{check_payload, check_type};
 use super::triggers::{Role, Trigger};
+use crate::database::dialect::Dialect;
+use crate::database::session::{Fault, Name, Session};
 use crate::output::counted;
 
 pub(super) const CHECK: &str = "adoption";

@@ -1,16 +1,16 @@
 //! Finds the table to adopt, and checks that it can be adopted safely.
 
 use super::catalog::Table;
-use super::dialect::Values;
 use super::doubts;
 use super::expressions::Expressions;
 use super::mapping::{Columns, Mapping};
 use super::obstacles::Obstacles;
 use super::registry::{Adoption, REGISTRY, is_same};
-use super::session::{Name, Session};
 use super::support::{check_columns, check_payload, check_type};
 use super::values::{layout_values, row_values, rule_values};
 use crate::database::Target;
+use crate::database::dialect::Values;
+use crate::database::session::{Name, Session};
 use crate::failure::Failure;
 
 /// The suffixes of the outbox's own tables.

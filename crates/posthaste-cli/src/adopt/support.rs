@@ -3,9 +3,9 @@
 use posthaste::ops::shell_quote;
 
 use super::catalog::{Column, Kind};
-use super::dialect::{Dialect, fill};
 use super::mapping::Columns;
-use super::session::{Fault, Name, Session};
+use crate::database::dialect::{Dialect, fill};
+use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
 /// The types of MySQL whose bytes or text are their value.

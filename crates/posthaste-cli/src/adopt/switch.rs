@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::dialect::Dialect;
 use super::draft::Backlog;
 use super::plan::Plan;
 use super::registry::Skipped;
 use super::removal::Removal;
-use super::session::{Fault, Session};
+use crate::database::dialect::Dialect;
+use crate::database::session::{Fault, Session};
 use crate::failure::Failure;
 use crate::progress::Progress;
 

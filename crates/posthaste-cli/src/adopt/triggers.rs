@@ -1,9 +1,10 @@
 //! Recognizes the triggers of an adoption by their code, because schema tools rename and copy them.
 
 use super::catalog::{is_true, query};
-use super::dialect::{Dialect, sql};
+use super::files::sql;
 use super::registry::{Adoption, RECEIPT};
-use super::session::{Fault, Name, Row, Session};
+use crate::database::dialect::Dialect;
+use crate::database::session::{Fault, Name, Row, Session};
 
 /// The start of an adoption's name.
 const PREFIX: &str = "posthaste_";

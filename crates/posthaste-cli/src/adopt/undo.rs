@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use super::catalog::Table;
-use super::dialect::{Dialect, fill, owned, sql};
+use super::files::sql;
 use super::identify::{Relation, identify};
 use super::registry::{Adoption, REGISTRY};
 use super::removal::Removal;
-use super::session::Session;
 use super::switch::transact;
 use super::visibility::require_triggers;
+use crate::database::dialect::{Dialect, fill, owned};
+use crate::database::session::Session;
 use crate::failure::Failure;
 
 /// The removal of an adoption, or of the triggers that a leftover table has kept.

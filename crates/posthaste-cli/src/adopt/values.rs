@@ -1,12 +1,12 @@
 //! The values of the placeholders in the SQL files.
 
 use super::catalog::{Kind, Table};
-use super::dialect::{Dialect, Values, fill};
 use super::expressions::Expressions;
 use super::mapping::Columns;
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
-use super::session::Session;
+use crate::database::dialect::{Dialect, Values, fill};
+use crate::database::session::Session;
 use crate::failure::Failure;
 
 /// The names of the adoption's objects, and the expressions over a row.

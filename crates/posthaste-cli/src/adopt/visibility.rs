@@ -2,9 +2,9 @@
 
 use posthaste::Glob;
 
-use super::dialect::Dialect;
-use super::session::{Fault, Name, Session};
 use super::triggers::Trigger;
+use crate::database::dialect::Dialect;
+use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
 pub(super) async fn sees_triggers(session: &mut Session, table: &Name) -> Result<bool, Fault> {

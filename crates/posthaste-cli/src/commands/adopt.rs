@@ -5,8 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::CommandFuture;
-use crate::adopt::{Backlog, Mapping, Plan, Session, Undo, install};
+use crate::adopt::{Backlog, Mapping, Plan, Undo, install};
 use crate::database::Target;
+use crate::database::session::Session;
 use crate::failure::{Failure, note, warn};
 use crate::output::{Output, counted, print_script};
 use crate::{confirm, durations};

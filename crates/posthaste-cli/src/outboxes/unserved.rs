@@ -12,8 +12,9 @@ use posthaste::fan_out::{Parent, is_branch_table};
 use tokio::time::{Instant, timeout_at};
 
 use super::outbox::identity;
-use crate::adopt::{Dialect, Name, Session, fill};
 use crate::database::Target;
+use crate::database::dialect::{Dialect, fill};
+use crate::database::session::{Name, Session};
 use crate::output::name_list;
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use posthaste::Finding;
 
-use crate::adopt::Session;
 use crate::database::Target;
+use crate::database::session::Session;
 use crate::durations::human;
 
 pub(super) const CHECK: &str = "inbox";

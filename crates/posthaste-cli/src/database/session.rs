@@ -34,7 +34,7 @@ pub(crate) type Row = Vec<String>;
 /// A failed statement.
 pub(crate) struct Fault {
     /// PostgreSQL's SQLSTATE, MySQL's error number, or the name of SQLite's error code.
-    pub(super) code: String,
+    pub(crate) code: String,
     failure: Box<Failure>,
 }
 
@@ -90,7 +90,7 @@ impl Session {
     }
 
     /// On MySQL, selects the outbox's database.
-    pub(super) fn select_database(&self) -> Vec<String> {
+    pub(crate) fn select_database(&self) -> Vec<String> {
         let statement = format!("USE {}", self.dialect.quote(&self.path[0]));
         (self.dialect == Dialect::MySql).then_some(statement).into_iter().collect()
     }
@@ -107,7 +107,7 @@ impl Session {
     }
 
     /// The channel on which PostgreSQL wakes a relay.
-    pub(super) fn channel(&self) -> Option<String> {
+    pub(crate) fn channel(&self) -> Option<String> {
         if let Link::Postgres(_, outbox) = &self.link { Some(outbox.channel()) } else { None }
     }
 
@@ -136,7 +136,7 @@ impl Session {
     }
 
     /// Runs statements. On PostgreSQL and MySQL, they take one round trip.
-    pub(super) async fn execute(&mut self, statements: &[String]) -> Result<(), Fault> {
+    pub(crate) async fn execute(&mut self, statements: &[String]) -> Result<(), Fault> {
         let sql = statements.join(";\n");
         match &mut self.link {
             _ if statements.is_empty() => Ok(()),
@@ -195,7 +195,7 @@ impl Session {
 }
 
 /// Removes the quotes around an identifier.
-pub(super) fn unquote(name: &str) -> String {
+pub(crate) fn unquote(name: &str) -> String {
     let inside =
         |quote: &str| Some(name.strip_prefix(quote)?.strip_suffix(quote)?.replace(&quote.repeat(2), quote));
     inside("\"").or_else(|| inside("`")).unwrap_or_else(|| name.to_owned())
@@ -227,12 +227,12 @@ impl std::fmt::Display for Name {
 
 impl Fault {
     /// Whether a lock was not granted in time, or the statement was a deadlock's victim.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         ["55P03", "40P01", "1205", "1213", "DatabaseBusy"].contains(&self.code.as_str())
     }
 
     /// Whether the server ended the statement at its time limit.
-    pub(super) fn is_late(&self) -> bool {
+    pub(crate) fn is_late(&self) -> bool {
         ["57014", "3024", "1969"].contains(&self.code.as_str())
     }
 

@@ -1,4 +1,4 @@
-//! Quoting, and the SQL files of each database.
+//! Quoting, transactions and SQL templates for each kind of database.
 
 use posthaste::dialect::{MySqlTable, literal, quote};
 use posthaste::internal::sql::without_comments;
@@ -13,20 +13,8 @@ pub(crate) enum Dialect {
 /// The named values of a template. A line is omitted if it refers to a value that is `None`.
 pub(crate) type Values = Vec<(&'static str, Option<String>)>;
 
-/// The text of `NAME.sql` in a dialect's folder.
-macro_rules! sql {
-    ($dialect:expr, $name:literal) => {
-        match $dialect {
-            $crate::adopt::dialect::Dialect::Postgres => include_str!(concat!("postgres/", $name, ".sql")),
-            $crate::adopt::dialect::Dialect::MySql => include_str!(concat!("mysql/", $name, ".sql")),
-            $crate::adopt::dialect::Dialect::Sqlite => include_str!(concat!("sqlite/", $name, ".sql")),
-        }
-    };
-}
-pub(super) use sql;
-
 impl Dialect {
-    pub(super) fn quote(self, name: &str) -> String {
+    pub(crate) fn quote(self, name: &str) -> String {
         if self == Self::MySql { MySqlTable::quote(name) } else { quote(name) }
     }
 
@@ -40,7 +28,7 @@ impl Dialect {
     }
 
     /// The settings of a session. MySQL stores the `sql_mode` with each trigger, so a conversion there never fails.
-    pub(super) fn settings(self) -> &'static [&'static str] {
+    pub(crate) fn settings(self) -> &'static [&'static str] {
         match self {
             Self::MySql => &[
                 "SET NAMES utf8mb4",
@@ -53,7 +41,7 @@ impl Dialect {
 
     /// Begins a transaction that waits only briefly for a lock, since producers queue behind it. On PostgreSQL it waits
     /// just long enough to cancel an autovacuum. On MySQL, `BEGIN` cannot be combined with `LOCK TABLES`.
-    pub(super) fn begin(self) -> Vec<String> {
+    pub(crate) fn begin(self) -> Vec<String> {
         owned(match self {
             Self::Postgres => &[
                 "BEGIN ISOLATION LEVEL READ COMMITTED",
@@ -66,7 +54,7 @@ impl Dialect {
     }
 
     /// Ends a transaction with `COMMIT` or `ROLLBACK`, and releases its locks.
-    pub(super) fn end(self, verb: &str) -> Vec<String> {
+    pub(crate) fn end(self, verb: &str) -> Vec<String> {
         match self {
             Self::MySql => {
                 owned(&[verb, "UNLOCK TABLES", "SET SESSION autocommit = 1, wait_timeout = DEFAULT"])
@@ -89,7 +77,7 @@ impl Dialect {
     }
 
     /// Joins statements into a script for the database's command-line client.
-    pub(super) fn script(self, statements: &[String]) -> String {
+    pub(crate) fn script(self, statements: &[String]) -> String {
         if self == Self::MySql {
             return format!("DELIMITER //\n{} //\nDELIMITER ;", statements.join(" //\n\n"));
         }
@@ -97,7 +85,7 @@ impl Dialect {
     }
 }
 
-pub(super) fn owned(statements: &[&str]) -> Vec<String> {
+pub(crate) fn owned(statements: &[&str]) -> Vec<String> {
     statements.iter().map(|&statement| statement.to_owned()).collect()
 }
 
