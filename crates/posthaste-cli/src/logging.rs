@@ -156,7 +156,8 @@ impl Write for JsonStderr {
 
 /// Completes the commands that a JSON line suggests, if there are any.
 fn complete_commands(line: &[u8]) -> Option<String> {
-    let mut line = str::from_utf8(line).ok().filter(|line| line.contains(advice::START))?.to_owned();
+    let mut line =
+        str::from_utf8(line).ok().filter(|line| line.contains(posthaste::ops::advice::START))?.to_owned();
     let fields: Map<_, _> = serde_json::from_str(&line).ok()?;
     for text in fields.values().filter_map(Value::as_str) {
         let completed = advice::text(text, outbox::current().as_deref());

@@ -11,7 +11,8 @@ use axum::http::request::Parts;
 use axum::http::{Extensions, Uri};
 use posthaste::fan_out::Table;
 use posthaste::internal::routes;
-use posthaste::ops::{Operations, SentIds, format_aggregate, shell_quote};
+use posthaste::ops::advice::{Placement, Selection, replace_commands};
+use posthaste::ops::{Operations, SentIds, format_aggregate};
 use posthaste::{Admin, Clock, DEFAULT_DESTINATION, Error, Key, MessageId, Route, SystemClock};
 
 use crate::access::Actor;
@@ -26,8 +27,8 @@ pub(crate) struct Settings {
     pub(crate) title: String,
     /// The name of the outbox, if it is one of several.
     pub(crate) outbox: Option<String>,
-    /// The program name and global options that start every displayed command.
-    pub(crate) cli: String,
+    /// The global options of every displayed command, each with its value.
+    pub(crate) cli_options: Vec<(String, String)>,
     pub(crate) refresh: Duration,
     pub(crate) read_only: bool,
     pub(crate) hide_payloads: bool,
@@ -39,37 +40,29 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn add_cli_option(&mut self, name: &str, value: &str) {
-        let separator = if value.starts_with('-') { '=' } else { ' ' };
-        self.cli = format!("{} {name}{separator}{}", self.cli, shell_quote(value));
-    }
-
     pub(crate) fn sent_ids(&self) -> SentIds {
         SentIds::new(self.outbox.as_deref().unwrap_or("outbox"), &self.message_id_templates)
     }
 
     pub(crate) fn for_outbox(&self, name: &str) -> Self {
-        let mut settings = Self { outbox: Some(name.to_owned()), ..self.clone() };
-        settings.add_cli_option("--outbox", name);
-        settings
+        Self { outbox: Some(name.to_owned()), ..self.clone() }
     }
 
     /// Adds the global options to a `posthaste` command.
     pub(crate) fn command(&self, command: &str) -> String {
-        let has_destinations =
-            self.cli.contains(" --config") && !(self.addresses.is_empty() && self.routes.is_empty());
-        match command.strip_prefix("posthaste ") {
-            Some("relay --to DESTINATION" | "relay --config FILE") if has_destinations => {
-                format!("{} relay", self.cli)
-            }
-            Some(arguments) => format!("{} {arguments}", self.cli),
-            None => command.to_owned(),
-        }
+        let has_file = self.cli_options.iter().any(|(name, _)| name == "--config");
+        let selection = Selection {
+            options: self.cli_options.clone(),
+            is_many: self.outbox.is_some(),
+            has_destinations: has_file && !(self.addresses.is_empty() && self.routes.is_empty()),
+            placement: Placement::BeforeCommand,
+        };
+        selection.complete(command, self.outbox.as_deref())
     }
 
     /// Adds the global options to the commands that a sentence quotes.
     pub(crate) fn with_options(&self, text: &str) -> String {
-        text.replace("`posthaste ", &format!("`{} ", self.cli))
+        replace_commands(text, |command| self.command(command))
     }
 
     /// The destinations in the relays' configuration, if the dashboard knows it.

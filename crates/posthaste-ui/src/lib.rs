@@ -102,7 +102,7 @@ impl Dashboard {
         let settings = Settings {
             title: title.to_owned(),
             outbox: None,
-            cli: "posthaste".to_owned(),
+            cli_options: Vec::new(),
             refresh: Duration::from_secs(5),
             read_only: false,
             hide_payloads: false,
@@ -153,7 +153,7 @@ impl Dashboard {
 
     /// Adds an option, such as `--table`, to the CLI commands that pages and logs show. Do not pass a secret.
     pub fn cli_option(mut self, name: &str, value: impl AsRef<str>) -> Self {
-        self.settings.add_cli_option(name, value.as_ref());
+        self.settings.cli_options.push((name.to_owned(), value.as_ref().to_owned()));
         self
     }
 

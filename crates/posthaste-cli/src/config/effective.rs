@@ -7,6 +7,7 @@ use std::io;
 use clap::{Arg, ArgMatches, Command};
 use posthaste::Finding;
 use posthaste::internal::text::is_invisible;
+use posthaste::ops::advice::{Placement, Selection};
 use posthaste_connect::pasted::unquote;
 use posthaste_connect::redact_url;
 
@@ -16,7 +17,6 @@ use super::keys::KEYS;
 use super::outboxes::{self, outbox_key};
 use super::routing::Routing;
 use super::sources::{Source, SourcedValue, Sources};
-use crate::advice::Selection;
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
@@ -83,8 +83,12 @@ impl Configuration {
             ("--outbox", self.outbox.clone()),
         ];
         Selection {
-            options: options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+            options: options
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+                .collect(),
             is_many,
+            placement: Placement::AfterArguments,
             has_destinations: self.file_has_destinations,
         }
     }

@@ -129,7 +129,9 @@ async fn every_page_of_an_outbox_names_it_and_leads_back() {
         page.assert(200, &["All outboxes</a> / <strong>tenant_a.outbox</strong>"]);
         assert!(page.urls().any(|link| resolve(&url, &link) == "/ops/outboxes"), "{url}");
         for command in page.body.split("<code>posthaste ").skip(1) {
-            assert!(command.starts_with("--outbox tenant_a.outbox "), "{url}: {command}");
+            // One relay serves all outboxes.
+            let is_relay = command.starts_with("relay");
+            assert!(is_relay || command.starts_with("--outbox tenant_a.outbox "), "{url}: {command}");
         }
     }
 }

@@ -25,6 +25,8 @@
 //! # }
 //! ```
 
+#[doc(hidden)]
+pub mod advice;
 mod command;
 mod context;
 mod counter;
