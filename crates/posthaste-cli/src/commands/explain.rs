@@ -8,8 +8,7 @@ use posthaste::Key;
 use posthaste::internal::escape::printable;
 use posthaste::internal::ops::state_word;
 use posthaste::ops::{
-    BlockingKey, Cause, Entry, Explanation, Filter, Finding, Operations, Ranking, Search, SentIds,
-    format_aggregate,
+    BlockingKey, Cause, Entry, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
 };
 use serde_json::{Value, json};
 
@@ -91,8 +90,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         }
         let key = key.filter(|_| other_conditions.is_empty());
         let work = async |outbox: &Outbox, database| {
-            let sent_ids = SentIds::new(&outbox.name, &config.routing.message_id_templates());
-            explain(&operations(outbox, database), key.as_ref(), &filter, limit, &sent_ids).await
+            explain(&operations(outbox, database), key.as_ref(), &filter, limit).await
         };
         let (results, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
         let mut explained = Vec::new();
@@ -122,7 +120,6 @@ async fn explain(
     key: Option<&Key>,
     filter: &Filter,
     limit: usize,
-    sent_ids: &SentIds,
 ) -> Result<Vec<Explanation>, Failure> {
     let mut explanations = Vec::new();
     if let Some(key) = key {
@@ -132,8 +129,7 @@ async fn explain(
         search.limit = if filter.ids.is_empty() { limit } else { usize::MAX - 1 };
         // As in `show`: a scan for one message should reach the recent ones before it times out.
         search.newest_first = filter.idempotency_key.is_some();
-        let mut page = operations.search(&search).await?;
-        sent_ids.extend(operations, &search, &mut page).await?;
+        let page = operations.search(&search).await?;
         // One explanation covers all copies of a message.
         let mut seen = HashSet::new();
         for entry in page.messages.iter().filter(|entry| seen.insert(entry.info.id)) {

@@ -12,6 +12,8 @@ use crate::{Error, Glob, MessageId, MessageInfo};
 
 /// The template that the manual recommends, which is therefore tried without a configuration.
 const USUAL_TEMPLATE: &str = "{outbox}:{message_id}";
+/// The ids by which a broker drops duplicates.
+const DEDUPLICATION_TEMPLATES: [&str; 4] = ["{id}", "{id}:{outbox}", "{id}@*", "{id}:*@*"];
 /// Each possible key can cost a scan.
 const MAX_KEYS: usize = 8;
 /// No publisher sends a longer id.
@@ -26,8 +28,18 @@ pub struct SentIds {
 impl SentIds {
     /// `templates` are the values of the destinations' `message_id`.
     pub fn new(outbox: &str, templates: &[String]) -> Self {
-        let all = templates.iter().map(|template| template.trim()).chain([USUAL_TEMPLATE]);
+        let all = templates
+            .iter()
+            .map(|template| template.trim())
+            .chain([USUAL_TEMPLATE])
+            .chain(DEDUPLICATION_TEMPLATES);
         Self { templates: all.map(|template| template.replace("{outbox}", outbox)).collect() }
+    }
+
+    /// Also accepts any text around a message's UUID, for a template that is not known here.
+    pub fn with_any_template(mut self) -> Self {
+        self.templates.insert("*{id}*".to_owned());
+        self
     }
 
     /// The templates, with the outbox's name filled in.
@@ -59,7 +71,7 @@ impl SentIds {
         }
 
         // A key may contain the UUID of another message, so this comes last.
-        let ids = embedded_ids(sent);
+        let ids = self.embedded_ids(sent);
         if page.messages.is_empty() && search.filter.ids.is_empty() && !ids.is_empty() {
             let mut by_id = search.clone();
             by_id.filter.idempotency_key = None;
@@ -67,6 +79,26 @@ impl SentIds {
             page.messages = operations.search(&by_id).await?.messages;
         }
         Ok(())
+    }
+
+    /// The UUIDs that stand where a template puts that of the message.
+    fn embedded_ids(&self, sent: &str) -> Vec<MessageId> {
+        let decoded = percent_decode_str(sent).decode_utf8_lossy();
+        let parts =
+            self.templates.iter().filter_map(|it| it.split_once("{id}").or(it.split_once("{message_id}")));
+        let patterns: Vec<_> =
+            parts.map(|(before, after)| (pattern(before, None), pattern(after, None))).collect();
+
+        let mut ids = Vec::new();
+        for (start, window) in decoded.as_bytes().windows(Hyphenated::LENGTH).enumerate() {
+            let Ok(id) = Uuid::try_parse_ascii(window) else { continue };
+            let head = &decoded[..start];
+            let tail = &decoded[start + Hyphenated::LENGTH..];
+            if patterns.iter().any(|(before, after)| before.matches(head) && after.matches(tail)) {
+                ids.push(MessageId::from_stored(id));
+            }
+        }
+        ids
     }
 
     /// The other keys from which an id may come. Without a message, its fields may have any value.
@@ -110,10 +142,4 @@ fn between(text: &str, before: &Glob, after: &Glob) -> Vec<String> {
         parts.extend(ends.iter().filter(|end| **end > start).map(|end| text[start..*end].to_owned()));
     }
     parts
-}
-
-/// The UUIDs in an id such as `UUID:OUTBOX@DESTINATION`.
-fn embedded_ids(sent: &str) -> Vec<MessageId> {
-    let windows = sent.as_bytes().windows(Hyphenated::LENGTH);
-    windows.filter_map(|window| Uuid::try_parse_ascii(window).ok()).map(MessageId::from_stored).collect()
 }

@@ -4,4 +4,5 @@ mod bench;
 mod connecting;
 mod grants;
 mod many_relays;
+mod scans;
 mod through_branches;

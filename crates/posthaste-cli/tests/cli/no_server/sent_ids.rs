@@ -25,12 +25,7 @@ fn every_id_of_a_webhook_leads_to_its_message() {
         let ui = Ui::start(&fixture, &["--config", &config]);
         for (request, id) in receiver.requests().iter().zip(ids) {
             let sent = &request.headers["webhook-id"];
-            for operand in [sent.clone(), format!("--idempotency-key={sent}")] {
-                assert_eq!(
-                    json_lines(&fixture.ok(&["show", &operand, "--json", "--config", &config]))[0]["id"],
-                    id
-                );
-            }
+            assert_eq!(json_lines(&fixture.ok(&["show", sent, "--json", "--config", &config]))[0]["id"], id);
             let query = sent.replace('%', "%25").replace(' ', "%20");
             let page = ui.send(&format!("GET /messages?idempotency_key={query}"), "");
             assert!(page.contains(&format!("messages/{id}")), "{sent}: {page}");
@@ -43,7 +38,7 @@ fn a_broker_s_id_is_found_and_a_similar_key_is_not() {
     let fixture = Fixture::new();
     let id = enqueue(&fixture, "7");
     assert_eq!(fixture.show(&format!("{id}:shop@audit"))["id"], id);
-    assert!(fixture.ok(&["explain", "--idempotency-key", "outbox:7"]).contains(&id));
+    assert_eq!(fixture.show("outbox:7")["id"], id);
     fixture.run(&["show", "refund:7"]).failed_with(1, &["no matching message"]);
 }
 
@@ -52,4 +47,18 @@ fn an_id_that_two_messages_may_have_names_both() {
     let fixture = Fixture::new();
     let ids = ["a.b", "a%2Eb"].map(|key| enqueue(&fixture, key));
     fixture.run(&["show", "a%2Eb"]).failed_with(1, &["more than one", &ids[0], &ids[1]]);
+}
+
+#[test]
+fn the_option_matches_only_that_key() {
+    let fixture = Fixture::new();
+    let id = enqueue(&fixture, "a.b");
+    for key in [&format!("refund:{id}"), &format!("{id}@audit"), "outbox:a.b", "a%2Eb"] {
+        for command in ["show", "explain"] {
+            fixture.run(&[command, "--idempotency-key", key]).failed_with(1, &["no matching message"]);
+        }
+    }
+
+    let page = Ui::start(&fixture, &[]).send(&format!("GET /messages?idempotency_key=refund:{id}"), "");
+    assert!(page.contains("No messages match"), "{page}");
 }

@@ -1,0 +1,150 @@
+//! Finds the one message that the arguments of `show` select.
+
+use std::collections::BTreeMap;
+
+use posthaste::ops::{Filter, Search, SentIds};
+
+use super::found::Message;
+use crate::commands::filter::{self, FilterArgs, Timeout, not_found};
+use crate::config::Configuration;
+use crate::database::Database;
+use crate::failure::Failure;
+use crate::outboxes::batch::Batch;
+use crate::outboxes::{Outbox, Outboxes};
+use crate::output::name_list;
+
+const MAX_LISTED_OUTBOXES: usize = 20;
+
+/// A message, with the name of its outbox if there are many.
+type Match = (Option<String>, Message);
+
+pub(super) struct Lookup {
+    filter: Filter,
+    /// The operand, which may be any id that a consumer has received. The options match exactly.
+    sent_id: Option<String>,
+    timeout: Timeout,
+}
+
+impl Lookup {
+    pub(super) fn new(args: FilterArgs, timeout: Timeout) -> Result<Self, Failure> {
+        let sent_id = args.sent_id()?;
+        let mut filter = Filter::from(args);
+        if filter.ids.is_empty() && sent_id.is_some() {
+            filter.idempotency_key.clone_from(&sent_id);
+        }
+
+        if filter.is_empty() {
+            return Err(Failure::bad_input("no message is selected")
+                .hint("give an ID, or a filter such as --idempotency-key"));
+        }
+        Ok(Self { filter, sent_id, timeout })
+    }
+
+    pub(super) async fn find_one(
+        &self,
+        outboxes: &Outboxes,
+        config: &Configuration,
+    ) -> Result<Match, Failure> {
+        let templates = config.routing.message_id_templates();
+        let as_given = async |outbox: &Outbox, database| {
+            let guesses =
+                self.sent_id.is_some().then(|| SentIds::new(&outbox.name, &templates).with_any_template());
+            self.search(&database, self.filter.clone(), guesses).await
+        };
+        let mut batch = filter::in_each_outbox(outboxes, config, &self.filter, as_given).await?;
+
+        let is_found =
+            batch.outcomes.iter().any(|it| it.result.as_ref().is_ok_and(|found| !found.is_empty()));
+        let uuid = self.sent_id.as_ref().filter(|_| !self.filter.ids.is_empty());
+        if !is_found && let Some(uuid) = uuid {
+            let as_key = async |_: &Outbox, database| self.search_as_key(&database, uuid).await;
+            batch = filter::in_each_outbox(outboxes, config, &self.filter, as_key).await?;
+        }
+
+        self.only_match(batch)
+    }
+
+    /// Searches for a UUID as an idempotency key. It scans the table only for a key that is known to exist.
+    async fn search_as_key(&self, database: &Database, uuid: &str) -> Result<Vec<Message>, Failure> {
+        let mut filter = self.filter.clone();
+        filter.ids.clear();
+        filter.idempotency_key = Some(uuid.to_owned());
+
+        let needs_scan = self.timeout.operations(database).missing_index(&filter).await.is_some();
+        // A viewer may not read the table of keys.
+        if needs_scan && !database.backend.has_idempotency_key(uuid).await.unwrap_or_default() {
+            return Ok(Vec::new());
+        }
+        self.search(database, filter, None).await
+    }
+
+    async fn search(
+        &self,
+        database: &Database,
+        filter: Filter,
+        guesses: Option<SentIds>,
+    ) -> Result<Vec<Message>, Failure> {
+        let mut search = Search::new(filter);
+        // A recent message is the most likely to be wanted, and a scan may time out.
+        search.newest_first = true;
+        // A message has at most one row in each table, so one more row reveals a second message.
+        search.limit = database.tables().readable().await?.len() + 1;
+
+        let operations = self.timeout.operations(database);
+        let mut page = operations.search(&search).await?;
+        if let Some(guesses) = guesses {
+            guesses.extend(&operations, &search, &mut page).await?;
+        }
+        filter::report_cost(&page);
+
+        let mut copies = BTreeMap::<_, Vec<_>>::new();
+        page.messages.into_iter().for_each(|entry| copies.entry(entry.info.id).or_default().push(entry));
+        let mut messages = Vec::new();
+        for entries in copies.into_values() {
+            messages.extend(Message::load(database, entries).await?);
+        }
+        Ok(messages)
+    }
+
+    fn only_match(&self, batch: Batch<Vec<Message>>) -> Result<Match, Failure> {
+        batch.print_failures("warning");
+        let checked = batch.check();
+        let results = batch.into_results();
+        let is_searched = !results.is_empty();
+
+        let mut matches = Vec::new();
+        for (outbox, messages) in results {
+            matches.extend(messages.into_iter().map(|message| (outbox.clone(), message)));
+        }
+        if matches.len() > 1 {
+            return Err(self.ambiguous(&matches));
+        }
+
+        let not_found = not_found(&self.filter);
+        matches.pop().ok_or_else(|| match checked {
+            Err(failure) if is_searched => failure.hint(format!("in the others: {}", not_found.text())),
+            checked => checked.err().unwrap_or(not_found),
+        })
+    }
+
+    fn ambiguous(&self, matches: &[Match]) -> Failure {
+        let found = matches.iter().map(|(_, message)| &message.details);
+        let key = &self.filter.idempotency_key;
+        let listing = if key.is_none() || found.clone().all(|it| it.idempotency_key == *key) {
+            self.filter.clone()
+        } else {
+            Filter::by_ids(found.map(|it| it.info.id))
+        };
+        let mut hint = format!("choose an id from `{}`", listing.command("list"));
+
+        let mut names: Vec<_> = matches.iter().filter_map(|(outbox, _)| outbox.as_ref()).collect();
+        names.dedup();
+        if names.len() > 1 {
+            hint = format!(
+                "add --outbox NAME, with one of: {}; or {hint}",
+                name_list(&names, MAX_LISTED_OUTBOXES)
+            );
+        }
+        Failure::failed("more than one message matches").hint(hint)
+    }
+}

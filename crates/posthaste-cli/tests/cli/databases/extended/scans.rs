@@ -1,0 +1,44 @@
+//! How many messages a command reads. PostgreSQL counts them for each database.
+
+use posthaste_test_macros::matrix;
+
+use crate::support::{Fixture, until};
+
+const ROWS: usize = 20_000;
+const UUID: &str = "01890a5d-ac96-474b-bcce-b302099a8057";
+
+fn fill(db: &Fixture) {
+    db.generate(ROWS, &[("status", "1"), ("processed_at", "now()")]);
+    db.execute("ANALYZE outbox");
+}
+
+fn rows_read(db: &Fixture, command: impl FnOnce()) -> usize {
+    let total = || {
+        // A server process reports its statistics when it ends.
+        let others = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
+        let mut client = db.connect();
+        until("the other connections have ended", || client.value(others) == "0");
+        let read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'outbox'";
+        client.value(read).parse::<usize>().unwrap()
+    };
+
+    let before = total();
+    command();
+    total() - before
+}
+
+#[matrix(postgres)]
+fn show_reads_no_message_for_an_unknown_uuid(db: &Fixture) {
+    fill(db);
+    assert_eq!(rows_read(db, || assert_eq!(db.run(&["show", UUID]).code, 1)), 0);
+}
+
+#[matrix(sqlite, postgres, mysql)]
+fn show_finds_a_uuid_that_is_an_idempotency_key(db: &Fixture) {
+    let id = db.enqueue_one(&["--event-type", "a", "--payload", "1", "--idempotency-key", UUID]);
+    assert_eq!(db.show(UUID)["id"], id);
+
+    db.ok(&["migrate", "--add", "idempotency-key-index"]);
+    db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.show(UUID)["id"], id);
+}
