@@ -90,7 +90,15 @@ impl Change {
                         progress.total = plan.total();
                     });
                 }
-                Ok(format!("{} {}", counted(plan.changed(), "message"), repair.action.past_tense()))
+
+                let summary =
+                    format!("{} {}", counted(plan.changed(), "message"), repair.action.past_tense());
+                Ok(match plan.total().saturating_sub(plan.changed()) {
+                    0 => summary,
+                    skipped => {
+                        format!("{summary}; {} skipped after a change of state", counted(skipped, "message"))
+                    }
+                })
             }
             Self::SetPaused { destination, paused } => {
                 let changed = cx.app.admin.set_paused(destination, *paused).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Router;
 use posthaste::ops::{Action, Filter, Operations, Repair};
-use posthaste::{MemoryStore, Message, State};
+use posthaste::{ManualClock, MemoryStore, Message, PublishError, Relay, RetryPolicy, State, publish_fn};
 use tokio::time::sleep;
 
 use crate::support::{count, dashboard, enqueue, failing, get, post, publish, store_with};
@@ -102,4 +102,53 @@ async fn a_form_that_proves_nothing_changes_nothing() {
         post(&replica(&store), &form).await.assert(status, &[text]);
         assert_eq!(count(&store, State::Dead), 1);
     }
+}
+
+/// Fails each due message, which then waits for a minute.
+async fn fail_due_messages(store: &MemoryStore) {
+    let relay = Relay::builder(std::sync::Arc::new(store.clone()))
+        .publisher(publish_fn(async |_| Err(PublishError::failed("refused"))))
+        .retry(RetryPolicy::fixed(Duration::from_mins(1)));
+    relay.build().unwrap().drain().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_covers_the_messages_that_a_relay_has_tried_since_the_preview() {
+    for receiver in [0, 1] {
+        let clock = ManualClock::default();
+        let store = MemoryStore::new(1).with_clock(clock.clone());
+        enqueue(&store, [Message::new("a"), Message::new("b")]);
+        fail_due_messages(&store).await;
+        let replicas = [(); 3].map(|()| replica(&store));
+        let form = get(&replicas[0], "/actions/retry?state=waiting").await.link("actions/");
+
+        clock.advance(Duration::from_secs(61));
+        fail_due_messages(&store).await;
+        post(&replicas[receiver], &form).await.assert(303, &[]);
+        assert_eq!(count(&store, State::Ready), 2);
+
+        clock.advance(Duration::from_secs(1));
+        fail_due_messages(&store).await;
+        for replica in &replicas {
+            post(replica, &form).await;
+            assert_eq!(count(&store, State::Waiting), 2, "the form was applied twice");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_repairs_do_not_invalidate_a_retry() {
+    let store = store_with([
+        failing("refused"),
+        Message::new("fine"),
+        Message::new("later").delay(Duration::from_hours(1)),
+    ])
+    .await;
+    let router = replica(&store);
+    let form = get(&router, "/actions/retry?state=waiting").await.link("actions/");
+    repair_all(&store, Action::Redrive).await;
+    repair_all(&store, Action::Replay).await;
+
+    post(&router, &form).await.assert(303, &[]);
+    assert_eq!(count(&store, State::Waiting), 0);
 }

@@ -57,7 +57,7 @@ pub struct Plan {
     /// The tables that the repair leaves out although they have matching messages.
     omitted: Vec<Table>,
     suggested_index: Option<&'static str>,
-    /// For a cancellation that awaits confirmation, the revision of each lane of each table.
+    /// For a cancellation or a retry that awaits confirmation, the revision of each lane of each table.
     revisions: Vec<i64>,
     skips_changed: bool,
     done: usize,
