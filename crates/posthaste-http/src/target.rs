@@ -132,8 +132,13 @@ pub(crate) fn encode(text: &mut String, value: &str) {
 
 fn hide_tokens(path: &str) -> String {
     const ORIGIN: &str = "http://host/";
-    let redacted = redact_url(&format!("{ORIGIN}{path}"));
-    let segments = redacted.strip_prefix(ORIGIN).unwrap_or("***").split('/');
+    redact_url(&format!("{ORIGIN}{path}")).strip_prefix(ORIGIN).unwrap_or("***").to_owned()
+}
+
+/// The stricter rule for the names of targets, which are stored in the database.
+fn hide_short_tokens(path: &str) -> String {
+    let redacted = hide_tokens(path);
+    let segments = redacted.split('/');
     segments
         .map(|segment| if has_short_token(segment) { "***" } else { segment })
         .collect::<Vec<_>>()
@@ -153,7 +158,7 @@ fn redact(path_and_query: &Template) -> Template {
         let (path, separator, query) = match literal.split_once('?') {
             _ if is_in_query => ("", '&', literal),
             Some((path, query)) => (path, '?', query),
-            None => return hide_tokens(literal),
+            None => return hide_short_tokens(literal),
         };
         is_in_query = true;
         let name = query
@@ -161,8 +166,8 @@ fn redact(path_and_query: &Template) -> Template {
             .next()
             .and_then(|pair| pair.strip_suffix('='))
             .filter(|name| !name.contains('='));
-        let name = name.map(|name| hide_tokens(name) + "=").unwrap_or_default();
-        format!("{}{separator}{name}", hide_tokens(path))
+        let name = name.map(|name| hide_short_tokens(name) + "=").unwrap_or_default();
+        format!("{}{separator}{name}", hide_short_tokens(path))
     })
 }
 
@@ -191,7 +196,7 @@ mod tests {
     #[test]
     fn a_short_token_in_a_path_is_hidden() {
         assert_eq!(
-            hide_tokens("v2/notifications/sekShort123/orders-2026"),
+            hide_short_tokens("v2/notifications/sekShort123/orders-2026"),
             "v2/notifications/***/orders-2026"
         );
     }

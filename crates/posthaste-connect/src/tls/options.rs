@@ -112,6 +112,8 @@ impl TlsOptions {
     pub fn set_server_name_indication(&mut self, value: &str) -> Result<(), Error> {
         if value == "disable" {
             self.disable_sni = true;
+        } else if value.is_empty() {
+            self.server_name = None;
         } else if ServerName::try_from(value).is_ok() {
             self.server_name = Some(value.to_owned());
         } else {
