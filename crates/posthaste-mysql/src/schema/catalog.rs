@@ -8,9 +8,12 @@ use posthaste::{Error, ErrorKind};
 
 use crate::connection::{Purpose, Session, get};
 use crate::error::Failure;
+use crate::grants::held::probe;
 use crate::schema::layout::{self, Definition};
 use crate::table::value::{list, text};
 use crate::table::{Table, statements};
+
+const NO_SUCH_TABLE: u16 = 1146;
 
 /// The side tables, each with a column that distinguishes it from an unrelated table of the same name.
 const SIDE_TABLES: [(&str, &str); 6] = [
@@ -90,6 +93,27 @@ impl Catalog {
             existing.insert(name);
         }
         Ok(existing)
+    }
+
+    /// The side tables that are known not to exist.
+    pub(crate) async fn missing_tables(&self) -> Result<Vec<String>, Error> {
+        let operation = "checking the schema";
+        let mut session = self.table.session(Purpose::Other, operation).await?;
+        let listed = self.side_tables(&mut session).await;
+        let listed = self.table.finish(session, operation, listed).await?;
+
+        let mut missing = Vec::new();
+        for (suffix, column) in SIDE_TABLES {
+            let name = self.table.name.derived(suffix);
+            // The catalog also omits a table on which this user has no privileges.
+            if !listed.contains(&name)
+                && let Err(failure) = probe(&self.table, suffix, "SELECT", column).await
+                && failure.code() == Some(NO_SUCH_TABLE)
+            {
+                missing.push(name);
+            }
+        }
+        Ok(missing)
     }
 
     /// Rejects unrelated tables that have the name of a side table, before a migration fails on them.

@@ -119,6 +119,10 @@ impl Backend for MySqlStore {
         })
     }
 
+    async fn missing_tables(&self) -> Result<Vec<String>, Error> {
+        self.0.catalog.missing_tables().await
+    }
+
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.migrate_inbox().await
     }

@@ -1,14 +1,18 @@
-//! Finds the routines and rows that a migration would repair.
+//! Finds the routines and rows that a migration would repair, and the tables that it would not.
 
 use posthaste::dialect::RESTORE_MIGRATION;
 use posthaste::internal::schema::{NEWEST, Routine, Survey, foreign_routine};
 use posthaste::{Addition, Error, Migration};
+use tokio_postgres::types::Type;
 
 use super::additions::enqueue_function;
 use super::restore::missing_wake_row;
 use super::wake_trigger;
 use crate::connection::Purpose;
-use crate::table::Table;
+use crate::grants::ROLES;
+use crate::table::{Table, statements};
+
+statements! { missing_tables }
 
 const OPERATION: &str = "checking the schema";
 
@@ -34,4 +38,17 @@ pub(crate) async fn run(table: &Table) -> Result<Survey, Error> {
         survey.optional_restore = Some(Migration { version: NEWEST, name, sql: String::new() });
     }
     Ok(survey)
+}
+
+pub(crate) async fn missing_tables(table: &Table) -> Result<Vec<String>, Error> {
+    let outbox = table.name();
+    let schema = outbox.schema();
+    let mut names = Vec::new();
+    for (suffix, _) in ROLES.relay_tables(false) {
+        names.push(outbox.derived(suffix));
+    }
+
+    let params = [(&schema as _, Type::TEXT), (&names as _, Type::TEXT_ARRAY)];
+    let rows = table.query(Purpose::Other, OPERATION, &Sql::new(outbox).missing_tables, &params).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
 }

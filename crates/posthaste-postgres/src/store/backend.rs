@@ -107,6 +107,10 @@ impl Backend for PostgresStore {
         survey::run(self.table().await?).await
     }
 
+    async fn missing_tables(&self) -> Result<Vec<String>, Error> {
+        survey::missing_tables(self.table().await?).await
+    }
+
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.migrate_inbox().await
     }

@@ -14,7 +14,7 @@ use posthaste::{Addition, Error, MessageId, RelayId};
 
 use super::handle::SqliteStore;
 use super::{discovery, follow};
-use crate::ops::{destinations, repair, search};
+use crate::ops::{destinations, diagnostics, repair, search};
 use crate::{error, fan_out, history, schema};
 
 #[async_trait]
@@ -82,6 +82,10 @@ impl Backend for SqliteStore {
 
     async fn check_names_are_free(&self) -> Result<(), Error> {
         self.run(|jobs, session| schema::check_names_are_free(&jobs.table, session.connection())).await
+    }
+
+    async fn missing_tables(&self) -> Result<Vec<String>, Error> {
+        self.run(|jobs, session| diagnostics::missing_tables(&jobs.table, session.connection())).await
     }
 
     fn schema_script(&self, options: ScriptOptions<'_>) -> Result<String, Error> {

@@ -140,9 +140,7 @@ impl Schema {
     pub fn side_tables(&self, missing: &[String]) -> Finding {
         let check = "side_tables";
         match &self.0 {
-            _ if !missing.is_empty() => {
-                Finding::error(check, format!("missing tables: {}", missing.join(", ")), RECREATE)
-            }
+            _ if !missing.is_empty() => missing_tables(missing),
             Ok(pending) if pending.is_empty() => Finding::ok(check, "complete"),
             Ok(_) => {
                 Finding::error(check, "rows are missing from the lanes or the migration history", MIGRATE)
@@ -150,6 +148,12 @@ impl Schema {
             Err(error) => incomplete(check, error),
         }
     }
+}
+
+/// The error about side tables that do not exist.
+#[doc(hidden)]
+pub fn missing_tables(names: &[String]) -> Finding {
+    Finding::error("side_tables", format!("missing tables: {}", names.join(", ")), RECREATE)
 }
 
 /// Checks the relay's indexes, given the names of those that are missing or invalid.

@@ -63,9 +63,14 @@ async fn branch_findings(branch: &Branch, options: &DiagnoseOptions) -> Vec<Find
     let mut findings = store.diagnose(&DiagnoseOptions { is_further_table: true, ..options.clone() }).await;
     findings.retain(|finding| !NOT_ABOUT_A_BRANCH.contains(&finding.check));
 
-    let print = format!("`posthaste migrate --print --add-branch {}`", branch.destination);
-    for fix in findings.iter_mut().filter_map(|finding| finding.fix.as_mut()) {
+    findings.iter_mut().for_each(|finding| print_branch_in_fix(finding, branch));
+    findings
+}
+
+/// Makes a fix that prints the schema print that of the branch too.
+pub fn print_branch_in_fix(finding: &mut Finding, branch: &Branch) {
+    if let Some(fix) = &mut finding.fix {
+        let print = format!("`posthaste migrate --print --add-branch {}`", branch.destination);
         *fix = fix.replace("`posthaste migrate --print`", &print);
     }
-    findings
 }

@@ -48,9 +48,9 @@ pub(crate) use self::branches::stranded_count;
 pub use self::branches::{refuse_rival, stranded_fix};
 #[doc(hidden)]
 pub use self::catalog::{branch_pattern, destinations_of};
-#[doc(hidden)]
-pub use self::diagnosis::branch_problems;
 pub(crate) use self::diagnosis::diagnose_branches;
+#[doc(hidden)]
+pub use self::diagnosis::{branch_problems, print_branch_in_fix};
 pub(crate) use self::directory::Directory;
 #[doc(hidden)]
 pub use self::directory::Identity;

@@ -134,6 +134,11 @@ pub trait Backend: Branching + Any {
         Ok(Survey::default())
     }
 
+    /// The side tables that were dropped after their migration. It reads no message, and locks no table.
+    async fn missing_tables(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Migrates the inbox of a database that has no outbox.
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         Err(unsupported("an inbox without an outbox"))

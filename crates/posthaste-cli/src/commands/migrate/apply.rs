@@ -23,7 +23,7 @@ pub(super) async fn run(database: &Database, plan: &Plan) -> Result<(), Failure>
     announce_adoption(plan);
 
     let mut run =
-        Run { database, plan, applied: None, new_branches: BTreeSet::new(), notes: BTreeSet::new() };
+        Run { database, plan, applied: None, migrated_branches: BTreeSet::new(), notes: BTreeSet::new() };
     let mut done = Vec::new();
     let result = run.perform_all(&mut done).await;
     if result.is_ok() || !done.is_empty() {
@@ -60,7 +60,7 @@ struct Run<'a> {
     /// The migrations that the store has applied, once it has been called.
     applied: Option<Vec<Migration>>,
     /// The destinations whose branch this run has migrated.
-    new_branches: BTreeSet<String>,
+    migrated_branches: BTreeSet<String>,
     /// The notes that have been printed.
     notes: BTreeSet<String>,
 }
@@ -90,9 +90,12 @@ impl Run<'_> {
             Change::MigrateBranch { destination, .. } => {
                 self.migrate_branch(destination).await.map_err(in_branch(destination))
             }
+            Change::RepairBranch(destination) => {
+                self.repair_branch(destination).await.map_err(in_branch(destination))
+            }
             Change::AddToBranch { destination, addition } => {
                 let branch = self.database.branches.open(destination)?;
-                let was_included = self.new_branches.contains(destination);
+                let was_included = self.migrated_branches.contains(destination);
                 self.add(&*branch.admin, addition, was_included).await.map_err(in_branch(destination))
             }
         }
@@ -172,9 +175,22 @@ impl Run<'_> {
 
         let has_changed = !applied?.is_empty();
         if has_changed {
-            self.new_branches.insert(destination.to_owned());
+            self.migrated_branches.insert(destination.to_owned());
         }
         Ok(has_changed)
+    }
+
+    async fn repair_branch(&mut self, destination: &str) -> Result<bool, Error> {
+        self.migrate_branch(destination).await?;
+        self.migrated_branches.insert(destination.to_owned());
+
+        let is_repaired = !branches::needs_repair(self.database, destination).await?;
+        if !is_repaired {
+            warn(&format!(
+                "the branch of {destination} works, but could not be repaired; run `posthaste migrate` as its owner"
+            ));
+        }
+        Ok(is_repaired)
     }
 
     fn is_named(&self, addition: &str) -> bool {

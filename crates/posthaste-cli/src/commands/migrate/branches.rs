@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use posthaste::ErrorKind;
+use posthaste::internal::backend;
 use posthaste::internal::schema::OUTBOX;
 use posthaste::ops::shell_quote;
+use posthaste::{Addition, Error, ErrorKind};
 
 use crate::config::{Configuration, check_destination_name, parse_routes};
-use crate::database::Database;
+use crate::database::{Database, Kind};
 use crate::failure::{Failure, diagnostic};
 
 pub(super) const FIRST_BRANCHES: &str = "if relays with --to are running, first restart them with --to-name NAME, where NAME is \
@@ -102,6 +103,22 @@ pub(super) async fn remove(database: &Database, name: &str) -> Result<bool, Fail
         diagnostic("note", &text);
     }
     Ok(true)
+}
+
+/// Whether migrating a current branch again would restore one of its rows or routines.
+pub(super) async fn needs_repair(database: &Database, destination: &str) -> Result<bool, Error> {
+    // On the other databases, a branch has no routine and no optional row.
+    if database.kind != Kind::Postgres {
+        return Ok(false);
+    }
+    let Some(branch) = backend::of_admin(&*database.branches.open(destination)?.admin) else {
+        return Ok(false);
+    };
+
+    let survey = branch.survey().await?;
+    let lacks_routine = survey.routine_obstacle.is_none()
+        && branch.additions().await?.contains(&Addition::new(Addition::ENQUEUE_FUNCTION, false));
+    Ok(lacks_routine || survey.optional_restore.is_some() || !survey.outdated_routines.is_empty())
 }
 
 /// Whether the table of a branch is known to be missing.

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use posthaste::dialect::RESTORE_MIGRATION;
+use posthaste::dialect::checks::missing_tables;
+use posthaste::fan_out::print_branch_in_fix;
 use posthaste::internal::schema::{AUTOMATIC, Survey, is_for_branches};
-use posthaste::{Addition, DiagnoseOptions, Error, ErrorKind, Migration, Severity};
+use posthaste::{Addition, Error, ErrorKind, Migration};
 use tokio::time::{Instant, sleep};
 
-use super::branches::{FIRST_BRANCHES, Wanted, check_leftovers};
+use super::branches::{FIRST_BRANCHES, Wanted, check_leftovers, needs_repair};
 use super::step::{Change, Step, Tense};
 use crate::database::{Database, Kind, SchemaArgs, Target};
 use crate::failure::{Failure, diagnostic, outbox_prefix, sanitize, warn};
@@ -135,6 +138,11 @@ impl<'a> Planner<'a> {
             backend.check_engine().await?;
         }
         let mut pending = self.pending_migrations().await?;
+        if self.plan.is_inbox_only {
+            let restore = pending.iter().find(|migration| migration.name == RESTORE_MIGRATION);
+            self.plan.steps.extend(restore.cloned().map(Change::Migrate).map(Step::optional));
+        }
+
         self.goal.target.settings.schema.retain_selected(&mut pending);
         self.require(pending.iter().cloned().map(Change::Migrate));
         Ok(pending)
@@ -288,6 +296,8 @@ impl<'a> Planner<'a> {
                     table: branch.table,
                     is_new,
                 }]);
+            } else if needs_repair(self.database, &destination).await.map_err(failed)? {
+                self.plan.steps.push(Step::optional(Change::RepairBranch(destination.clone())));
             }
             for addition in of_outbox.iter().filter(|name| is_for_branches(name)) {
                 if !present.contains(&Addition::new(addition, true)) {
@@ -307,9 +317,19 @@ pub(super) fn creates_outbox(migrations: &[Migration]) -> bool {
     migrations.iter().any(|migration| OUTBOX_MIGRATIONS.contains(&migration.name.as_str()))
 }
 
+/// Describes the first table in use that has lost a side table.
 async fn find_damage(database: &Database) -> Option<String> {
-    let findings = database.diagnostics.diagnose(&DiagnoseOptions::default()).await;
-    let found =
-        findings.into_iter().find(|it| it.check == "side_tables" && it.severity == Severity::Error)?;
-    Some(format!("{}; {}", found.message, found.fix?))
+    for table in database.tables().all().await.ok()?.iter().filter(|table| table.is_in_use()) {
+        let missing = table.backend()?.missing_tables().await.ok()?;
+        if missing.is_empty() {
+            continue;
+        }
+
+        let mut finding = missing_tables(&missing);
+        if let Some(branch) = table.branch() {
+            print_branch_in_fix(&mut finding, branch);
+        }
+        return Some(format!("{}; {}", finding.message, finding.fix?));
+    }
+    None
 }

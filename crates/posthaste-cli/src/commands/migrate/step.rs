@@ -29,6 +29,7 @@ pub(super) enum Change {
     },
     UpdateRoutine(&'static str),
     RemoveBranch(String),
+    RepairBranch(String),
     MigrateBranch {
         destination: String,
         table: String,
@@ -91,6 +92,7 @@ impl Change {
             Self::Add { .. } | Self::AddToBranch { .. } => ("add", "added"),
             Self::UpdateRoutine(_) => ("update", "updated"),
             Self::RemoveBranch(_) => ("remove", "removed"),
+            Self::RepairBranch(_) => ("repair", "repaired"),
             Self::MigrateBranch { is_new: false, .. } => ("upgrade", "upgraded"),
         }
     }
@@ -103,7 +105,9 @@ impl Change {
             Self::Alter { table, clause } => format!("{table}: {clause}"),
             Self::Add { addition, .. } => addition.clone(),
             Self::UpdateRoutine(name) => (*name).to_owned(),
-            Self::RemoveBranch(destination) | Self::MigrateBranch { destination, .. } => {
+            Self::RemoveBranch(destination)
+            | Self::RepairBranch(destination)
+            | Self::MigrateBranch { destination, .. } => {
                 format!("the branch of {destination}")
             }
             Self::AddToBranch { destination, addition } => {

@@ -19,6 +19,8 @@ fn steps(output: &str) -> Vec<String> {
         "created",
         "update",
         "updated",
+        "repair",
+        "repaired",
     ];
     let step = |line: &str| {
         let words = line.split(' ').take_while(|word| *word != "in").filter(|word| !verbs.contains(word));
@@ -63,4 +65,35 @@ fn the_repair_of_the_postgres_wake_row_is_planned() {
     db.execute("DELETE FROM outbox_wake");
     let (code, steps) = migrate(&db, "");
     assert!(code == 0 && steps[0].starts_with("3: "), "{steps:?}");
+}
+
+#[matrix(postgres)]
+fn the_rows_and_routines_of_a_branch_are_repaired(db: &Fixture) {
+    db.ok(&["migrate", "--add-branch", "a"]);
+    let overloads = "FROM pg_proc WHERE proname = 'outbox_to_a__branch_enqueue'";
+    let functions = db.value(&format!("SELECT string_agg(oid::regprocedure::text, ', ') {overloads}"));
+
+    for (damage, repaired) in [
+        ("DELETE FROM outbox_to_a__branch_wake", "FROM outbox_to_a__branch_wake"),
+        (&format!("DROP FUNCTION {functions}"), overloads),
+    ] {
+        db.execute(damage);
+        assert_eq!(migrate(db, ""), (0, vec!["the branch of a".to_owned()]));
+        assert_ne!(db.value(&format!("SELECT count(*) {repaired}")), "0");
+    }
+}
+
+#[matrix(postgres, extended(mysql), fixture = bare_on)]
+fn the_migration_history_of_an_inbox_is_restored(db: &Fixture) {
+    db.ok(&["migrate", "--inbox-only"]);
+    db.execute("DELETE FROM outbox_migrations");
+    migrate(db, "--inbox-only");
+    assert_eq!(db.value("SELECT count(*) FROM outbox_migrations"), "1");
+}
+
+#[matrix(sqlite, postgres, extended(mysql, mariadb))]
+fn the_check_names_a_dropped_side_table(db: &Fixture) {
+    db.execute("DROP TABLE outbox_key");
+    let checked = db.run(&["migrate", "--check"]);
+    assert!(checked.stderr.contains("missing tables: outbox_key"), "{checked:?}");
 }

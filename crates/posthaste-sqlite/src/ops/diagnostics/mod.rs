@@ -111,7 +111,7 @@ impl File {
         let page_size: i64 = pragma(connection, "page_size")?;
         let mib = |name| pragma(connection, name).map(|pages: i64| (pages * page_size) >> 20);
         Ok(Self {
-            missing_tables: missing(table, connection, &TABLES)?,
+            missing_tables: missing_tables(table, connection)?,
             missing_indexes: missing(table, connection, &INDEXES)?,
             journal_mode: pragma(connection, "journal_mode")?,
             total_mib: mib("page_count")?,
@@ -152,4 +152,8 @@ fn missing(table: &Table, connection: &Connection, suffixes: &[&str]) -> Result<
         }
     }
     Ok(missing)
+}
+
+pub(crate) fn missing_tables(table: &Table, connection: &Connection) -> Result<Vec<String>, Error> {
+    missing(table, connection, &TABLES)
 }

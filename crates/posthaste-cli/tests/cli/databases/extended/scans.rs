@@ -42,3 +42,11 @@ fn show_finds_a_uuid_that_is_an_idempotency_key(db: &Fixture) {
     db.execute("DELETE FROM outbox_key");
     assert_eq!(db.show(UUID)["id"], id);
 }
+
+#[matrix(postgres)]
+fn checking_a_current_outbox_reads_no_message(db: &Fixture) {
+    fill(db);
+    for mode in ["--check", "--dry-run"] {
+        assert_eq!(rows_read(db, || assert_eq!(db.ok(&["migrate", mode]), "up to date\n")), 0);
+    }
+}
