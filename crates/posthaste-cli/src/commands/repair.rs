@@ -1,6 +1,7 @@
 //! `posthaste cancel`, `retry`, `replay`, `redrive` and `discard`: select messages, confirm, and change them.
 
 mod batches;
+mod by_age;
 pub(crate) mod help;
 mod options;
 pub(super) mod report;
@@ -11,7 +12,7 @@ use indicatif::ProgressBar;
 use posthaste::Purge;
 use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped};
 
-use self::batches::ByAge;
+use self::by_age::ByAge;
 pub(super) use self::options::Options;
 use self::report::Job;
 use self::report::Report;
@@ -131,8 +132,8 @@ async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) 
         && repair.filter.is_empty()
         && !options.needs_count()
     {
-        let remaining = Purge { older_than, include_dead: repair.include_dead, limit };
-        let work = Box::new(ByAge { admin: database.admin.clone(), remaining });
+        let purge = Purge { older_than, include_dead: repair.include_dead, limit };
+        let work = Box::new(ByAge::new(database.admin.clone(), purge));
         return Ok(Job { report: Report::new(repair), work, admin: database.admin, failure: None });
     }
     let plan = select(&database, repair).await?;

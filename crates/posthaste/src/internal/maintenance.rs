@@ -67,6 +67,15 @@ pub struct Maintenance<R> {
     /// The processed messages.
     pub processed: Sweeper,
     progress: Mutex<Progress>,
+    /// Set if the last purge found no more processed messages, and reached its limit among the dead letters.
+    exhausted: Mutex<Option<Exhausted>>,
+}
+
+/// A purge's complete pass over the processed messages.
+#[derive(Debug, Clone, Copy)]
+struct Exhausted {
+    older_than: Duration,
+    locked: usize,
 }
 
 /// What a relay's cleanup keeps between two steps.
@@ -81,7 +90,12 @@ struct Progress {
 impl<R: Retention> Maintenance<R> {
     /// Creates a cleanup that starts at the oldest row.
     pub fn new(retention: R, processed: impl SettledRows + 'static) -> Self {
-        Self { retention, processed: Sweeper::new(processed), progress: Mutex::default() }
+        Self {
+            retention,
+            processed: Sweeper::new(processed),
+            progress: Mutex::default(),
+            exhausted: Mutex::default(),
+        }
     }
 
     /// Runs one bounded step of the cleanup, unless another relay holds the maintenance lease.
@@ -132,10 +146,30 @@ impl<R: Retention> Maintenance<R> {
     where
         F: Future<Output = Result<Deleted, Error>>,
     {
-        let processed = self.processed.purge_exhaustively(purge.older_than, purge.limit).await?;
-        let dead = purge_dead(if purge.include_dead { purge.limit - processed.rows } else { 0 }).await?;
+        let Purge { older_than, include_dead, limit } = *purge;
+        let exhausted = self.exhausted().take().filter(|it| include_dead && it.older_than == older_than);
+
+        // Further batches of dead letters must not each scan the table for processed messages.
+        let (processed, dead) = if let Some(Exhausted { locked, .. }) = exhausted {
+            let dead = purge_dead(limit).await?;
+            match limit.saturating_sub(dead.rows) {
+                0 => (Deleted { rows: 0, locked }, dead),
+                left => (self.processed.purge_exhaustively(older_than, left).await?, dead),
+            }
+        } else {
+            let processed = self.processed.purge_exhaustively(older_than, limit).await?;
+            (processed, purge_dead(if include_dead { limit - processed.rows } else { 0 }).await?)
+        };
+
+        if dead.rows > 0 && processed.rows + dead.rows == limit {
+            *self.exhausted() = Some(Exhausted { older_than, locked: processed.locked });
+        }
         let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
         Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
+    }
+
+    fn exhausted(&self) -> MutexGuard<'_, Option<Exhausted>> {
+        self.exhausted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Advances the relay's pass. Also returns whether it is complete.

@@ -76,5 +76,7 @@ pub use self::repair::Repair;
 pub use self::search::{Cursor, Search, SearchPage};
 #[doc(hidden)]
 pub use self::sent_id::SentIds;
+#[doc(hidden)]
+pub use self::shares::purge_shares;
 pub use self::time::parse_time;
 pub use crate::admin::{Action, CANCELLED, Entry};

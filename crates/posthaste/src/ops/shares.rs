@@ -4,8 +4,12 @@ use super::filter::Filter;
 use super::merge;
 use super::repair::Repair;
 use super::scanner::{Limits, Reader};
-use crate::error::Error;
-use crate::fan_out::Table;
+use crate::admin::{Action, Purge};
+use crate::error::{Error, ErrorKind};
+use crate::fan_out::{Table, Tables};
+
+/// The fewest rows that one query of a purge examines.
+const MIN_SCAN_ROWS: usize = 1_000;
 
 /// How many messages a repair may select in each table. Under a total limit, these are together the oldest that match.
 pub(super) async fn shares(tables: &[Table], limits: Limits, repair: &Repair) -> Result<Vec<usize>, Error> {
@@ -35,4 +39,27 @@ pub(super) async fn shares(tables: &[Table], limits: Limits, repair: &Repair) ->
         }
     }
     Ok(shares)
+}
+
+/// Each table, with the number of messages that a purge may delete from it.
+///
+/// # Errors
+/// The error of [`Purge::check`], or the store's.
+pub async fn purge_shares(tables: &Tables, purge: &Purge) -> Result<Vec<(Table, usize)>, Error> {
+    purge.check()?;
+    let tables = tables.readable().await?;
+    let repair = Repair {
+        total_limit: Some(purge.limit),
+        older_than: Some(purge.older_than),
+        include_dead: purge.include_dead,
+        ..Repair::new(Action::Purge, Filter::default())
+    };
+    let limits = Limits { rows: purge.limit.clamp(MIN_SCAN_ROWS, Limits::UNTIMED.rows), ..Limits::UNTIMED };
+    let shares = match shares(&tables, limits, &repair).await {
+        // The store cannot search.
+        Err(error) if error.kind() == ErrorKind::InvalidInput => vec![purge.limit; tables.len()],
+        result => result?,
+    };
+
+    Ok(tables.into_iter().zip(shares).collect())
 }

@@ -4,24 +4,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::filter::Filter;
 use super::merge;
-use super::repair::Repair;
-use super::scanner::Limits;
-use super::shares::shares;
+use super::shares::purge_shares;
 use crate::addition::Addition;
 use crate::admin::{
     Action, Admin, Count, DeadSelection, Enqueued, Expiry, ListFilter, MessageDetails, MessageInfo,
     Migration, Mode, Purge, PurgeReport, Purged, ScanPage, ScanRequest, Stats, Target,
 };
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::fan_out::{Branches, MARKER_PREFIX, Tables};
 use crate::health::StoredReport;
 use crate::id::MessageId;
 use crate::support::FanOutSupport;
-
-/// The fewest rows that one query of a purge examines.
-const MIN_SCAN_ROWS: usize = 1_000;
 
 /// Adds a batch, and returns the number of its messages.
 fn add_purged(total: &mut PurgeReport, batch: PurgeReport) -> usize {
@@ -141,25 +135,9 @@ impl Admin for Branches {
 
     /// Deletes the oldest messages of all tables, as a [`Plan`](crate::ops::Plan) with the same total limit would.
     async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
-        purge.check()?;
-        let tables = self.tables().readable().await?;
-        let repair = Repair {
-            total_limit: Some(purge.limit),
-            older_than: Some(purge.older_than),
-            include_dead: purge.include_dead,
-            ..Repair::new(Action::Purge, Filter::default())
-        };
-        let limits =
-            Limits { rows: purge.limit.clamp(MIN_SCAN_ROWS, Limits::UNTIMED.rows), ..Limits::UNTIMED };
-        let shares = match shares(&tables, limits, &repair).await {
-            // The store cannot search.
-            Err(error) if error.kind() == ErrorKind::InvalidInput => vec![purge.limit; tables.len()],
-            result => result?,
-        };
-
         let mut total = PurgeReport::default();
         let mut left = purge.limit;
-        for (table, share) in tables.iter().zip(shares) {
+        for (table, share) in purge_shares(self.tables(), purge).await? {
             let limit = share.min(left);
             if limit > 0 {
                 let batch =

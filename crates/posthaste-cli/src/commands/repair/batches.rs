@@ -1,12 +1,11 @@
 //! Applies a repair in transactions, with a rate limit, a progress bar and a clean stop on a signal.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use posthaste::Error;
 use posthaste::ops::{Action, Plan};
-use posthaste::{Admin, Error, Purge, PurgeReport};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::options::Options;
@@ -17,9 +16,6 @@ use crate::outboxes::batch::Batch;
 use crate::output::messages;
 use crate::progress::Progress;
 use crate::shutdown::StopRequests;
-
-/// The most rows that one transaction of a purge deletes.
-const MAX_BATCH: usize = 10_000;
 
 #[async_trait(?Send)]
 impl Batches for Plan {
@@ -34,31 +30,6 @@ impl Batches for Plan {
         let changed = self.apply_batch(max_rows).await?;
         report.add(changed, if is_dead { changed } else { 0 });
         Ok(self.done() - before)
-    }
-}
-
-/// A purge that needs no list of messages, and skips locked rows.
-pub(super) struct ByAge {
-    pub(super) admin: Arc<dyn Admin>,
-    pub(super) remaining: Purge,
-}
-
-#[async_trait(?Send)]
-impl Batches for ByAge {
-    fn remaining(&self) -> u64 {
-        self.remaining.limit as u64
-    }
-
-    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {
-        let limit = self.remaining.limit.min(max_rows).min(MAX_BATCH);
-        let PurgeReport { purged, locked, .. } =
-            self.admin.purge_with_report(&Purge { limit, ..self.remaining }).await?;
-        let deleted = purged.processed + purged.dead;
-        report.add(deleted, purged.dead);
-        // The count of each batch includes the rows that earlier batches skipped.
-        report.locked = locked;
-        self.remaining.limit = if deleted < limit as u64 { 0 } else { self.remaining.limit - limit };
-        Ok(deleted)
     }
 }
 

@@ -50,3 +50,20 @@ fn checking_a_current_outbox_reads_no_message(db: &Fixture) {
         assert_eq!(rows_read(db, || assert_eq!(db.ok(&["migrate", mode]), "up to date\n")), 0);
     }
 }
+
+#[matrix(postgres)]
+fn a_paced_purge_does_not_scan_for_each_batch(db: &Fixture) {
+    fill(db);
+    for shape in ["migrate", "migrate --add-branch a"] {
+        db.run_line(shape).succeeded();
+        db.execute(
+            "UPDATE outbox SET status = -1, processed_at = '2020-01-01', created_at = '2020-01-01' \
+             WHERE id IN (SELECT id FROM outbox LIMIT 200)",
+        );
+
+        let purge = "purge --older-than 7d --include-dead --rate 100";
+        let read = rows_read(db, || drop(db.run_line(purge).succeeded()));
+        assert_eq!(db.status()["dead"], 0);
+        assert!(read < 6 * ROWS, "{shape}: 20 batches read {read} rows");
+    }
+}

@@ -1,0 +1,77 @@
+//! A purge that needs no list of messages, and skips locked rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use posthaste::fan_out::{Table, Tables};
+use posthaste::ops::purge_shares;
+use posthaste::{Admin, Error, Purge, PurgeReport};
+
+use super::report::{Batches, Report};
+
+/// The most rows that one transaction deletes.
+const MAX_BATCH: usize = 10_000;
+/// The most rows that are divided among the tables at once. Dividing scans each table, and takes memory for each row.
+const MAX_ROUND: usize = 250_000;
+
+pub(super) struct ByAge {
+    tables: Tables,
+    /// Its limit is what remains after the current round.
+    purge: Purge,
+    /// How many rows the current round still deletes from each table.
+    shares: Vec<(Table, usize)>,
+    /// The skipped rows, by the destination of their table.
+    locked: BTreeMap<Option<String>, u64>,
+}
+
+impl ByAge {
+    pub(super) fn new(admin: Arc<dyn Admin>, purge: Purge) -> Self {
+        Self { tables: Tables::new(admin), purge, shares: Vec::new(), locked: BTreeMap::new() }
+    }
+
+    fn left_in_round(&self) -> usize {
+        self.shares.iter().map(|(_, share)| share).sum()
+    }
+
+    async fn begin_round(&mut self) -> Result<(), Error> {
+        let limit = self.purge.limit.min(MAX_ROUND);
+        self.shares = purge_shares(&self.tables, &Purge { limit, ..self.purge }).await?;
+
+        let is_last = self.left_in_round() < limit;
+        self.purge.limit = if is_last { 0 } else { self.purge.limit - limit };
+        Ok(())
+    }
+}
+
+#[async_trait(?Send)]
+impl Batches for ByAge {
+    fn remaining(&self) -> u64 {
+        (self.purge.limit + self.left_in_round()) as u64
+    }
+
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {
+        if self.left_in_round() == 0 {
+            self.begin_round().await?;
+        }
+        let Some((table, share)) = self.shares.iter_mut().find(|(_, share)| *share > 0) else { return Ok(0) };
+
+        let limit = max_rows.min(MAX_BATCH).min(*share);
+        let batch = table.admin.purge_with_report(&Purge { limit, ..self.purge }).await;
+        let PurgeReport { purged, locked, .. } = table.named(batch)?;
+        let deleted = purged.processed + purged.dead;
+        report.add(deleted, purged.dead);
+
+        // The count of each batch includes the rows that earlier batches skipped.
+        self.locked.insert(table.destination().map(str::to_owned), locked);
+        report.locked = self.locked.values().sum();
+
+        if deleted < limit as u64 {
+            *share = 0;
+            self.purge.limit = 0;
+        } else {
+            *share -= limit;
+        }
+        Ok(deleted)
+    }
+}
