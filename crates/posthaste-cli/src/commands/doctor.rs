@@ -41,7 +41,8 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Takes the options, variables and configuration file of `posthaste relay`. Run it as the relay's \
-database user. With another documented role, it says what it could not check. It changes no data and publishes nothing.
+database user. With another documented role, it says what it could not check. If a destination is configured, a \
+producer's or consumer's user is an error. It changes no data and publishes nothing.
 
 The exit code is 1 if there is an error, such as one that would keep the relay from starting. It is 0 if there are only warnings.
 
@@ -145,7 +146,7 @@ async fn database(outbox: &Outbox, args: &Args, plan: Option<&Plan>, config: &Co
             if !has_errors {
                 findings.extend(startup::of_database(target, &database, config).await);
             }
-            if is_relay { findings } else { roles::adapt(findings, &roles) }
+            if is_relay { findings } else { roles::adapt(findings, &roles, config.has_destination()) }
         }
         Err(failure) => {
             vec![Finding::error("connection", failure.text(), failure.hint_or("correct the database URL"))]

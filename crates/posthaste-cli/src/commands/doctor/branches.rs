@@ -22,7 +22,7 @@ pub(super) async fn diagnose(
 ) -> Vec<Finding> {
     let Ok(in_use) = database.branches.list().await else { return Vec::new() };
     let mut names = config.routing.routes.branches(&outbox.name);
-    names.extend(in_use);
+    names.extend(in_use.iter().cloned());
     let mut findings = Vec::new();
     let mut identity = None;
     if let Some(plan) = plan.filter(|_| config.has_to() && !names.is_empty()) {
@@ -36,6 +36,15 @@ pub(super) async fn diagnose(
     }
     for name in &names {
         findings.push(match check(name, database, is_relay).await {
+            // The store only warns about a branch that is not in use, but this relay would begin to use it.
+            Ok(())
+                if is_relay
+                    && !in_use.contains(name)
+                    && let Some(error) = errors(name, database).await.pop() =>
+            {
+                let message = format!("a relay could not use the branch of {name}: {}", error.message);
+                Finding::error(CHECK, message, error.fix.unwrap_or_default())
+            }
             Ok(()) => backlog(name, database, identity.as_ref(), config).await,
             Err(error) if error.kind() == ErrorKind::NotMigrated => {
                 let fix = format!(
@@ -112,10 +121,14 @@ async fn backlog(
 
 /// The `GRANT` statements that the relay needs on a branch, or general advice if the store suggests none.
 async fn grants(name: &str, database: &Database) -> String {
-    let mut fixes = Vec::new();
-    if let Ok(branch) = database.branches.open(name) {
-        let problems = branch_problems(&branch, &DiagnoseOptions::default()).await.into_iter();
-        fixes.extend(problems.filter(|it| it.severity == Severity::Error).filter_map(|it| it.fix));
-    }
+    let fixes: Vec<_> = errors(name, database).await.into_iter().filter_map(|it| it.fix).collect();
     if fixes.is_empty() { "give this user the relay's grants on it".to_owned() } else { fixes.join("; ") }
+}
+
+/// The errors that the store finds in a branch.
+async fn errors(name: &str, database: &Database) -> Vec<Finding> {
+    let Ok(branch) = database.branches.open(name) else { return Vec::new() };
+    let mut problems = branch_problems(&branch, &DiagnoseOptions::default()).await;
+    problems.retain(|problem| problem.severity == Severity::Error);
+    problems
 }

@@ -17,7 +17,7 @@ pub(super) fn can_view(roles: &[Role]) -> bool {
     roles.contains(&Role::Viewer)
 }
 
-pub(super) fn adapt(mut findings: Vec<Finding>, roles: &[Role]) -> Vec<Finding> {
+pub(super) fn adapt(mut findings: Vec<Finding>, roles: &[Role], has_destination: bool) -> Vec<Finding> {
     let maintains = roles.contains(&Role::Cleaner) || roles.contains(&Role::Partitioner);
     findings.retain(|finding| match finding.check {
         "privileges" | "row_security" => false,
@@ -32,6 +32,15 @@ pub(super) fn adapt(mut findings: Vec<Finding>, roles: &[Role]) -> Vec<Finding> 
     {
         finding.severity = Severity::Info;
         finding.fix = Some(FIX.to_owned());
+    }
+
+    // People run the command with the relay's file. A service's user there is a mistake in the deployment.
+    let is_service = roles.iter().all(|role| matches!(role, Role::Producer | Role::Consumer));
+    if is_service && has_destination {
+        let message = format!("a relay would not start: this user has the grants of {}", describe(roles));
+        let fix = "give the relay its own database user; `posthaste migrate --print --grant relay=NAME` prints its grants";
+        findings.push(Finding::error("privileges", message, fix));
+        return findings;
     }
 
     let unchecked = if can_view(roles) {

@@ -55,3 +55,31 @@ fn repairs_are_recorded_once_the_operator_has_the_grant(site: &Site) {
     site.run_as("operator", "replay --event-type copied --destination b --yes").succeeded();
     assert!(site.run_as("operator", "show --event-type copied").succeeded().contains("history at b:"));
 }
+
+#[matrix(postgres, mysql, mariadb)]
+fn doctor_refuses_a_service_s_user_for_a_relay(site: &Site) {
+    site.ok("migrate");
+    site.create_roles(&ROLES);
+    for role in ROLES {
+        let doctor = site.run_as(role, "doctor --to null");
+        let is_service = ["producer", "consumer"].contains(&role);
+        assert_eq!(doctor.code, i32::from(is_service), "{role}: {}", doctor.stdout);
+    }
+}
+
+#[matrix(postgres)]
+fn doctor_finds_row_security_on_a_branch_before_its_first_use(site: &Site) {
+    site.ok("migrate --add-branch a,b");
+    site.create_roles(&["relay", "producer"]);
+    site.db.execute("ALTER TABLE outbox_to_a__branch ENABLE ROW LEVEL SECURITY");
+    let routes = "destinations.a.to = 'null'\ndestinations.b.to = 'null'\nroutes = [{ to = ['a', 'b'] }]";
+    let command = format!("doctor --config {}", site.db.file("doctor.toml", routes));
+
+    site.run_as("relay", "doctor").succeeded();
+    let doctor = site.run_as("relay", &command);
+    assert_eq!(doctor.code, 1, "{}", doctor.stdout);
+
+    site.db.execute(doctor.stdout.split('`').find(|it| it.starts_with("CREATE POLICY")).unwrap());
+    site.run_as("relay", &command).succeeded();
+    site.deliver("a");
+}
