@@ -69,8 +69,14 @@ impl<'a> Rows<'a> {
     /// Whether a forwarded row has no mark.
     pub(super) async fn has_unmarked(&self, session: &mut Session) -> Result<bool, Fault> {
         let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND {has_receipt} LIMIT 1";
-        let is_possible = self.adoption.marks_rows && self.adoption.may_stay_unmarked;
-        Ok(is_possible && self.number(session, sql, "TRUE").await?.is_some())
+        Ok(self.adoption.marks_rows && self.number(session, sql, "TRUE").await?.is_some())
+    }
+
+    /// Whether a forwarded row has its mark.
+    pub(super) async fn has_marked(&self, session: &mut Session) -> Result<bool, Fault> {
+        let sql =
+            "SELECT 1 FROM {source} AS NEW WHERE {examined} AND NOT ({unsent}) AND {has_receipt} LIMIT 1";
+        Ok(self.number(session, sql, "TRUE").await?.is_some())
     }
 
     /// The query for [`Skipped`].

@@ -70,6 +70,7 @@ impl Plan {
         draft.record_leftovers(&obstacles, &source.table);
         let backlog = draft.choose_backlog(choice);
         let mut warnings = Vec::from_iter(draft.choose_id_prefix(session, &source.name, mapping));
+        warnings.extend(draft.record_lost_marks(session, &expressions).await?);
         let Draft { adoption, earlier, state, is_renamed, .. } = draft;
 
         warnings.extend(source.check_safety(session, mapping, &obstacles, &adoption).await?);

@@ -55,8 +55,26 @@ impl Results {
             self.findings.push(Finding::warning(CHECK, problem, fix));
         }
         self.check_types(session, &source, &adoption, table, &code).await?;
-        let row = Expressions { dialect, columns: &columns };
-        let rows = Rows::all(session, &adoption, &row).recent(session).await?;
+        self.check_rows(session, adoption, &Expressions { dialect, columns: &columns }, &obstacles, &again)
+            .await
+    }
+
+    /// Looks for missed rows, and for forwarded rows that look unsent. `again` is the advice to repeat the adoption.
+    async fn check_rows(
+        &mut self,
+        session: &mut Session,
+        mut adoption: Adoption,
+        row: &Expressions<'_>,
+        obstacles: &Obstacles,
+        again: &str,
+    ) -> Result<(), Fault> {
+        let source = adoption.source(session);
+        let has_unmarked =
+            Rows::all(session, &adoption, row).recent(session).await?.has_unmarked(session).await?;
+        let has_lost_marks = has_unmarked && !adoption.may_stay_unmarked;
+        adoption.may_stay_unmarked |= has_unmarked;
+
+        let rows = Rows::all(session, &adoption, row).recent(session).await?;
         let missed = rows.missed(session).await?;
         self.has_checked_rows = missed.is_some();
         if let Some(Missed { count: count @ 1.., condition }) = missed {
@@ -66,13 +84,25 @@ impl Results {
                 "and --backlog to publish them with any rows that the adoption skipped"
             };
             let message = format!("{} of {source} never reached the outbox", counted(count, "row"));
-            let fix = format!("{again} {publish}, or with --no-backlog to leave them");
+            let caution = if has_lost_marks {
+                "; a row that is older than keep_idempotency_keys may have been published"
+            } else {
+                ""
+            };
+            let fix = format!("{again} {publish}, or with --no-backlog to leave them{caution}");
             self.findings.insert(0, Finding::error(CHECK, message, fix));
         }
-        if rows.has_unmarked(session).await? {
+
+        if has_lost_marks {
+            let message = format!(
+                "forwarded rows of {source} are not marked as sent, as when an ORM saves a row twice"
+            );
+            let fix = format!("{again}, so that these rows expire; it does not publish them again");
+            self.findings.push(Finding::warning(CHECK, message, fix));
+        } else if has_unmarked {
             let cause = obstacles.against_mark().map(|it| format!(", because of {it}")).unwrap_or_default();
             let message = format!("forwarded rows of {source} are not marked as sent{cause}");
-            let fix = if adoption.version == 0 { &again } else { "keep the old relay stopped" };
+            let fix = if adoption.version == 0 { again } else { "keep the old relay stopped" };
             self.findings.push(Finding::warning(CHECK, message, fix));
         }
         Ok(())

@@ -35,6 +35,7 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
         }
     }
     // An expired receipt alone proves that the row was forwarded. A row that was marked and is unsent again is kept.
+    // It is marked again, because it would look missed without its receipt.
     let is_deletable = row.is_sent("").filter(|_| !adoption.may_stay_unmarked);
     let mut used: Vec<_> =
         row.columns.used.iter().map(|name| format!("NEW.{}", dialect.quote(name))).collect();
@@ -53,6 +54,7 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
         ("backlog", Some(backlog)),
         ("is_traceable", Some(is_traceable)),
         ("expired", Some(row.expired(&prefix))),
+        ("has_lost_mark", is_deletable.as_ref().map(|is_sent| format!("({is_sent}) IS NOT TRUE"))),
         ("is_deletable", is_deletable.or(Some("1 = 1".to_owned()))),
         ("kept_id", Some(kept_id)),
         (

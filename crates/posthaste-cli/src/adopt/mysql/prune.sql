@@ -7,5 +7,6 @@ BEGIN
     -- A payload that is too large for a JSON outbox exists only in the row.
     IF LEFT(OLD.idempotency_key, LENGTH({prefix})) = {prefix} THEN
         DELETE FROM {source} WHERE {expired} AND {is_deletable} AND NOT {is_payload_kept};
+        IF ROW_COUNT() = 0 THEN UPDATE {source} SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
     END IF;
 END;

@@ -4,6 +4,7 @@ SECURITY DEFINER SET search_path = {prune_path} AS $posthaste$
 #variable_conflict use_column
 BEGIN
     DELETE FROM {source} AS expired WHERE {expired} AND {is_deletable};
+    IF NOT FOUND THEN UPDATE {source} AS expired SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
     RETURN NULL;
 EXCEPTION
     -- After a lock conflict, the relay retries.

@@ -7,4 +7,5 @@ BEGIN
     DELETE FROM {source} WHERE {expired} AND {is_deletable}
         AND {key_name} < {highest_id}
     ;
+    UPDATE OR IGNORE {source} SET {mark} WHERE {expired} AND {has_lost_mark};
 END;

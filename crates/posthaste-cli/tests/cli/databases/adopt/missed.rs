@@ -69,3 +69,43 @@ fn missed_rows_among_skipped_random_ids_are_counted(db: &Fixture) {
     assert_eq!(db.adopt("--from t --event-type e --backlog")["imported"], 3);
     expect(db, "ok");
 }
+
+/// Inserts a row, and writes its first status back as an ORM does.
+fn save_twice(db: &Fixture, topic: &str) {
+    db.execute(&insert(topic));
+    db.execute(&format!("UPDATE events SET state = 'new' WHERE topic = '{topic}'"));
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn a_row_that_is_saved_twice_is_published_once(db: &Fixture) {
+    db.create_events("events");
+    db.adopt(EVENTS);
+    save_twice(db, "expired");
+    db.execute("DELETE FROM outbox_key");
+    expect(db, "ok");
+
+    save_twice(db, "twice");
+    db.execute(&insert("later"));
+    expect(db, "warning \"forwarded rows");
+    db.bypass_triggers(&insert("missed"));
+    expect(db, "error \"1 row of");
+    assert_eq!([0, 1].map(|_| db.adopt(EVENTS)["imported"].clone()), [1, 0]);
+    assert_eq!(field(&db.drain(), "event_type"), ["expired", "twice", "later", "missed"]);
+
+    db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.value("SELECT count(*) FROM events WHERE topic = 'twice'"), "0");
+    expect(db, "ok");
+}
+
+#[matrix(sqlite, extended(postgres, mysql))]
+fn a_new_table_that_reuses_ids_loses_no_row(db: &Fixture) {
+    db.create_events("events");
+    db.adopt(EVENTS);
+    db.execute(&insert("old"));
+    db.execute("DROP TABLE events");
+    db.create_events("events");
+    db.execute(&insert("new"));
+
+    db.adopt(EVENTS);
+    assert_eq!(field(&db.drain(), "event_type"), ["old", "new"]);
+}
