@@ -108,3 +108,17 @@ fn a_mistyped_second_destination_can_be_rolled_back() {
     ok("relay --drain");
     assert_eq!(receiver.requests().into_iter().map(|it| it.body).collect::<Vec<_>>(), ["1", "2"]);
 }
+
+#[test]
+fn the_manual_s_lines_give_the_packaged_file_the_recommended_retries() {
+    let read = |name| fs::read_to_string(format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let page = read("docs/installing.md");
+    let blocks: Vec<_> = page.split("```").filter_map(|block| block.strip_prefix("toml")).collect();
+    let edited = read("posthaste.toml").replace("\non_dead = \"skip\"", blocks[0]) + blocks[1];
+
+    let fixture = Fixture::bare();
+    let file = fixture.file("packaged.toml", edited);
+    assert!(fixture.ok(&["migrate", "--config", &file]).contains("added history"));
+    let checked = fixture.ok(&["config", "check", "--config", &file, "--to", "null"]);
+    assert!(checked.contains("retry_period = \"24h\"") && checked.contains("Its key is parked"), "{checked}");
+}
