@@ -147,6 +147,8 @@ clients() {
   prepare_clients "clients"
   step "clients: formatting and types"
   ci/lints/clients
+  step "clients: public API"
+  ci/api/clients
   step "clients: Python, and both examples"
   python_client_tests
   step "clients: SQLAlchemy 2.0"

@@ -33,6 +33,11 @@ fn has_fan_out(release: &str) -> bool {
     has_adoption(release) && release != "6c31427"
 }
 
+/// Whether a release has `init` and the addition `history`, which came with 0.1.5.
+fn has_init(release: &str) -> bool {
+    has_fan_out(release) && !["f3a4eb7", "7e38aa27"].contains(&release)
+}
+
 /// The commits of all releases, oldest first, or the one in `POSTHASTE_TEST_RELEASE`.
 static COMMITS: LazyLock<Vec<String>> = LazyLock::new(|| {
     if let Ok(release) = std::env::var("POSTHASTE_TEST_RELEASE") {

@@ -3,8 +3,9 @@
 use std::process::Command;
 
 use posthaste_test_macros::tier;
+use posthaste_test_support::Receiver;
 
-use super::{Binary, CURRENT, recorded, releases};
+use super::{Binary, CURRENT, has_init, recorded, releases};
 use crate::support::{Fixture, run};
 
 /// A directory with the files that the recorded configurations name.
@@ -61,4 +62,28 @@ fn released_configuration_keys_are_accepted() {
 #[test]
 fn released_keys_of_optional_destinations_are_accepted() {
     releases().for_each(|release| check_configuration(CURRENT, release, is_optional));
+}
+
+#[test]
+fn the_file_from_a_released_init_installs_signs_and_parks() {
+    for release in releases().filter(|release| has_init(release)) {
+        let fixture = configuration_directory();
+        let binary = Binary { path: CURRENT, fixture: &fixture };
+        let receiver = Receiver::new();
+        let text = recorded(release, "init.toml")
+            .replace("http://127.0.0.1:1/events", &receiver.url("/"))
+            .replace("posthaste-secrets/webhook-secret", "secret");
+        let config = format!("--config={}", fixture.file("init.toml", text));
+
+        assert!(binary.ok(&["migrate", &config]).contains("added history"));
+        let checked = binary.ok(&["config", "check", &config]);
+        assert!(
+            checked.contains("retry_period = \"24h\"") && checked.contains("Its key is parked"),
+            "{checked}"
+        );
+
+        fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]);
+        binary.ok(&["relay", "--drain", &config]);
+        assert!(receiver.requests()[0].headers.contains_key("webhook-signature"));
+    }
 }

@@ -373,6 +373,28 @@ impl Interface {
         self.add_responses("dashboard(fan-out)", &ui, &requests);
         self.add_output("cleanup", &binary, "cleanup --once --retention 1ms");
     }
+
+    /// Adds the history of a message, the page of a destination, and the readiness that ignores destinations.
+    fn add_history_and_destinations(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        let [_audit, broker] = webhooks(binary.fixture);
+        broker.refuse("/", 413, None);
+        binary.ok(&["migrate", CONFIG, "--add=history"]);
+        binary.enqueue(MESSAGES);
+        binary.ok(&["relay", CONFIG, "--drain", "--lease=5m", "--publish-timeout=2m"]);
+        binary.ok(&["redrive", "--all"]);
+        self.add_output("show(history)", &binary, "show --event-type text");
+
+        let ui = Ui::new(binary.start(&["ui", "--listen=0", "--time-limit=2m"], Stdio::piped()));
+        self.add_responses("dashboard(fan-out)", &ui, &["GET /destinations/audit"]);
+
+        let relay = HttpRelay::new(
+            binary.start(&["relay", CONFIG, "--http=127.0.0.1:0", "--lease=2m"], Stdio::piped()),
+        );
+        let route = "/readyz?exclude=destinations";
+        until_matches("readiness", || relay.get(route).0, |status| *status == 200);
+        self.0.insert(format!("route {route}"));
+    }
 }
 
 /// The values of an option. `--help` gives each a line if they have descriptions, and lists them in brackets otherwise.
@@ -467,6 +489,10 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
     // Since 0.1.4.
     if interface.0.contains("flag posthaste tail --json") {
         interface.add_watching_and_cleanup(path);
+    }
+    // Since 0.1.5.
+    if interface.0.contains("flag posthaste init --to VALUE") {
+        interface.add_history_and_destinations(path);
     }
     interface.0
 }

@@ -6,7 +6,7 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_test_macros::{matrix, slow_repeat};
 use serde_json::{Value, json};
 
-use super::{FIRST_RELEASE, every_release, load, recorded, releases, sample};
+use super::{FIRST_RELEASE, every_release, has_init, load, recorded, releases, sample};
 use crate::support::{Engine, Fixture};
 
 fn restore(fixture: &Fixture, database: &str, release: &str) {
@@ -41,6 +41,11 @@ fn event_types(messages: &[Value]) -> Vec<&str> {
 }
 
 fn check_contents(fixture: &Fixture, database: &str, release: &str) {
+    if has_init(release) {
+        let dead = fixture.list(&["--event-type", "dead"]).remove(0);
+        let history = &fixture.show(dead["id"].as_str().unwrap())["history"];
+        assert_eq!(history[0]["error"], dead["last_error"], "{history}");
+    }
     if release != FIRST_RELEASE {
         assert_eq!(event_types(&fixture.list(&["--state", "cancelled"])), ["cancelled"]);
         fixture.ok(&["discard", "--state", "cancelled", "--yes"]);
