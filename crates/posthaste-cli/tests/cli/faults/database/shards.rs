@@ -23,9 +23,6 @@ fn a_key_moves_in_order_from_a_postgres_shard_to_a_mysql_shard() {
     let old = Fixture::bare_on(Engine::Postgres);
     let new = Fixture::bare_on(Engine::MySql);
     let receiver = Receiver::new();
-    let config =
-        block("One outbox per shard", "toml").replace("https://example.com/events", &receiver.url("/events"));
-    old.file("posthaste.toml", config);
     std::fs::create_dir(old.path("secrets")).unwrap();
     old.file("secrets/shard-a-url", old.url());
     old.file("secrets/shard-b-url", new.url());
@@ -39,6 +36,11 @@ fn a_key_moves_in_order_from_a_postgres_shard_to_a_mysql_shard() {
     let posthaste = |line: &str| shell(&format!("posthaste {line} --config posthaste.toml"));
     let enqueue = |options: &str| posthaste(&format!("enqueue --event-type e {options}"));
     let may_move = || shell(&block("Moving a key", "sh")).is_empty();
+
+    let heading = "One outbox per shard";
+    shell(&block(heading, "sh").replace("https://example.com/events", &receiver.url("/events")));
+    let written = std::fs::read_to_string(old.path("posthaste.toml")).unwrap();
+    old.file("posthaste.toml", block(heading, "toml") + &written[written.find("[migrate]").unwrap()..]);
     posthaste("migrate");
 
     enqueue("--outbox shard_a --aggregate order/7 --payload 1");
