@@ -162,7 +162,8 @@ impl Source for Outboxes {
             let text = "the outbox is missing or has pending migrations; run `posthaste migrate`";
             return Err(Error::new(ErrorKind::NotMigrated, text));
         }
-        let relay = outbox.relay(outboxes);
+        // `RuntimeBuilder::build` has logged the warnings.
+        let relay = outbox.relay(outboxes).posthaste_quiet();
         let admin = outbox.admin.clone();
         Ok(Opened { relay, admin, close: async {}.boxed() })
     }

@@ -175,7 +175,7 @@ impl<'a, S: Source> Context<'a, S> {
         Opened { relay, admin, close }: Opened,
         orders: &mut watch::Receiver<Order>,
     ) -> Result<Ended<S::Failure>, S::Failure> {
-        let relay = if self.is_single() { relay } else { relay.group(&self.group) };
+        let relay = if self.is_single() { relay } else { relay.posthaste_default_group(&self.group) };
         let ended = async {
             let relay = self.monitor.observe(name, relay.outbox(name)).build()?;
             self.monitor.running(name, &relay, admin);

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -11,8 +11,8 @@ use axum::http::Request;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use posthaste::{
-    BoxError, Destination, ErrorKind, MemoryStore, Message, PublishError, Publisher, Record, RelayBuilder,
-    async_trait, publish_fn,
+    BoxError, Destination, ErrorKind, Event, MemoryStore, Message, Observer, PublishError, Publisher, Record,
+    RelayBuilder, RelayGroup, async_trait, publish_fn,
 };
 use posthaste_runtime::{Runtime, RuntimeBuilder};
 use tokio::sync::oneshot;
@@ -141,4 +141,48 @@ async fn an_idle_runtime_is_unready_while_a_destination_is_down_for_all_its_outb
             assert_eq!(body.contains("destination bus: connection refused"), !is_up, "{body}");
         }
     }
+}
+
+fn store_with(messages: impl IntoIterator<Item = Message>) -> Arc<MemoryStore> {
+    let store = MemoryStore::new(2);
+    let mut transaction = store.begin();
+    transaction.enqueue_all(&Vec::from_iter(messages)).unwrap();
+    transaction.commit();
+    Arc::new(store)
+}
+
+struct CountPublished(Arc<AtomicUsize>);
+
+impl Observer for CountPublished {
+    fn event(&self, event: &Event<'_>) {
+        self.0.fetch_add(matches!(event, Event::Published { .. }).into(), Ordering::Relaxed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_keeps_its_observer_and_its_groups() {
+    let published = Arc::new(AtomicUsize::new(0));
+    let mut builder = Runtime::builder();
+    for name in ["a", "b"] {
+        let published = published.clone();
+        builder = builder.outbox(name, store_with([Message::new("paid")]), move |relay| {
+            let slow = publish_fn(async |_| {
+                sleep(Duration::from_secs(4)).await;
+                Ok::<_, BoxError>(())
+            });
+            relay
+                .publisher(slow)
+                .max_in_flight(1)
+                .group(&RelayGroup::new())
+                .observer(CountPublished(published.clone()))
+        });
+    }
+    let runtime = builder.build().unwrap();
+    let router = runtime.router();
+    tokio::spawn(runtime.run_until(std::future::pending()));
+
+    // In one group, the second message would wait for the first.
+    sleep(Duration::from_secs(6)).await;
+    assert_eq!(published.load(Ordering::Relaxed), 2);
+    assert!(get(&router, "/metrics").await.1.contains("posthaste_settled_total{outbox=\"b\"} 1"));
 }

@@ -1,6 +1,7 @@
 //! Finds the routes that can match no message.
 
 use posthaste::Finding;
+use posthaste::internal::shadowing::{Conditions, covers_name, describe_shadowed, overlap};
 
 use super::routes::{OUTBOX, Route, Routes};
 
@@ -15,11 +16,7 @@ impl Routes {
                 .map(|(index, earlier)| (index + 1, earlier))
                 .take_while(|(first, _)| *first < number)
                 .find(|(_, earlier)| hides(earlier, route))?;
-            let message = format!(
-                "route {number} (to {}) never applies, because route {first} (to {}) matches all its messages first",
-                route.to.join(", "),
-                earlier.to.join(", "),
-            );
+            let message = describe_shadowed((number, &route.to), (first, &earlier.to));
             let others = route.to.iter().filter(|to| !earlier.to.contains(to));
             let both: Vec<_> = earlier.to.iter().chain(others).collect();
             let fix = if both.len() == earlier.to.len() && includes(route, earlier) {
@@ -109,111 +106,14 @@ fn hides(earlier: &Route, later: &Route) -> bool {
 
 /// Whether `wide` matches every message that `narrow` matches.
 fn includes(wide: &Route, narrow: &Route) -> bool {
-    let field = |wide: &Option<String>, narrow: &Option<String>, any| {
-        wide.as_ref()
-            .is_none_or(|wide| covers(wide, narrow.as_deref().filter(|it| *it != "*").unwrap_or(any)))
-    };
-    // Only the aggregate type can be empty.
-    field(&wide.outbox, &narrow.outbox, "?*")
-        && field(&wide.event_type, &narrow.event_type, "?*")
-        && field(&wide.aggregate_type, &narrow.aggregate_type, "*")
-        && wide.headers.iter().all(|(name, wide)| {
-            narrow
-                .headers
-                .iter()
-                .any(|(other, narrow)| name.eq_ignore_ascii_case(other) && covers(wide, narrow))
-        })
+    covers_name(wide.outbox.as_deref(), narrow.outbox.as_deref())
+        && conditions(wide).include(&conditions(narrow))
 }
 
-/// Whether the pattern `wide` matches every text that `narrow` matches.
-fn covers(wide: &str, narrow: &str) -> bool {
-    align(wide, narrow, false, |wide, narrow| narrow != '*' && (wide == '?' || wide == narrow))
-}
-
-/// Whether some text matches both patterns.
-fn overlap(a: &str, b: &str) -> bool {
-    align(a, b, true, |a, b| a == '?' || b == '?' || a == b)
-}
-
-/// Whether two patterns can be aligned from start to end, with `pairs` comparing single characters. An asterisk in `a`
-/// matches any part of `b`. If `is_mutual`, an asterisk in `b` also matches any part of `a`.
-fn align(a: &str, b: &str, is_mutual: bool, pairs: impl Fn(char, char) -> bool) -> bool {
-    // Most patterns differ before their first wildcard.
-    let is_literal = |byte| !matches!(byte, b'*' | b'?');
-    let mut literals = a.bytes().zip(b.bytes()).take_while(|&(a, b)| is_literal(a) && is_literal(b));
-    if literals.any(|(a, b)| a != b) {
-        return false;
-    }
-
-    // `*?` and `?*` are the same pattern.
-    let normal = |text: &str| {
-        let mut chars: Vec<_> = text.chars().collect();
-        chars.split_mut(|it| !"*?".contains(*it)).for_each(|run| run.sort_unstable_by_key(|it| *it == '*'));
-        chars
-    };
-    let a = normal(a);
-    let b = normal(b);
-    // Whether the first `i` of `a` and the first `j` of `b` can be consumed, for the current `i`.
-    let mut reached: Vec<_> = (0..=b.len()).map(|j| j == 0).collect();
-    for i in 0..=a.len() {
-        let mut next = vec![false; b.len() + 1];
-        for j in 0..=b.len() {
-            let left = a.get(i).copied();
-            let right = b.get(j).copied();
-            if !reached[j] {
-                continue;
-            }
-            if left == Some('*') || is_mutual && right == Some('*') {
-                next[j] = true;
-                reached.iter_mut().skip(j + 1).take(1).for_each(|it| *it = true);
-            } else if left.zip(right).is_some_and(|(left, right)| pairs(left, right)) {
-                next[j + 1] = true;
-            }
-        }
-        if i < a.len() {
-            reached = next;
-        }
-    }
-    reached[b.len()]
-}
-
-#[cfg(test)]
-mod tests {
-    use posthaste::Glob;
-
-    use super::*;
-
-    fn words(letters: &str, longest: usize) -> Vec<String> {
-        let mut all = vec![String::new()];
-        for length in 0..longest {
-            let stems: Vec<_> = all.iter().filter(|it| it.len() == length).cloned().collect();
-            all.extend(
-                stems.iter().flat_map(|stem| letters.chars().map(move |letter| format!("{stem}{letter}"))),
-            );
-        }
-        all
-    }
-
-    #[test]
-    fn comparisons_of_patterns_agree_with_the_texts_that_they_match() {
-        let patterns = words("ab*?", 3);
-        let texts = words("abc", 6);
-        let matches: Vec<Vec<_>> = patterns
-            .iter()
-            .map(Glob::new)
-            .map(|glob| texts.iter().map(|text| glob.matches(text)).collect())
-            .collect();
-        for (a, of_a) in patterns.iter().zip(&matches) {
-            for (b, of_b) in patterns.iter().zip(&matches) {
-                assert_eq!(overlap(a, b), of_a.iter().zip(of_b).any(|(a, b)| *a && *b), "{a} {b}");
-                assert!(!covers(a, b) || of_a.iter().zip(of_b).all(|(a, b)| *a || !*b), "{a} {b}");
-            }
-            assert!(covers(a, a) && covers("*", a), "{a}");
-        }
-        for (wide, narrow) in
-            [("order.*", "order.paid"), ("*.paid", "or?er.paid"), ("?*", "*?"), ("o*", "order.*.x")]
-        {
-            assert!(covers(wide, narrow), "{wide} {narrow}");
-        }
+fn conditions(route: &Route) -> Conditions<'_> {
+    Conditions {
+        event_type: route.event_type.as_deref(),
+        aggregate_type: route.aggregate_type.as_deref(),
+        headers: route.headers.iter().map(|(name, pattern)| (name.as_str(), pattern.as_str())).collect(),
     }
 }

@@ -17,6 +17,7 @@ pub mod repertoire;
 pub mod routes;
 pub mod schema;
 pub mod settle;
+pub mod shadowing;
 pub mod sql;
 pub mod stored_report;
 pub mod sweep;

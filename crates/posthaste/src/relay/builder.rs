@@ -12,7 +12,7 @@ use super::handle::RelayHandle;
 use super::premise::Premise;
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use super::snapshot::Summary;
-use super::{routing, runner};
+use super::{ineffective, routing, runner};
 use crate::admin::Admin;
 use crate::error::Error;
 use crate::fan_out::{Branches, Parent};
@@ -70,6 +70,8 @@ impl Relay {
             group: None,
             is_one_of_several: false,
             parent: None,
+            replaced: Vec::new(),
+            is_quiet: false,
         }
     }
 
@@ -159,12 +161,17 @@ pub struct RelayBuilder {
     group: Option<RelayGroup>,
     is_one_of_several: bool,
     parent: Option<Parent>,
+    /// A warning for each value that a later call has replaced.
+    replaced: Vec<String>,
+    is_quiet: bool,
 }
 
 impl RelayBuilder {
     /// Publishes all records to a single destination, named `default`.
     pub fn publisher(mut self, publisher: impl Publisher) -> Self {
-        self.publisher = Some(Arc::new(publisher));
+        if self.publisher.replace(Arc::new(publisher)).is_some() {
+            self.replaced.push(ineffective::REPLACED_PUBLISHER.to_owned());
+        }
         self
     }
 
@@ -226,7 +233,11 @@ impl RelayBuilder {
 
     /// Names the outbox, for [`Record::outbox`] and for `{outbox}` in templates.
     pub fn outbox(mut self, name: impl Into<String>) -> Self {
-        self.outbox = Some(name.into());
+        let name = name.into();
+        if let Some(earlier) = self.outbox.take().filter(|earlier| *earlier != name) {
+            self.replaced.push(format!("the outbox is named twice, so {name:?} replaces {earlier:?}"));
+        }
+        self.outbox = Some(name);
         self
     }
 
@@ -393,7 +404,9 @@ impl RelayBuilder {
 
     /// Registers an observer of relay events, for metrics and tests.
     pub fn observer(mut self, observer: impl Observer) -> Self {
-        self.hooks.observer = Some(Box::new(observer));
+        if self.hooks.observer.replace(Box::new(observer)).is_some() {
+            self.replaced.push(ineffective::replaced_hook("observer"));
+        }
         self
     }
 
@@ -410,7 +423,9 @@ impl RelayBuilder {
     ///
     /// For a batch that fails as a whole, it and the [classifier](Self::classify) receive the first record.
     pub fn on_error(mut self, callback: impl Fn(&Record, &PublishError) + Send + Sync + 'static) -> Self {
-        self.hooks.on_error = Some(Box::new(callback));
+        if self.hooks.on_error.replace(Box::new(callback)).is_some() {
+            self.replaced.push(ineffective::replaced_hook("on_error"));
+        }
         self
     }
 
@@ -429,7 +444,30 @@ impl RelayBuilder {
         mut self,
         classifier: impl Fn(&Record, &PublishError) -> FailureClass + Send + Sync + 'static,
     ) -> Self {
-        self.hooks.classify = Some(Box::new(classifier));
+        if self.hooks.classify.replace(Box::new(classifier)).is_some() {
+            self.replaced.push(ineffective::replaced_hook("classify"));
+        }
+        self
+    }
+
+    /// Sets the observer of the runtime's metrics. The service keeps its own observer.
+    #[doc(hidden)]
+    pub fn posthaste_metrics(mut self, observer: impl Observer) -> Self {
+        self.hooks.metrics = Some(Box::new(observer));
+        self
+    }
+
+    /// Joins a group, unless the service has chosen one.
+    #[doc(hidden)]
+    pub fn posthaste_default_group(mut self, group: &RelayGroup) -> Self {
+        self.group.get_or_insert_with(|| group.clone());
+        self
+    }
+
+    /// Omits the warnings of [`build`](Self::build), for a program that has given them already.
+    #[doc(hidden)]
+    pub fn posthaste_quiet(mut self) -> Self {
+        self.is_quiet = true;
         self
     }
 
@@ -446,7 +484,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Builds the relay.
+    /// Builds the relay. It logs a warning for a setting that has no effect, such as a route that an earlier one shadows.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no publisher, a route names an unknown
@@ -456,6 +494,10 @@ impl RelayBuilder {
         if self.hooks.sampling.as_ref().is_some_and(|sampling| sampling.interval.is_zero()) {
             return Err(Error::invalid_input("the interval of sample_pending must be greater than zero"));
         }
+        if !self.is_quiet {
+            self.warn_about_ineffective_settings();
+        }
+
         let Self {
             store,
             publisher,
@@ -468,6 +510,7 @@ impl RelayBuilder {
             group,
             is_one_of_several,
             parent,
+            ..
         } = self;
         if let Some(name) = &publisher_name {
             Destination::elsewhere(name).check()?;
@@ -518,6 +561,17 @@ impl RelayBuilder {
         }
         let handle = RelayHandle::new(blueprint.direct(Premise::default()));
         Ok(Relay { blueprint: Arc::new(blueprint), handle })
+    }
+
+    fn warn_about_ineffective_settings(&self) {
+        let mut warnings = self.replaced.clone();
+        warnings.extend(ineffective::shadowed_routes(&self.routes));
+        warnings.extend(ineffective::shadowed_retries(&self.settings.retries.by_event_type));
+        warnings.extend(self.destinations.iter().flat_map(|it| ineffective::shadowed_retries(&it.retry_for)));
+
+        for warning in warnings {
+            tracing::warn!(outbox = self.outbox.as_deref(), "{warning}");
+        }
     }
 }
 

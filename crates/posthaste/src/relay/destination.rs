@@ -42,7 +42,7 @@ pub struct Destination {
     max_in_flight: Option<usize>,
     rate_limit: Option<RateLimit>,
     retry: Option<RetryPolicy>,
-    retry_for: Vec<(Glob, RetryPolicy)>,
+    pub(super) retry_for: Vec<(Glob, RetryPolicy)>,
     publish_timeout: Option<Duration>,
     grace_period: Option<Duration>,
     fixed_concurrency: Option<bool>,

@@ -176,6 +176,7 @@ pub(super) type Classifier = Box<dyn Fn(&Record, &PublishError) -> FailureClass 
 #[derive(Default)]
 pub(crate) struct Hooks {
     pub(super) observer: Option<Box<dyn Observer>>,
+    pub(super) metrics: Option<Box<dyn Observer>>,
     pub(super) on_error: Option<ErrorCallback>,
     pub(super) on_dead_letter: Option<ErrorCallback>,
     pub(super) classify: Option<Classifier>,
@@ -194,8 +195,8 @@ impl Hooks {
         self.observe(|observer| observer.released(&Released { id, destination, reason }));
     }
 
-    pub(super) fn observe(&self, call: impl FnOnce(&dyn Observer)) {
-        if let Some(observer) = &self.observer {
+    pub(super) fn observe(&self, call: impl Fn(&dyn Observer)) {
+        for observer in self.metrics.iter().chain(&self.observer) {
             guard("observer", || call(observer.as_ref()));
         }
     }

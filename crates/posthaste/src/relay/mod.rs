@@ -18,6 +18,7 @@ mod engine;
 mod events;
 mod group;
 mod handle;
+mod ineffective;
 mod layout;
 mod premise;
 mod rate_limit;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 
-use posthaste::{ErrorKind, FailureClass, RetryPolicy};
+use posthaste::{
+    BoxError, Destination, ErrorKind, FailureClass, Glob, Relay, RelayBuilder, RetryPolicy, publish_fn,
+};
 use posthaste_testkit::{ScriptedPublisher, Step};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -141,4 +143,36 @@ async fn no_payload_is_logged_for_any_outcome() {
         let line = log.lines().find(|line| line.contains(payload));
         assert_eq!(line, None, "a payload was logged");
     }
+}
+
+fn warnings_of(relay: RelayBuilder) -> Vec<String> {
+    let logged = Logged::default();
+    let subscriber = tracing_subscriber::registry().with(logged.clone());
+    tracing::subscriber::with_default(subscriber, || relay.build().expect("the settings are valid"));
+    logged.0.lock().expect("nothing panics here").keys().cloned().collect()
+}
+
+#[test]
+fn a_setting_without_effect_causes_one_warning() {
+    let publisher = || publish_fn(async |_| Ok::<_, BoxError>(()));
+    let new = || Relay::builder(Arc::new(outbox(1)));
+    let single = || new().publisher(publisher());
+    let routed = |first, second| {
+        let [mail, invoice] = ["mail", "invoice"].map(|name| Destination::new(name, publisher()));
+        new().destination(mail).destination(invoice).route(first, "mail").route(second, "invoice")
+    };
+    let policy = RetryPolicy::default();
+
+    for (relay, expected) in [
+        (routed("order.paid", "order.paid"), "route 2 (to invoice) never applies"),
+        (routed("order.*", "order.paid"), "fan-out"),
+        (single().publisher(publisher()), "the first publisher gets no message"),
+        (single().on_error(|_, _| ()).on_error(|_, _| ()), "`on_error` was called twice"),
+        (single().retry_for(Glob::new("*"), policy).retry_for(Glob::new("a"), policy), "never applies"),
+        (single().outbox("a").outbox("b"), "named twice"),
+    ] {
+        let warnings = warnings_of(relay);
+        assert!(warnings.len() == 1 && warnings[0].contains(expected), "{expected}: {warnings:?}");
+    }
+    assert_eq!(warnings_of(routed("order.paid", "order.*")), [""; 0]);
 }

@@ -467,6 +467,9 @@ impl RelayArgs {
         let limits = &self.limits;
         let failures = &self.failures;
 
+        // The binary reports shadowed routes itself, with their numbers in the file.
+        builder = builder.posthaste_quiet();
+
         // The library treats these two settings differently once they are set, even to their defaults.
         if limits.settle_linger_is_set {
             builder = builder.settle_linger(limits.settle_linger);
