@@ -49,10 +49,25 @@ pub struct MySqlOptions {
     pub migration_timeout: Duration,
     /// Validation rules applied at enqueue. Default: [`Rules::default`].
     pub rules: Rules,
-    /// The payload column type of a new outbox. Default: [`Payload::Json`].
+    /// The payload column type of a new outbox. Default: [`Payload::Json`]. [`posthaste::install`] uses
+    /// [`Payload::Binary`], unless the [method](Self::payload()) was called.
     pub payload: Payload,
+    pub(crate) payload_origin: Origin,
     /// The partition interval of a new outbox. Default: not partitioned.
     pub partition: Option<Partition>,
+}
+
+/// Whether a setting was chosen. It does not affect the equality of options.
+#[derive(Clone, Copy, Eq)]
+pub(crate) enum Origin {
+    Default,
+    Explicit,
+}
+
+impl PartialEq for Origin {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// How an outbox stores its payloads.
@@ -90,6 +105,7 @@ impl MySqlOptions {
             migration_timeout: Duration::from_secs(10),
             rules: Rules::default(),
             payload: Payload::Json,
+            payload_origin: Origin::Default,
             partition: None,
         }
     }
@@ -125,6 +141,7 @@ impl MySqlOptions {
     /// Sets the payload column type of a new outbox.
     pub fn payload(mut self, payload: Payload) -> Self {
         self.payload = payload;
+        self.payload_origin = Origin::Explicit;
         self
     }
 }

@@ -38,8 +38,12 @@ pub struct Runtime {
 #[must_use]
 #[non_exhaustive]
 pub struct RuntimeBuilder {
+    new_relay: NewRelay,
     outboxes: Outboxes,
 }
+
+/// Creates a builder with the settings that a service then changes.
+type NewRelay = fn(Arc<dyn Store>) -> RelayBuilder;
 
 struct Outboxes(Vec<Outbox>);
 
@@ -47,14 +51,20 @@ struct Outbox {
     name: String,
     store: Arc<dyn Store>,
     admin: Arc<dyn Admin>,
+    new_relay: NewRelay,
     configure: Box<dyn Fn(RelayBuilder) -> RelayBuilder + Send + Sync>,
     destinations: Vec<String>,
 }
 
 impl Runtime {
-    /// Returns a builder that has no outboxes yet.
+    /// Returns a builder whose relays start with the settings of [`Relay::recommended`].
+    pub fn recommended() -> RuntimeBuilder {
+        RuntimeBuilder { new_relay: Relay::recommended, outboxes: Outboxes(Vec::new()) }
+    }
+
+    /// Returns a builder whose relays start with the default settings of [`Relay::builder`].
     pub fn builder() -> RuntimeBuilder {
-        RuntimeBuilder { outboxes: Outboxes(Vec::new()) }
+        RuntimeBuilder { new_relay: Relay::builder, outboxes: Outboxes(Vec::new()) }
     }
 
     /// Serves `/metrics`, `/readyz` and `/livez`, without authentication. Merge or nest it into your router.
@@ -98,7 +108,14 @@ impl RuntimeBuilder {
         let name = name.into();
         let configure = Box::new(configure);
         let admin = store.clone();
-        self.outboxes.0.push(Outbox { name, store, admin, configure, destinations: Vec::new() });
+        self.outboxes.0.push(Outbox {
+            name,
+            store,
+            admin,
+            new_relay: self.new_relay,
+            configure,
+            destinations: Vec::new(),
+        });
         self
     }
 
@@ -107,7 +124,7 @@ impl RuntimeBuilder {
     /// # Errors
     /// [`ErrorKind::InvalidInput`] if there is no outbox, two have the same name, or [`RelayBuilder::build`] fails.
     pub fn build(self) -> Result<Runtime, Error> {
-        let Self { mut outboxes } = self;
+        let mut outboxes = self.outboxes;
         let mut names = BTreeSet::new();
         let invalid = |text: String| Error::new(ErrorKind::InvalidInput, text);
         let scope = match outboxes.0.len() {
@@ -132,7 +149,7 @@ impl RuntimeBuilder {
 
 impl Outbox {
     fn relay(&self, outboxes: usize) -> RelayBuilder {
-        (self.configure)(Relay::builder(self.store.clone()).idle_poll(default_idle_poll(outboxes)))
+        (self.configure)((self.new_relay)(self.store.clone()).idle_poll(default_idle_poll(outboxes)))
     }
 }
 

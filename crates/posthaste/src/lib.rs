@@ -68,6 +68,7 @@ mod glob;
 mod headers;
 mod health;
 mod id;
+mod install;
 #[doc(hidden)]
 pub mod internal;
 mod memory;
@@ -81,7 +82,10 @@ mod recovery;
 mod relay;
 mod retry;
 mod route;
+#[cfg(feature = "signal")]
+mod signal;
 mod store;
+mod store_argument;
 mod support;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
@@ -125,6 +129,7 @@ pub use health::{
     UnsettledMessage,
 };
 pub use id::{IdGenerator, MessageId};
+pub use install::{Installation, install};
 pub use memory::{BlockingMemoryTransaction, MemoryStore, MemoryTransaction};
 pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
@@ -135,12 +140,16 @@ pub use publisher::{
 pub use record::{Key, Lane, Position, Record};
 #[doc(hidden)]
 pub use relay::Wait as RelayWait;
+#[doc(hidden)]
+pub use relay::recommended;
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,
     RelayGroup, RelayHandle, ReleaseReason, Released, Retain, Snapshot, Summary,
 };
 pub use retry::{Backoff, RetryPolicy};
 pub use route::Route;
+#[cfg(feature = "signal")]
+pub use signal::shutdown_signal;
 pub use store::{
     BeginAttempt, Hold, LaneLease, LeaseRequest, Leases, Outcome, RecordRef, RelayId, SettleReport,
     SettleRequest, Settlement, Store, UpkeepReport, UpkeepRequest,

@@ -9,6 +9,8 @@ use crate::internal::backoff::exponential;
 use crate::internal::text::human;
 use crate::validate::MAX_DELAY;
 
+/// The default bound of the first delay.
+pub(crate) const DEFAULT_BASE: Duration = Duration::from_secs(1);
 /// Retries that end sooner than this do not outlast a bad deployment.
 const SHORT_PERIOD: Duration = Duration::from_mins(1);
 /// Stores count attempts in a signed 32-bit column.
@@ -213,7 +215,7 @@ impl RetryPolicy {
 
 impl Default for RetryPolicy {
     fn default() -> Self {
-        let backoff = Backoff::Exponential { base: Duration::from_secs(1), cap: Duration::from_mins(5) };
+        let backoff = Backoff::Exponential { base: DEFAULT_BASE, cap: Duration::from_mins(5) };
         Self { backoff, max_attempts: Some(5), explicit_limit: false, period: None }
     }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use posthaste::{DeadPolicy, recommended};
 use posthaste_connect::files::is_stream;
 use posthaste_connect::pasted::unquote;
 use posthaste_connect::redact_url;
@@ -37,22 +38,9 @@ Examples:
 const HEADER: &str =
     "# `posthaste config check --config posthaste.toml` shows all settings, and what they do.";
 
-const MIGRATE: &str = r#"[migrate]
-# With these indexes, a search by key, id or time does not read the whole table.
-# With history, `show` and the dashboard list a message's failed attempts and repairs.
-add = ["aggregate-index", "idempotency-key-index", "time-index", "history"]"#;
-
 const BINARY_LAYOUT: &str = r#"
 # MySQL's JSON layout rounds numbers, and cannot be converted later.
 payload = "binary""#;
-
-const RELAY: &str = r#"[relay]
-# Retry a failing message for about a day, so that it outlasts a bad deployment.
-retry_period = "24h"
-# Wait at most this long between attempts, so that delivery resumes soon after a fix.
-retry_cap = "5m"
-# After a dead letter, the later messages of its key wait, so that they stay in order.
-on_dead = "park""#;
 
 const DESTINATION: &str = "\
 # The name lets you add a second destination later, and roll that back. Do not change it.
@@ -82,8 +70,8 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
     let sections = [
         HEADER,
         &database_section(target, &database, config, &mut secrets)?,
-        &format!("{MIGRATE}{layout}"),
-        RELAY,
+        &(migrate_section() + layout),
+        &relay_section(),
         &destination_section(unquote(&args.to), secret_file.as_deref(), &mut secrets)?,
     ];
 
@@ -117,6 +105,34 @@ fn database_section(
         lines.extend(value.map(|value| setting(key, &value.text)));
     }
     Ok(lines.join("\n"))
+}
+
+fn migrate_section() -> String {
+    format!(
+        "[migrate]
+# With these indexes, a search by key, id or time does not read the whole table.
+# With history, `show` and the dashboard list a message's failed attempts and repairs.
+add = {:?}",
+        recommended::ADDITIONS
+    )
+}
+
+fn relay_section() -> String {
+    let hours = recommended::RETRY_PERIOD.as_secs() / 3_600;
+    let minutes = recommended::RETRY_CAP.as_secs() / 60;
+    let on_dead = match recommended::ON_DEAD {
+        DeadPolicy::Park => "park",
+        DeadPolicy::Skip => "skip",
+    };
+    format!(
+        r#"[relay]
+# Retry a failing message for about a day, so that it outlasts a bad deployment.
+retry_period = "{hours}h"
+# Wait at most this long between attempts, so that delivery resumes soon after a fix.
+retry_cap = "{minutes}m"
+# After a dead letter, the later messages of its key wait, so that they stay in order.
+on_dead = "{on_dead}""#
+    )
 }
 
 fn destination_section(

@@ -12,6 +12,7 @@ mod fan_out;
 mod history;
 mod http;
 mod init;
+pub(crate) mod install;
 mod lag;
 mod life;
 mod logs;

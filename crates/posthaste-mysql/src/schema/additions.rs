@@ -90,6 +90,15 @@ pub(crate) async fn apply(
     add_to_table(table, name).await
 }
 
+/// Adds the history only if the server can do that without rebuilding a table that has rows. It tries once.
+pub(crate) async fn add_history_instantly(table: &Table) -> Result<(), Error> {
+    let added = async {
+        let mut session = table.connections.dedicated(table.timeout, LOCK_TIMEOUT).await?;
+        history::add_instantly(table, &mut session).await
+    };
+    added.await.map_err(|failure| failure.into_error("adding history", &format!("ALTER on {}", table.name)))
+}
+
 /// Adds an index, the sequence or the history to the message table. It retries while the table is locked.
 pub(crate) async fn add_to_table(table: &Table, name: &str) -> Result<bool, Error> {
     let index = INDEXES.iter().find(|index| index.addition == name);

@@ -14,7 +14,7 @@ use posthaste::{Error, ErrorKind, Migration};
 use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
 use crate::grants::inherit;
-use crate::options::MySqlOptions;
+use crate::options::{MySqlOptions, Origin, Payload};
 use crate::schema::alter::alter;
 use crate::schema::catalog::{Catalog, foreign_side_table};
 use crate::schema::layout::{self, Definition};
@@ -41,6 +41,14 @@ struct State {
     outbox: Option<Definition>,
 }
 
+impl State {
+    /// The `ALTER TABLE` clauses that make an existing table an outbox.
+    fn adoption(&self, lanes: u16) -> Vec<String> {
+        let definition = self.outbox.as_ref().filter(|_| !self.versions.contains(&OUTBOX));
+        definition.map(|definition| definition.changes(lanes)).unwrap_or_default()
+    }
+}
+
 /// Migrates one outbox.
 pub(crate) struct Schema {
     table: Arc<Table>,
@@ -49,6 +57,7 @@ pub(crate) struct Schema {
     catalog: Arc<Catalog>,
     lane_rows: Arc<LaneRows>,
     order: Arc<OrderCache>,
+    may_adopt: bool,
 }
 
 impl Schema {
@@ -66,6 +75,19 @@ impl Schema {
             catalog: catalog.clone(),
             lane_rows: lane_rows.clone(),
             order: order.clone(),
+            may_adopt: true,
+        }
+    }
+
+    /// The migrations for a service's start. They prefer the binary layout, and adopt no table.
+    pub(crate) fn for_startup(&self) -> Self {
+        let options = match self.options.payload_origin {
+            Origin::Default => self.options.clone().payload(Payload::Binary),
+            Origin::Explicit => self.options.clone(),
+        };
+        Self {
+            may_adopt: false,
+            ..Self::new(&self.table, options, &self.catalog, &self.lane_rows, &self.order)
         }
     }
 
@@ -131,6 +153,14 @@ impl Schema {
             return Err(Error::new(ErrorKind::Unavailable, text).into());
         }
         let state = self.state(session).await?;
+        if !self.may_adopt && !state.adoption(self.options.lanes).is_empty() {
+            let text = format!(
+                "{} exists, and adopting it can take a long time; run `posthaste migrate` on it first (see docs/migrating.md)",
+                self.table.name
+            );
+            return Err(Error::new(ErrorKind::NotMigrated, text).into());
+        }
+
         let mut missing = self.migrations();
         missing.retain(|it| wanted.contains(&it.version) && !state.versions.contains(&it.version));
         for migration in &missing {
@@ -313,8 +343,7 @@ impl Schema {
         let mut session = self.table.session(Purpose::Other, CHECKING).await?;
         let state = self.state(&mut session).await;
         let state = self.table.finish(session, CHECKING, state).await?;
-        let definition = state.outbox.filter(|_| !state.versions.contains(&OUTBOX));
-        Ok(definition.map(|definition| definition.changes(self.options.lanes)).unwrap_or_default())
+        Ok(state.adoption(self.options.lanes))
     }
 
     /// Whether the payload column has MySQL's `JSON` type.

@@ -3,7 +3,6 @@
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::backend::{self, Backend};
-use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -13,11 +12,10 @@ use posthaste::{
 
 use crate::connection::Purpose;
 use crate::maintenance::cleanup::{self, Cleanup};
-use crate::maintenance::partitions;
 use crate::ops::diagnostics::Diagnostics;
 use crate::ops::repair::Change;
 use crate::ops::{dead_letters, destinations, inspect, search, stats};
-use crate::schema::{additions, relay_health};
+use crate::schema::additions;
 use crate::store::handle::MySqlStore;
 use crate::store::jobs::Jobs;
 
@@ -26,15 +24,7 @@ impl Admin for MySqlStore {
     /// Also adds the missing columns and indexes to a velmie/outbox table, and creates the first partitions of a
     /// partitioned one. If it is interrupted, run it again.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        let Jobs { table, catalog, schema, options, .. } = &*self.0;
-        let applied = schema.migrate(&ALL_VERSIONS).await?;
-        if !applied.is_empty()
-            && let Some(every) = options.partition
-        {
-            partitions::create_first(table, catalog, every).await?;
-        }
-        relay_health::add_or_warn(table, catalog, options.migration_timeout).await;
-        Ok(applied)
+        self.0.migrate(&self.0.schema).await
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {

@@ -123,6 +123,17 @@ impl Backend for MySqlStore {
         self.0.catalog.missing_tables().await
     }
 
+    async fn migrate_at_startup(&self) -> Result<Vec<Migration>, Error> {
+        self.0.migrate(&self.0.schema.for_startup()).await
+    }
+
+    async fn add_at_startup(&self, name: &str) -> Result<(), Error> {
+        if name == Addition::HISTORY {
+            return additions::add_history_instantly(&self.0.table).await;
+        }
+        self.apply_addition(name).await.map(drop)
+    }
+
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.migrate_inbox().await
     }

@@ -111,6 +111,11 @@ impl Backend for PostgresStore {
         survey::missing_tables(self.table().await?).await
     }
 
+    async fn add_at_startup(&self, name: &str) -> Result<(), Error> {
+        let jobs = self.jobs().await?;
+        additions::apply_at_startup(self, &jobs.table, jobs.lock, name).await
+    }
+
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.migrate_inbox().await
     }

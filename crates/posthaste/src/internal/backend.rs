@@ -139,6 +139,17 @@ pub trait Backend: Branching + Any {
         Ok(Vec::new())
     }
 
+    /// As [`Admin::migrate`], but it gives a new outbox the recommended layout, and refuses to convert a table.
+    async fn migrate_at_startup(&self) -> Result<Vec<Migration>, Error> {
+        self.migrate().await
+    }
+
+    /// As [`Admin::apply_addition`], but it fails instead of copying the table or waiting for a long transaction. The
+    /// caller asks for an index only if the table is empty.
+    async fn add_at_startup(&self, name: &str) -> Result<(), Error> {
+        self.apply_addition(name).await.map(drop)
+    }
+
     /// Migrates the inbox of a database that has no outbox.
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         Err(unsupported("an inbox without an outbox"))

@@ -12,7 +12,7 @@ use super::handle::RelayHandle;
 use super::premise::Premise;
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use super::snapshot::Summary;
-use super::{ineffective, routing, runner};
+use super::{ineffective, recommended, routing, runner};
 use crate::admin::Admin;
 use crate::error::Error;
 use crate::fan_out::{Branches, Parent};
@@ -20,9 +20,10 @@ use crate::glob::Glob;
 use crate::health::DEFAULT_DESTINATION;
 use crate::publisher::{FailureClass, PublishError, Publisher};
 use crate::record::{Origin, Record};
-use crate::retry::RetryPolicy;
+use crate::retry::{DEFAULT_BASE, RetryPolicy};
 use crate::route::Route;
 use crate::store::Store;
+use crate::store_argument::IntoStore;
 
 /// Publishes an outbox's messages at least once, in order per key.
 ///
@@ -56,7 +57,19 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts building a relay for a store.
+    /// Starts building a relay with the settings that `posthaste init` writes. `store` is a [`Store`], or an [`Arc`] of one.
+    ///
+    /// A failing message is retried for about a day, at least every five minutes. It then becomes a dead letter, and the
+    /// later messages of its key wait for an operator. The builder's methods override these settings.
+    pub fn recommended(store: impl IntoStore) -> RelayBuilder {
+        let backoff = RetryPolicy::exponential(DEFAULT_BASE, recommended::RETRY_CAP);
+        Self::builder(store.into_store())
+            .retry(backoff.retry_period(recommended::RETRY_PERIOD))
+            .on_dead(recommended::ON_DEAD)
+    }
+
+    /// Starts building a relay with the default settings. Prefer [`recommended`](Self::recommended), because by default a
+    /// key goes on without a message that has failed for about ten seconds.
     pub fn builder(store: Arc<dyn Store>) -> RelayBuilder {
         RelayBuilder {
             store,

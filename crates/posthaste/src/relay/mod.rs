@@ -22,6 +22,7 @@ mod ineffective;
 mod layout;
 mod premise;
 mod rate_limit;
+pub mod recommended;
 mod routing;
 mod runner;
 mod settings;

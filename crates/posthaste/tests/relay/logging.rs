@@ -176,3 +176,12 @@ fn a_setting_without_effect_causes_one_warning() {
     }
     assert_eq!(warnings_of(routed("order.paid", "order.*")), [""; 0]);
 }
+
+#[test]
+fn overriding_a_recommended_value_is_silent() {
+    let relay = Relay::recommended(outbox(1)).publisher(publish_fn(async |_| Ok::<_, BoxError>(())));
+    assert_eq!(
+        warnings_of(relay.retry(RetryPolicy::default()).on_dead(posthaste::DeadPolicy::Skip)),
+        [""; 0]
+    );
+}

@@ -76,6 +76,20 @@ pub(super) async fn apply(table: &Table, index: &Index) -> Result<bool, Error> {
     added.unwrap_or(Err(Failure::TimedOut)).map_err(|failure| failure.into_error(&operation, &grants))
 }
 
+/// Creates the index, unless the table has a message.
+pub(super) async fn apply_if_empty(table: &Table, index: &Index) -> Result<(), Error> {
+    let operation = format!("adding {}", index.addition);
+    let session = table.session(Purpose::Other, &operation).await?;
+    let created = session.within(create_if_empty(table.name(), session.client(), index)).await;
+
+    let grants = format!("ownership of {}", table.name());
+    session
+        .finish_transaction(created)
+        .await
+        .map(drop)
+        .map_err(|failure| failure.into_error(&operation, &grants))
+}
+
 async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
     let _reservation = table.connections().reserve(BUILD_TIMEOUT).await?;
     let client = table.connections().client().await?;
@@ -103,17 +117,30 @@ async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
 async fn add_to_empty_table(table: &PostgresTable, client: &Client, index: &Index) -> Result<(), Failure> {
     let is_new = format!("SELECT WHERE NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM {table})");
     let is_interrupted = validity(client, table, index).await? == Some(false);
-    if is_interrupted || client.query_typed(&is_new, &[]).await?.is_empty() {
-        let text = "building an index needs a direct connection to the primary, not a pooler or a standby";
-        return Err(Error::new(ErrorKind::InvalidInput, text).into());
+    let may_create = !is_interrupted && !client.query_typed(&is_new, &[]).await?.is_empty();
+    if may_create && create_if_empty(table, client, index).await? {
+        return Ok(());
     }
 
-    // The timeouts bound the wait of producers that have begun meanwhile.
-    let sql = format!(
-        "BEGIN; SET LOCAL lock_timeout = '1s'; SET LOCAL statement_timeout = '10s'; CREATE INDEX IF NOT EXISTS {}; COMMIT",
-        index.on(table)
+    let text = "building an index needs a direct connection to the primary, not a pooler or a standby";
+    Err(Error::new(ErrorKind::InvalidInput, text).into())
+}
+
+/// Returns `false` if the table has a row. An error leaves the transaction open.
+async fn create_if_empty(table: &PostgresTable, client: &Client, index: &Index) -> Result<bool, Failure> {
+    // The lock excludes producers and other builders. The timeouts bound their wait.
+    let begin = format!(
+        "BEGIN; SET LOCAL lock_timeout = '1s'; SET LOCAL statement_timeout = '10s'; \
+         LOCK TABLE {table} IN SHARE ROW EXCLUSIVE MODE"
     );
-    Ok(client.batch_execute(&sql).await?)
+    client.batch_execute(&begin).await?;
+
+    let is_empty = client.query_typed(&format!("SELECT FROM {table} LIMIT 1"), &[]).await?.is_empty();
+    if is_empty {
+        client.batch_execute(&format!("CREATE INDEX IF NOT EXISTS {}", index.on(table))).await?;
+    }
+    client.batch_execute("COMMIT").await?;
+    Ok(is_empty)
 }
 
 /// Excludes other builders until the connection closes. It is not the migration lock, so services can start

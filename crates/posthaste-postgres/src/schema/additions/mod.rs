@@ -42,6 +42,19 @@ pub(crate) async fn apply(
     }
 }
 
+/// As [`apply`], but without a concurrent index build, which would wait for every older transaction in the database.
+pub(crate) async fn apply_at_startup(
+    store: &dyn Admin,
+    table: &Table,
+    lock: MigrationLock,
+    name: &str,
+) -> Result<(), Error> {
+    match INDEXES.iter().find(|index| index.addition == name) {
+        Some(index) => indexes::apply_if_empty(table, index).await,
+        None => apply(store, table, lock, name).await.map(drop),
+    }
+}
+
 /// Applies the additions that follow every migration. If the server rejects one, that is only logged.
 pub(crate) async fn apply_defaults(table: &Table, lock: MigrationLock) -> Result<(), Error> {
     if let Err(error) = enqueue_function::apply(table, lock).await {

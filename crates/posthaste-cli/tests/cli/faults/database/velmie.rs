@@ -3,6 +3,7 @@
 use posthaste_test_macros::{matrix, needs};
 
 use super::mysql_client;
+use crate::databases::install::install_at;
 use crate::support::{Engine, Fixture, MYSQL_ENGINES, PASSWORD, run_mysql_client};
 
 /// What the producer of velmie/outbox inserts, and what its relay reads and settles.
@@ -297,4 +298,19 @@ fn a_user_who_cannot_see_everything_changes_nothing(engine: Engine) {
     produce_with("INSERT INTO outbox (event_type, payload) VALUES ('parked', NEW.seq)");
     assert_eq!(errors_as_user(&fixture, &script), "", "{engine:?}");
     assert_eq!(snapshot(&fixture), original, "{engine:?}");
+}
+
+#[matrix(mysql, mariadb)]
+fn a_service_s_install_neither_adopts_nor_copies_the_table(engine: Engine) {
+    let db = &velmie(engine, "");
+    let error = install_at(db, &db.url()).unwrap_err();
+    assert!(error.to_string().contains("run `posthaste migrate`"), "{error}");
+    assert_eq!(
+        db.value("SELECT count(*) FROM information_schema.tables WHERE table_schema = DATABASE()"),
+        "1"
+    );
+
+    db.ok(&["migrate"]);
+    let remaining = install_at(db, &db.url()).unwrap().remaining;
+    assert_eq!(remaining.contains(&"history".to_owned()), engine == Engine::MariaDb);
 }

@@ -1,9 +1,10 @@
-//! `doctor` and the history, as each documented role.
+//! `doctor`, `install` and the history, as each documented role.
 
 use posthaste_test_macros::matrix;
 
 use super::{ROLES, Site};
 use crate::databases::history::events;
+use crate::databases::install::install_at;
 
 #[matrix(postgres, mysql, mariadb)]
 fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
@@ -82,4 +83,19 @@ fn doctor_finds_row_security_on_a_branch_before_its_first_use(site: &Site) {
     site.db.execute(doctor.stdout.split('`').find(|it| it.starts_with("CREATE POLICY")).unwrap());
     site.run_as("relay", &command).succeeded();
     site.deliver("a");
+}
+
+#[matrix(postgres, mysql, mariadb)]
+fn a_service_without_the_migrator_s_grants_can_call_install(site: &Site) {
+    site.ok("migrate --add-branch a,b");
+    site.create_roles(&["producer", "relay"]);
+    site.deliver("a");
+
+    for remaining in [4, 0] {
+        for role in ["producer", "relay"] {
+            let installation = install_at(&site.db, &site.url(role)).unwrap();
+            assert_eq!(installation.remaining.len(), remaining, "{role}: {installation:?}");
+        }
+        site.ok("migrate --add aggregate-index --add idempotency-key-index --add time-index --add history");
+    }
 }
