@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BatchOutcome, Batching, Error, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress,
-    async_trait,
+    BatchOutcome, Batching, Error, FailureClass, Finding, PublishError, Publisher, PublisherLimits, Record,
+    TraceAddress, async_trait,
 };
 
 use self::generations::{Generation, Generations};
@@ -193,6 +193,10 @@ impl<P: Publisher> Publisher for ReloadingPublisher<P> {
 
     fn target(&self, record: &Record) -> Option<String> {
         self.generations.preferred().publisher.target(record)
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        self.generations.preferred().publisher.posthaste_limits()
     }
 
     fn latency_limit(&self) -> Option<Duration> {

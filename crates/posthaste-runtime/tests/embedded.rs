@@ -11,8 +11,8 @@ use axum::http::Request;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use posthaste::{
-    BoxError, Destination, ErrorKind, Event, MemoryStore, Message, Observer, PublishError, Publisher, Record,
-    RelayBuilder, RelayGroup, async_trait, publish_fn,
+    Admin, BoxError, Destination, ErrorKind, Event, MemoryStore, Message, Observer, PublishError, Publisher,
+    Record, RelayBuilder, RelayGroup, async_trait, publish_fn,
 };
 use posthaste_runtime::{Runtime, RuntimeBuilder};
 use tokio::sync::oneshot;
@@ -185,4 +185,16 @@ async fn a_service_keeps_its_observer_and_its_groups() {
     sleep(Duration::from_secs(6)).await;
     assert_eq!(published.load(Ordering::Relaxed), 2);
     assert!(get(&router, "/metrics").await.1.contains("posthaste_settled_total{outbox=\"b\"} 1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_recommended_runtime_parks_a_key() {
+    for (builder, dead) in [(Runtime::recommended(), 1), (Runtime::builder(), 2)] {
+        let store = store_with(["paid", "shipped"].map(|name| Message::new(name).aggregate("order", 7)));
+        let configure =
+            |relay: RelayBuilder| relay.publisher(publish_fn(async |_| Err(PublishError::rejected("bug"))));
+        let runtime = builder.outbox("outbox", store.clone(), configure).build().unwrap();
+        runtime.run_until(sleep(Duration::from_secs(5))).await.unwrap();
+        assert_eq!(store.stats(None).await.unwrap().dead.count, dead);
+    }
 }

@@ -65,6 +65,7 @@ pub mod failpoint;
 pub mod fan_out;
 mod fetch;
 mod glob;
+mod handlers;
 mod headers;
 mod health;
 mod id;
@@ -89,6 +90,7 @@ mod store_argument;
 mod support;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
+mod typed_event;
 mod validate;
 mod wake;
 
@@ -124,6 +126,7 @@ pub use fetch::{
     Scan,
 };
 pub use glob::Glob;
+pub use handlers::{Delivery, Handlers};
 pub use health::{
     DEFAULT_DESTINATION, DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport,
     UnsettledMessage,
@@ -135,7 +138,7 @@ pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
 pub use publisher::{
     BatchKeys, BatchOutcome, Batching, FailureClass, FailureHint, FailureScope, PublishBatchFn, PublishError,
-    PublishFn, Publisher, TraceAddress, publish_batch_fn, publish_fn,
+    PublishFn, Publisher, PublisherLimits, TraceAddress, publish_batch_fn, publish_fn,
 };
 pub use record::{Key, Lane, Position, Record};
 #[doc(hidden)]
@@ -154,5 +157,6 @@ pub use store::{
     BeginAttempt, Hold, LaneLease, LeaseRequest, Leases, Outcome, RecordRef, RelayId, SettleReport,
     SettleRequest, Settlement, Store, UpkeepReport, UpkeepRequest,
 };
+pub use typed_event::TypedEvent;
 pub use validate::{MAX_DELAY, MAX_IDEMPOTENCY_KEY_BYTES, MAX_NAME_CHARS, Rules};
 pub use wake::{Receipt, Waker};

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
+use crate::typed_event::{self, TypedEvent};
 
 /// The content type that [`Message::json`] sets.
 pub const JSON: &str = "application/json";
@@ -86,6 +87,14 @@ impl Message {
             idempotency_key: None,
             due: Due::Now,
         }
+    }
+
+    /// Creates a message with the event's type, and with the event as its JSON payload.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidMessage`] if the event cannot be serialized as JSON, or contains NaN or an infinite number.
+    pub fn of<E: TypedEvent + Serialize>(event: &E) -> Result<Self, Error> {
+        Ok(Self::new(E::TYPE).payload(typed_event::encode(event)?).content_type(JSON))
     }
 
     /// Replaces the generated id.

@@ -8,8 +8,8 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::SdkTracer;
 use posthaste::internal::traceparent::TraceParent;
 use posthaste::{
-    BatchOutcome, Batching, Clock, FailureClass, Finding, PublishError, Publisher, Record, SystemClock,
-    TraceAddress, async_trait,
+    BatchOutcome, Batching, Clock, Error, FailureClass, Finding, PublishError, Publisher, PublisherLimits,
+    Record, SystemClock, TraceAddress, async_trait,
 };
 use posthaste_connect::redact;
 use tokio::time::Instant;
@@ -74,6 +74,10 @@ impl Publisher for Traced {
 
     fn instance(&self) -> usize {
         self.inner.instance()
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        self.inner.posthaste_limits()
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress};
+use posthaste::{
+    BatchOutcome, Batching, Error, Finding, PublishError, Publisher, PublisherLimits, Record, TraceAddress,
+};
 
 use super::log::PublishLog;
 
@@ -66,6 +68,10 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
 
     fn target(&self, record: &Record) -> Option<String> {
         self.inner.target(record)
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        self.inner.posthaste_limits()
     }
 
     fn latency_limit(&self) -> Option<Duration> {

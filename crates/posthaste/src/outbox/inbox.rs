@@ -13,6 +13,18 @@ use crate::error::{Error, ErrorKind};
 const MAX_CONSUMER_CHARS: usize = 128;
 const MAX_ID_BYTES: usize = 255;
 
+/// An event that a consumer has received. Other crates cannot name this trait.
+#[diagnostic::on_unimplemented(
+    message = "expected a `Delivery` or a `WebhookEvent`, but found `{Self}`",
+    note = "to record a plain message id, call `first_time`"
+)]
+pub trait Delivered {
+    fn message_id(&self) -> String;
+
+    /// The name of its outbox, if that is one of several.
+    fn outbox_name(&self) -> Option<&str>;
+}
+
 /// Deduplicates messages for a consumer by recording their ids in the transaction that processes them. It accepts the same
 /// transactions as [`Outbox`](crate::Outbox).
 ///
@@ -79,10 +91,45 @@ impl Inbox {
         T: OutboxTransaction + 'a,
     {
         let id = message_id.to_string();
-        tx.perform(Work::new(move |dialect, io| {
-            Box::pin(async move {
-                check(consumer, &id)?;
+        tx.perform(self.record(consumer, check(consumer, &id).map(|()| id)))
+    }
 
+    /// As [`first_time`](Self::first_time), for a handler's [`Delivery`](crate::Delivery) or a `webhook::WebhookEvent`.
+    ///
+    /// An id is unique only within its outbox. If the event names its outbox, the consumer is therefore recorded as
+    /// `CONSUMER/OUTBOX`. The Python and TypeScript clients write the same rows.
+    ///
+    /// # Errors
+    /// As [`first_time`](Self::first_time). The two names together can have 255 bytes.
+    ///
+    /// # Cancel safety
+    /// As [`first_time`](Self::first_time).
+    pub fn first_delivery<'a, T>(
+        &'a self,
+        tx: T,
+        consumer: &'a str,
+        event: &impl Delivered,
+    ) -> T::Outcome<'a, bool>
+    where
+        T: OutboxTransaction + 'a,
+    {
+        let id = event.message_id();
+        let Some(outbox) = event.outbox_name() else { return self.first_time(tx, consumer, id) };
+
+        let scoped = format!("{consumer}/{outbox}");
+        let checked = check(consumer, &id).and_then(|()| check_scoped(&scoped));
+        tx.perform(Work::new(move |dialect, io| {
+            Box::pin(
+                async move { io.run_nested(self.record(&scoped, checked.map(|()| id)).begin(dialect)).await },
+            )
+        }))
+    }
+
+    /// `id` is an error if the arguments are invalid. The work returns it, because only the driver can build an outcome.
+    fn record<'a>(&'a self, consumer: &'a str, id: Result<String, Error>) -> Work<'a, bool> {
+        Work::new(move |dialect, io| {
+            Box::pin(async move {
+                let id = id?;
                 let sql = &self.statements;
                 let trace = TraceContext::default();
                 match dialect {
@@ -100,7 +147,7 @@ impl Inbox {
                     }
                 }
             })
-        }))
+        })
     }
 }
 
@@ -115,6 +162,16 @@ fn check(consumer: &str, id: &str) -> Result<(), Error> {
         return Ok(());
     };
     Err(Error::new(ErrorKind::InvalidInput, problem))
+}
+
+fn check_scoped(consumer: &str) -> Result<(), Error> {
+    if consumer.len() <= MAX_ID_BYTES && !consumer.contains('\0') {
+        return Ok(());
+    }
+    let text = format!(
+        "the consumer's name with that of the outbox must have at most {MAX_ID_BYTES} bytes, and no NUL"
+    );
+    Err(Error::invalid_input(text))
 }
 
 impl fmt::Debug for Inbox {

@@ -21,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 #[cfg(any(feature = "tokio-postgres-0_7", feature = "mysql_async-0_37"))]
 pub(crate) use failure::Origin;
 pub use failure::{DriverError, ErrorCode};
+pub(crate) use inbox::Delivered;
 pub use inbox::Inbox;
 pub use mysql::{MySqlTable, mysql_breaks_connection, mysql_error};
 pub use postgres::{

@@ -292,6 +292,6 @@ impl std::error::Error for PublishError {
 }
 
 /// The default failure for a publish timeout.
-pub(super) fn timed_out() -> PublishError {
+pub(crate) fn timed_out() -> PublishError {
     PublishError::failed("handler timed out").with_timeout()
 }

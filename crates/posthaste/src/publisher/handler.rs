@@ -12,7 +12,8 @@ use super::payload::InvalidPayload;
 use crate::error::BoxError;
 use crate::record::Record;
 
-/// Creates a [`Publisher`] from an async closure.
+/// Creates a [`Publisher`] from an async closure. Most services want [`Handlers`](crate::Handlers) instead, because by default
+/// this closure gets 256 calls at once, and 10 s for each.
 ///
 /// An error of the closure counts as [`FailureClass::Failed`](crate::FailureClass::Failed) with the reason `handler failed`, whatever its text;
 /// a [`PublishError`] is passed through unchanged.
@@ -83,13 +84,13 @@ where
 
 /// Whether the failures of a handler may be an outage.
 #[derive(Clone, Copy)]
-enum Outages {
+pub(crate) enum Outages {
     Ignored,
     Detected,
 }
 
 impl Outages {
-    fn apply(self, error: PublishError) -> PublishError {
+    pub(crate) fn apply(self, error: PublishError) -> PublishError {
         match self {
             Self::Detected if error.always_counts() => error.with_scope(FailureScope::Unknown),
             _ => error,
@@ -97,7 +98,7 @@ impl Outages {
     }
 }
 
-fn handler_error(error: BoxError) -> PublishError {
+pub(crate) fn handler_error(error: BoxError) -> PublishError {
     match error.downcast::<PublishError>() {
         Ok(error) => *error,
         Err(source) => {

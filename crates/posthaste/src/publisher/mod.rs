@@ -4,6 +4,7 @@ mod address;
 mod batch;
 mod error;
 mod handler;
+mod limits;
 mod payload;
 
 use std::sync::Arc;
@@ -15,15 +16,18 @@ use futures_util::future::BoxFuture;
 pub use self::address::TraceAddress;
 pub(crate) use self::batch::no_results;
 pub use self::batch::{BatchKeys, BatchOutcome, Batching};
+pub(crate) use self::error::timed_out;
 pub use self::error::{FailureClass, FailureHint, FailureScope, PublishError};
-pub(crate) use self::handler::HANDLER_PANICKED;
+pub(crate) use self::handler::{HANDLER_PANICKED, Outages, handler_error};
 pub use self::handler::{PublishBatchFn, PublishFn, publish_batch_fn, publish_fn};
+pub use self::limits::PublisherLimits;
 use crate::diagnostics::Finding;
+use crate::error::Error;
 use crate::record::Record;
 
 /// A destination or handler that records are published to.
 ///
-/// **Audience:** publisher authors. Applications pass a publisher to the relay, or create one with [`publish_fn`].
+/// **Audience:** publisher authors. Applications pass a publisher to the relay, such as [`Handlers`](crate::Handlers).
 ///
 /// Return `Ok` only after the destination has accepted the record, for example with a broker acknowledgement or a 2xx
 /// response. The relay then marks it processed. `publisher_conformance!` in `posthaste-testkit` tests this contract.
@@ -61,7 +65,7 @@ pub trait Publisher: Send + Sync + 'static {
     /// The default counts a failed attempt, which suits a handler that hangs on one record. A publisher for a server
     /// should return [`PublishError::unavailable`], so that a hung server dead-letters nothing.
     fn timeout_error(&self) -> PublishError {
-        error::timed_out()
+        timed_out()
     }
 
     /// The name of the part of the destination that receives a record and can fail alone, such as a URL path, a topic
@@ -126,6 +130,16 @@ pub trait Publisher: Send + Sync + 'static {
     /// `http`.
     fn posthaste_address(&self) -> Option<String> {
         None
+    }
+
+    /// The concurrency and timeout that apply unless the destination or the relay sets them. Default: those of the relay.
+    ///
+    /// A publisher that wraps [`Handlers`](crate::Handlers) must forward it, or they get 256 calls at once.
+    ///
+    /// # Errors
+    /// The publisher's setup is invalid. [`RelayBuilder::build`](crate::RelayBuilder::build) returns that error.
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        Ok(PublisherLimits::default())
     }
 
     /// A number that changes whenever the publisher takes new settings, such as reloaded credentials. Within a second, the
@@ -217,6 +231,10 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
 
     fn posthaste_address(&self) -> Option<String> {
         P::posthaste_address(self)
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        P::posthaste_limits(self)
     }
 
     fn revision(&self) -> u64 {

@@ -30,27 +30,7 @@ use crate::store_argument::IntoStore;
 /// Several relays, in one process or many, can share a table. They divide its lanes and take over those of a relay
 /// whose lease expires. A message can be published twice after a crash, a lost lease or a lost confirmation.
 ///
-/// ```
-/// use std::sync::Arc;
-/// use posthaste::{BoxError, MemoryStore, Message, Relay, publish_fn};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), BoxError> {
-/// let store = MemoryStore::new(4);
-/// let mut tx = store.begin();
-/// tx.enqueue(&Message::new("order.created").aggregate("order", 7).text("hello"))?;
-/// tx.commit();
-///
-/// let relay = Relay::builder(Arc::new(store))
-///     .publisher(publish_fn(|record| async move {
-///         println!("{}: {:?}", record.event_type, record.payload);
-///         Ok::<_, BoxError>(())
-///     }))
-///     .build()?;
-/// let summary = relay.drain().await?;
-/// assert_eq!(summary.published, 1);
-/// # Ok(()) }
-/// ```
+/// Start with [`recommended`](Self::recommended), as the [crate's example](crate) does.
 pub struct Relay {
     blueprint: Arc<Blueprint>,
     handle: RelayHandle,
@@ -274,9 +254,11 @@ impl RelayBuilder {
         self
     }
 
-    /// Maximum number of concurrent publishes per destination. A batch counts as one. Default: 256.
+    /// Maximum number of concurrent publishes per destination. A batch counts as one. Default: 256, or 4 for
+    /// [`Handlers`](crate::Handlers).
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.settings.max_in_flight = records;
+        self.settings.explicit.max_in_flight = Some(records);
         self
     }
 
@@ -337,9 +319,10 @@ impl RelayBuilder {
         self
     }
 
-    /// Timeout for one publish attempt. Default: 10 s.
+    /// Timeout for one publish attempt. Default: 10 s, or 30 s for [`Handlers`](crate::Handlers).
     pub fn publish_timeout(mut self, timeout: Duration) -> Self {
         self.settings.publish_timeout = timeout;
+        self.settings.explicit.publish_timeout = Some(timeout);
         self
     }
 
@@ -501,7 +484,7 @@ impl RelayBuilder {
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no publisher, a route names an unknown
-    /// destination, a served destination has no route, or a setting is invalid.
+    /// destination, a served destination has no route, an event type has two handlers, or a setting is invalid.
     pub fn build(self) -> Result<Relay, Error> {
         self.settings.check()?;
         if self.hooks.sampling.as_ref().is_some_and(|sampling| sampling.interval.is_zero()) {
@@ -553,8 +536,9 @@ impl RelayBuilder {
             }
         };
         for one in &destinations {
-            let batching = one.publisher.as_ref().and_then(Publisher::batching);
-            batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
+            let Some(publisher) = &one.publisher else { continue };
+            publisher.posthaste_limits()?;
+            publisher.batching().map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
         let is_one_of_several = is_one_of_several || group.is_some();
         let mut origin = Origin { name: outbox, is_one_of_several, shared_destination: None };

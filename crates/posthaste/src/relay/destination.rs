@@ -165,12 +165,19 @@ impl Destination {
     /// Fills in the relay's defaults. Returns `None` if the destination is served elsewhere.
     pub(super) fn resolve(self, settings: &Settings) -> Option<(DestinationConfig, Arc<dyn Publisher>)> {
         let publisher = self.publisher?;
-        let publish_timeout = self.publish_timeout.unwrap_or(settings.publish_timeout);
+        // The builder has reported an error.
+        let asked = publisher.posthaste_limits().unwrap_or_default();
+        let max_in_flight = self.max_in_flight.or(settings.explicit.max_in_flight).or(asked.max_in_flight);
+        let publish_timeout =
+            self.publish_timeout.or(settings.explicit.publish_timeout).or(asked.publish_timeout);
+        let publish_timeout = publish_timeout.unwrap_or(settings.publish_timeout);
+
         let is_fixed = self.fixed_concurrency.unwrap_or(settings.fixed_concurrency);
         let latency_limit = publisher.latency_limit().filter(|_| !is_fixed);
         let config = DestinationConfig {
             name: self.name,
-            max_in_flight: self.max_in_flight.unwrap_or(settings.max_in_flight),
+            max_in_flight: max_in_flight.unwrap_or(settings.max_in_flight),
+            has_own_limit: asked.max_in_flight.is_some(),
             rate_limit: self.rate_limit,
             retries: settings.retries.with(self.retry, self.retry_for),
             publish_timeout,
@@ -196,6 +203,8 @@ impl fmt::Debug for Destination {
 pub(super) struct DestinationConfig {
     pub(super) name: String,
     pub(super) max_in_flight: usize,
+    /// Whether the publisher asks for a concurrency limit, as typed handlers do.
+    pub(super) has_own_limit: bool,
     pub(super) rate_limit: Option<RateLimit>,
     pub(super) retries: RetryPolicies,
     pub(super) publish_timeout: Duration,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::error::Error;
 use crate::internal::maintenance::DEFAULT_RETENTION;
+use crate::publisher::PublisherLimits;
 use crate::retry::RetryPolicies;
 use crate::validate::MAX_DELAY;
 
@@ -59,6 +60,8 @@ impl Default for Retain {
 pub(super) struct Settings {
     pub(super) name: String,
     pub(super) max_in_flight: usize,
+    /// The limits that were set, which override those that a publisher asks for.
+    pub(super) explicit: PublisherLimits,
     pub(super) window_rows: usize,
     pub(super) window_bytes: usize,
     pub(super) settle_batch: usize,
@@ -122,6 +125,7 @@ impl Default for Settings {
         Self {
             name: format!("pid {}", std::process::id()),
             max_in_flight: 256,
+            explicit: PublisherLimits::default(),
             window_rows: 4_096,
             window_bytes: 64 * 1024 * 1024,
             settle_batch: 1_000,

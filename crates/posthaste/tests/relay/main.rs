@@ -35,3 +35,4 @@ mod snapshot;
 mod startup;
 mod store_faults;
 mod support;
+mod typed;

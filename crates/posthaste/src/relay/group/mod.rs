@@ -66,8 +66,8 @@ use crate::fan_out::COPIER;
 pub struct RelayGroup {
     budget: Arc<Budget>,
     isolation: Arc<Isolation>,
-    /// By destination.
-    turns: Arc<Registry<String, Turns>>,
+    /// By destination, and by whether its publisher has its own limit.
+    turns: Arc<Registry<(String, bool), Turns>>,
     /// By destination and publisher.
     ledgers: Arc<Registry<(String, usize), Ledger>>,
 }
@@ -120,9 +120,14 @@ impl Member {
         &self.group.isolation
     }
 
-    pub(super) fn turns(&self, destination: &str) -> Arc<Turns> {
+    /// Handlers do not queue with a broker of the same name, whose requests would always exceed their limit.
+    pub(super) fn turns(&self, destination: &str, has_own_limit: bool) -> Arc<Turns> {
         // Each outbox copies over its own connection, so a locked one must not use up the slots of the others.
-        if destination == COPIER { Arc::default() } else { self.group.turns.get(destination.to_owned()) }
+        if destination == COPIER {
+            Arc::default()
+        } else {
+            self.group.turns.get((destination.to_owned(), has_own_limit))
+        }
     }
 
     /// `publisher` is its [`instance`](crate::Publisher::instance).

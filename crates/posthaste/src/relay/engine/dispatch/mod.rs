@@ -64,7 +64,7 @@ impl Dispatcher {
             awaits_turn: false,
         });
         let places = destinations.map(|destination| {
-            let turns = member.turns(&destination.name);
+            let turns = member.turns(&destination.name, destination.has_own_limit);
             let has_rate_limit = destination.rate_limit.is_some();
             Place::new(turns, member.wake.clone(), destination.max_in_flight, has_rate_limit)
         });

@@ -1,0 +1,147 @@
+//! The publisher that passes each event to the handler of its type.
+
+mod delivery;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
+
+pub use self::delivery::Delivery;
+use crate::error::{BoxError, Error};
+use crate::glob::Glob;
+use crate::publisher::{Outages, PublishError, Publisher, PublisherLimits, handler_error, timed_out};
+use crate::record::Record;
+use crate::typed_event::TypedEvent;
+
+/// A usual pool has ten connections, and the service needs most of them for its requests.
+const MAX_IN_FLIGHT: usize = 4;
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Parses a record, and starts the call of a handler.
+type Handler<S> =
+    dyn Fn(Arc<Record>, S) -> Result<BoxFuture<'static, Result<(), BoxError>>, Error> + Send + Sync;
+
+/// A [`Publisher`] with one async function for each [event type](TypedEvent). See the [crate's example](crate).
+///
+/// - Four calls run at once, and each has 30 s. `max_in_flight` and `publish_timeout` on the relay or the destination
+///   override that.
+/// - A failed event is retried, and only its key waits. While every event of a type fails, that is an outage, which uses no
+///   attempts for the [grace period](crate::RelayBuilder::grace_period).
+/// - An event that has no handler or does not parse is retried too, because a rolling deployment causes both.
+///
+/// A handler can receive an event twice. [`Inbox::first_delivery`](crate::Inbox::first_delivery) recognizes that.
+/// Clones are cheap.
+///
+/// # Cancel safety
+/// The relay drops a handler's future at its timeout, and in the other cases that [`Publisher`] lists.
+#[derive(Clone)]
+#[must_use = "handlers do nothing until a relay gets them"]
+#[non_exhaustive]
+pub struct Handlers<S>(Arc<Registry<S>>);
+
+#[derive(Clone)]
+struct Registry<S> {
+    state: S,
+    by_type: BTreeMap<&'static str, Arc<Handler<S>>>,
+    ignored: Vec<Glob>,
+    /// An event type that was given a second handler.
+    repeated: Option<&'static str>,
+}
+
+impl<S: Clone + Send + Sync + 'static> Handlers<S> {
+    /// Creates an empty set. Each call gets a clone of `state`, which can be a pool, an [`Arc`] or `()`.
+    pub fn new(state: S) -> Self {
+        Self(Arc::new(Registry { state, by_type: BTreeMap::new(), ignored: Vec::new(), repeated: None }))
+    }
+
+    /// Adds the handler of the event type `E`. [`build`](crate::RelayBuilder::build) refuses a second one for that type.
+    ///
+    /// An error is stored as `handler failed`, because its text may contain a payload or a secret.
+    /// [`on_error`](crate::RelayBuilder::on_error) receives the original. A [`PublishError`] keeps its reason and its class.
+    pub fn on<E, F, Fut, Failure>(mut self, handler: F) -> Self
+    where
+        E: TypedEvent + DeserializeOwned,
+        F: Fn(Delivery<E>, S) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<(), Failure>> + Send + 'static,
+        Failure: Into<BoxError>,
+    {
+        let erased: Arc<Handler<S>> = Arc::new(move |record, state| {
+            let call = handler(Delivery::parse(record)?, state);
+            Ok(Box::pin(async move { call.await.map_err(Into::into) }))
+        });
+
+        let registry = Arc::make_mut(&mut self.0);
+        if registry.by_type.insert(E::TYPE, erased).is_some() {
+            registry.repeated = Some(E::TYPE);
+        }
+        self
+    }
+
+    /// Counts the events of these types as published, unless they have a handler. `*` and `?` are wildcards.
+    pub fn ignore(mut self, event_types: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Arc::make_mut(&mut self.0).ignored.extend(event_types.into_iter().map(Glob::new));
+        self
+    }
+}
+
+impl<S: Clone> Registry<S> {
+    fn check(&self) -> Result<(), Error> {
+        let Some(event_type) = self.repeated else { return Ok(()) };
+        Err(Error::invalid_input(format!(
+            "the event type {event_type} has two handlers; to run both, use fan-out: give each its own destination, \
+             and list them in `Route::to_each` (see docs/fan-out.md)"
+        )))
+    }
+
+    async fn dispatch(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let failed = |error: Error| PublishError::failed(error.to_string());
+        // A wrapper may have hidden this error from the relay's builder.
+        self.check().map_err(failed)?;
+
+        let event_type = record.event_type.as_str();
+        match self.by_type.get(event_type) {
+            Some(handler) => {
+                handler(record, self.state.clone()).map_err(failed)?.await.map_err(handler_error)
+            }
+            None if self.ignored.iter().any(|pattern| pattern.matches(event_type)) => Ok(()),
+            None => Err(PublishError::failed(format!(
+                "the event type {event_type} has no handler; add one, or list the type in `Handlers::ignore`"
+            ))),
+        }
+    }
+}
+
+#[async_trait]
+impl<S: Clone + Send + Sync + 'static> Publisher for Handlers<S> {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        self.0.dispatch(record).await.map_err(|error| Outages::Detected.apply(error))
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        Outages::Detected.apply(timed_out())
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        Some(record.event_type.clone())
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        self.0.check()?;
+        Ok(PublisherLimits { max_in_flight: Some(MAX_IN_FLIGHT), publish_timeout: Some(TIMEOUT) })
+    }
+
+    fn instance(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+}
+
+impl<S> fmt::Debug for Handlers<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handlers").field("event_types", &self.0.by_type.keys()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,266 @@
+//! Typed events and handlers, with the recommended settings.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use posthaste::fan_out::Branches;
+use posthaste::{
+    Admin, BoxError, DeadSelection, Delivery, Destination, ErrorKind, Handlers, MemoryStore, Message, Mode,
+    PublishError, Publisher, Relay, RelayBuilder, RelayGroup, Route, State, TypedEvent, publish_fn,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::support::*;
+
+#[derive(Serialize, Deserialize)]
+struct Paid {
+    id: usize,
+}
+
+impl TypedEvent for Paid {
+    const TYPE: &str = "order.paid";
+}
+
+#[derive(Serialize, Deserialize)]
+struct Shipped {
+    id: usize,
+}
+
+impl TypedEvent for Shipped {
+    const TYPE: &str = "order.shipped";
+}
+
+fn paid(id: usize) -> Message {
+    Message::of(&Paid { id }).unwrap().aggregate("order", id)
+}
+
+fn shipped(id: usize) -> Message {
+    Message::of(&Shipped { id }).unwrap().aggregate("order", id)
+}
+
+#[derive(Default)]
+struct Calls {
+    in_flight: usize,
+    peak: usize,
+    has_bug: bool,
+    paid: Vec<usize>,
+    shipped: Vec<usize>,
+}
+
+type Service = Arc<Mutex<Calls>>;
+
+async fn work(service: Service, seconds: u64) -> Result<(), BoxError> {
+    {
+        let mut calls = service.lock().unwrap();
+        calls.in_flight += 1;
+        calls.peak = calls.peak.max(calls.in_flight);
+    }
+    pass(secs(seconds)).await;
+    service.lock().unwrap().in_flight -= 1;
+    Ok(())
+}
+
+fn slow(service: &Service, seconds: u64) -> Handlers<Service> {
+    Handlers::new(service.clone()).on(move |_: Delivery<Paid>, service| work(service, seconds))
+}
+
+fn shop(service: &Service) -> Handlers<Service> {
+    Handlers::new(service.clone())
+        .on(async |event: Delivery<Paid>, service: Service| {
+            let mut calls = service.lock().unwrap();
+            if calls.has_bug {
+                return Err(std::io::Error::other("secret"));
+            }
+            calls.paid.push(event.id);
+            Ok(())
+        })
+        .on(async |event: Delivery<Shipped>, service: Service| {
+            service.lock().unwrap().shipped.push(event.into_event().id);
+            Ok::<_, anyhow::Error>(())
+        })
+}
+
+async fn peak(configure: impl FnOnce(RelayBuilder, &Service) -> RelayBuilder) -> usize {
+    let store = outbox(4);
+    enqueue(&store, &many(300, paid));
+    let service = Service::default();
+    let relay = configure(Relay::recommended(store), &service).build().unwrap();
+    assert_eq!(relay.drain().await.unwrap().published, 300);
+    service.lock().unwrap().peak
+}
+
+#[tokio::test(start_paused = true)]
+async fn four_handlers_run_at_once_unless_a_limit_is_set() {
+    assert_eq!(peak(|relay, service| relay.publisher(slow(service, 1))).await, 4);
+    assert_eq!(
+        peak(|relay, service| relay.publisher(Arc::new(slow(service, 1)) as Arc<dyn Publisher>)).await,
+        4
+    );
+    assert_eq!(peak(|relay, service| relay.max_in_flight(256).publisher(slow(service, 1))).await, 256);
+
+    let named = |service: &Service| Destination::new("shop", slow(service, 1));
+    assert_eq!(peak(|relay, service| relay.destination(named(service)).route("*", "shop")).await, 4);
+    let both = |relay: RelayBuilder, service: &Service| {
+        relay.destination(named(service).max_in_flight(7)).route("*", "shop").max_in_flight(9)
+    };
+    assert_eq!(peak(both).await, 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_publisher_keeps_its_concurrency() {
+    let configure = |relay: RelayBuilder, service: &Service| {
+        let service = service.clone();
+        relay.publisher(publish_fn(move |_| work(service.clone(), 1)))
+    };
+    assert_eq!(peak(configure).await, 256);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_outboxes_of_a_group_share_four_calls_that_a_broker_cannot_take() {
+    let group = RelayGroup::new();
+    let relay = |messages| {
+        let store = outbox(1);
+        enqueue(&store, &many(messages, paid));
+        Relay::recommended(store).group(&group)
+    };
+    let _broker = start(relay(100).publisher(publish_fn(|_| work(Service::default(), 9))));
+    pass(secs(1)).await;
+
+    let service = Service::default();
+    let _running = [(); 3].map(|()| start(relay(20).publisher(slow(&service, 1))));
+    pass(secs(5)).await;
+    assert_eq!(service.lock().unwrap().peak, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_has_30_seconds_unless_a_timeout_is_set() {
+    for (seconds, timeout, is_published) in [(29, None, true), (31, None, false), (29, Some(secs(10)), false)]
+    {
+        let store = outbox(1);
+        let id = enqueue_one(&store, paid(1));
+        let relay = Relay::recommended(store.clone()).publisher(slow(&Service::default(), seconds));
+        let _running = start(timeout.into_iter().fold(relay, RelayBuilder::publish_timeout));
+
+        pass(secs(40)).await;
+        assert_eq!(state(&store, id) == State::Processed, is_published, "{seconds} {timeout:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bug_in_one_handler_holds_up_only_its_keys() {
+    // The larger backlog exceeds the buffer.
+    for orders in [30, 400] {
+        let store = outbox(4);
+        let receipts = enqueue(&store, &[many(orders, paid), many(orders, shipped)].concat());
+        let service = Service::default();
+        service.lock().unwrap().has_bug = true;
+        let _running = start(Relay::recommended(store.clone()).window_rows(256).publisher(shop(&service)));
+
+        for others in 1..=15 {
+            enqueue_one(&store, shipped(orders + others));
+            pass(secs(3)).await;
+            assert_eq!(service.lock().unwrap().shipped.len(), others);
+        }
+        let first = receipts[0].id();
+        assert_eq!(
+            (attempts(&store, first), last_error(&store, first).as_deref()),
+            (0, Some("handler failed"))
+        );
+
+        service.lock().unwrap().has_bug = false;
+        pass(secs(60)).await;
+        let calls = service.lock().unwrap();
+        assert_eq!((calls.paid.len(), calls.shipped.len()), (orders, orders + 15));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_cannot_be_handled_is_retried_and_its_error_has_no_value() {
+    let with = |payload: &'static str| Message::new(Paid::TYPE).payload(payload);
+    for (message, expected) in [
+        (Message::new("order.refunded").text("secret"), "order.refunded has no handler"),
+        (with(r#"{"secret": "secret"}"#), "typed::Paid: missing field `id`"),
+        (with(r#"{"id": "missing field `secret`"}"#), "cannot parse order.paid"),
+        (with("secret"), "invalid JSON"),
+        (Message::new(Paid::TYPE), "no payload"),
+    ] {
+        let store = outbox(1);
+        let id = enqueue_one(&store, message);
+        let _running = start(Relay::recommended(store.clone()).publisher(shop(&Service::default())));
+        for other in 0..10 {
+            enqueue_one(&store, paid(other));
+            pass(secs(30)).await;
+        }
+
+        let error = last_error(&store, id).unwrap();
+        assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        assert_eq!((count(&store, State::Processed), count(&store, State::Dead)), (10, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ignored_type_is_published_and_a_handler_wins() {
+    let store = outbox(1);
+    enqueue(&store, &[Message::new("order.viewed").aggregate("order", 1), paid(1)]);
+    let service = Service::default();
+    let relay = Relay::recommended(store).publisher(shop(&service).ignore(["order.*"]));
+    assert_eq!(drain(relay).await.published, 2);
+    assert_eq!(service.lock().unwrap().paid, [1]);
+}
+
+#[test]
+fn a_second_handler_for_a_type_is_refused() {
+    let handlers = shop(&Service::default()).on(|_: Delivery<Paid>, service| work(service, 1));
+    let error = Relay::recommended(outbox(1)).publisher(handlers).build().unwrap_err().to_string();
+    assert!(error.contains("order.paid has two handlers") && error.contains("fan-out"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_in_a_branch_park_their_keys_and_can_be_counted_and_redriven() {
+    let store = Arc::new(MemoryStore::new(4));
+    posthaste::install(&store).await.unwrap();
+    let admin = Branches::new(store.clone());
+    admin.create("mail").await.unwrap();
+    admin.create("invoice").await.unwrap();
+    let mut tx = store.begin();
+    tx.enqueue_all(&[many(20, paid), many(20, shipped)].concat()).unwrap();
+    tx.commit();
+
+    let relay = |invoice: Handlers<Service>| {
+        Relay::recommended(store.clone())
+            .destination(Destination::new("mail", shop(&Service::default())))
+            .destination(Destination::new("invoice", invoice))
+            .route_by(Route::to_each(["mail", "invoice"]))
+    };
+    let reject = async |_: Delivery<Paid>, _| Err(PublishError::rejected("no tax id"));
+    let rejecting = Handlers::new(Service::default()).on(reject).ignore(["*"]);
+    assert_eq!(drain(relay(rejecting)).await.published, 40);
+
+    assert_eq!(admin.stats(None).await.unwrap().dead.count, 20);
+    assert_eq!(admin.redrive(&DeadSelection::All, Mode::UpTo(1_000)).await.unwrap(), 20);
+    assert_eq!(drain(relay(shop(&Service::default()))).await.published, 40);
+}
+
+#[derive(Serialize)]
+enum Measured {
+    Single(f32),
+    Pair(u128, f64),
+    Nested { values: Vec<BTreeMap<u8, Option<f64>>> },
+}
+
+impl TypedEvent for Measured {
+    const TYPE: &str = "measured";
+}
+
+#[test]
+fn a_number_that_json_cannot_represent_is_refused() {
+    let nested = |value| Measured::Nested { values: vec![[(1, None), (2, Some(value))].into()] };
+    for event in [Measured::Single(f32::NAN), Measured::Pair(1, f64::INFINITY), nested(f64::NEG_INFINITY)] {
+        let error = Message::of(&event).unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidMessage && error.to_string().contains("NaN"), "{error}");
+    }
+
+    let message = Message::of(&nested(1.5)).unwrap();
+    assert_eq!(message, Message::new("measured").with_id(message.id()).json(&nested(1.5)).unwrap());
+}
