@@ -1,7 +1,8 @@
 //! Recognizes which database a connection string is for.
 
+use posthaste::internal::quotes::unquote;
+
 use crate::keywords;
-use crate::quotes::unquote;
 use crate::url::{go_address_start, split_scheme};
 
 /// The kind of server that a connection string is for.

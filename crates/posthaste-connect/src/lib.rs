@@ -35,7 +35,6 @@ pub mod pool;
 #[doc(hidden)]
 pub mod preview;
 mod proxy;
-mod quotes;
 mod redact;
 mod reload;
 mod secret;

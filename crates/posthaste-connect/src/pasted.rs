@@ -8,10 +8,10 @@ mod plain;
 mod stack_exchange;
 
 use posthaste::Error;
+use posthaste::internal::quotes::QUOTES;
+pub use posthaste::internal::quotes::{stray_characters, unquote};
 
 use crate::invalid;
-use crate::quotes::QUOTES;
-pub use crate::quotes::{stray_characters, unquote};
 use crate::url::is_name;
 
 /// Checks an [unquoted](unquote) database URL for text that is recognizably something else.

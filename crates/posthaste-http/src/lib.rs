@@ -28,7 +28,6 @@ mod oauth;
 mod options;
 mod publisher;
 mod signature;
-mod signing_keys;
 mod target;
 mod transport;
 

@@ -3,12 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use posthaste::internal::signing_keys::SECRET_PREFIX;
 use posthaste::{Error, PublishError, Record};
 use posthaste_connect::pasted::unquote;
 use posthaste_connect::{Secret, TargetNames, Template, invalid, is_secret_name, redact_url};
 use reqwest::Url;
-
-use crate::signing_keys::SECRET_PREFIX;
 
 const MAX_URL_BYTES: usize = 8 * 1024;
 /// Everything but the unreserved characters of RFC 3986.

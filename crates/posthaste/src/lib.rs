@@ -93,6 +93,8 @@ mod telemetry;
 mod typed_event;
 mod validate;
 mod wake;
+#[cfg(feature = "webhook")]
+pub mod webhook;
 
 pub use addition::Addition;
 pub use admin::{

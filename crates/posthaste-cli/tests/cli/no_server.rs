@@ -3,6 +3,8 @@
 mod addresses;
 mod advice;
 mod bad_input;
+mod client_cases;
+mod consumer;
 mod demo;
 mod encodings;
 mod enqueue;

@@ -1,7 +1,6 @@
 //! The conformance suite, and the behaviour that is specific to SQLite.
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
-mod client_cases;
 mod conformance;
 mod enqueue;
 mod extended;

@@ -13,11 +13,14 @@ pub mod ops;
 mod options;
 pub mod other_engine;
 pub mod partitions;
+pub mod quotes;
 pub mod repertoire;
 pub mod routes;
 pub mod schema;
 pub mod settle;
 pub mod shadowing;
+#[cfg(feature = "webhook")]
+pub mod signing_keys;
 pub mod sql;
 pub mod stored_report;
 pub mod sweep;

@@ -1,15 +1,18 @@
 //! The cases that the Python and TypeScript clients also run. `clients/README.md` describes their format.
 
-use std::sync::{Arc, mpsc};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use posthaste::{ErrorKind, Message, Relay, publish_fn};
+use posthaste::webhook::WebhookEvent;
+use posthaste::{ErrorKind, Key, Message, Outbox};
+use rusqlite::Connection;
 use serde_json::Value;
 
-use crate::support::Database;
+use super::consumer::{SECRETS, deliver, enqueue, parse_all};
+use crate::support::Fixture;
 
 fn cases(group: &str) -> Vec<Value> {
-    let file: Value = serde_json::from_str(include_str!("../../../../clients/cases.json")).unwrap();
+    let file: Value = serde_json::from_str(include_str!("../../../../../clients/cases.json")).unwrap();
     file[group].as_array().unwrap().iter().map(expand).collect()
 }
 
@@ -64,46 +67,47 @@ fn message(case: &Value) -> Message {
     }
 }
 
-#[tokio::test]
-async fn a_receiver_gets_the_accepted_cases() {
-    let database = Database::migrated().await;
+fn assert_delivered(case: &Value, message: &Message, events: &[WebhookEvent]) {
+    let name = &case["name"];
+    let id = message.idempotency_key_str().map_or_else(|| message.id().to_string(), str::to_owned);
+    let event = events.iter().find(|event| event.id == id).unwrap_or_else(|| panic!("{name} is missing"));
+
+    let expected = &case["received"];
+    let payload = expected.get("text").map(|value| text(value).into_bytes());
+    let payload = payload.or_else(|| expected.get("hex").map(bytes));
+    assert_eq!(event.payload.as_deref(), payload.as_deref(), "{name}");
+    assert_eq!(event.content_type.as_deref(), expected["content_type"].as_str(), "{name}");
+    assert_eq!(event.event_type, message.event_type(), "{name}");
+
+    let key = Key::new(message.aggregate_type(), message.aggregate_id());
+    assert_eq!(event.aggregate, (!key.aggregate_id().is_empty()).then_some(key), "{name}");
+    let headers: BTreeMap<_, _> =
+        message.headers().iter().map(|(name, value)| (name.to_lowercase(), value.clone())).collect();
+    assert_eq!(event.headers, headers, "{name}");
+}
+
+#[test]
+fn a_receiver_gets_the_accepted_cases_during_a_rotation() {
     let cases = cases("accepted");
     let messages: Vec<_> = cases.iter().map(message).collect();
 
-    let mut connection = database.connect();
-    let tx = connection.transaction().unwrap();
-    for message in &messages {
-        database.store.outbox().enqueue(&tx, message).unwrap();
-    }
-    tx.commit().unwrap();
+    for setting in ["batch_size=100", "batch_size=1", "cloudevents=true", "token=secret"] {
+        let fixture = Fixture::new();
+        enqueue(&fixture, "outbox", &messages);
+        let requests = deliver(&fixture, &["--set", setting]);
 
-    let (sender, receiver) = mpsc::channel();
-    let handler = publish_fn(move |record| std::future::ready(sender.send(record)));
-    let relay = Relay::builder(Arc::new(database.second_store())).publisher(handler).build().unwrap();
-    relay.drain().await.unwrap();
-    let records: Vec<_> = receiver.try_iter().collect();
-
-    for (case, message) in cases.iter().zip(&messages) {
-        let name = &case["name"];
-        let expected = &case["received"];
-        let payload = expected.get("text").map(|value| text(value).into_bytes());
-        let payload = payload.or_else(|| expected.get("hex").map(bytes));
-        let record = records.iter().find(|record| record.id == message.id()).unwrap();
-
-        assert_eq!(record.payload.as_deref(), payload.as_deref(), "{name}");
-        assert_eq!(record.content_type.as_deref(), expected["content_type"].as_str(), "{name}");
-        assert_eq!(record.event_type, message.event_type(), "{name}");
-        assert_eq!(record.aggregate.aggregate_type(), message.aggregate_type(), "{name}");
-        assert_eq!(record.aggregate.aggregate_id(), message.aggregate_id(), "{name}");
-        assert_eq!(&record.headers, message.headers(), "{name}");
-        assert_eq!(record.idempotency_key.as_deref(), message.idempotency_key_str(), "{name}");
+        for secret in SECRETS {
+            let events = parse_all(&requests, secret);
+            assert_eq!(events.len(), cases.len(), "{setting}");
+            cases.iter().zip(&messages).for_each(|(case, message)| assert_delivered(case, message, &events));
+        }
     }
 }
 
-#[tokio::test]
-async fn the_refused_cases_name_their_cause() {
-    let database = Database::migrated().await;
-    let mut connection = database.connect();
+#[test]
+fn the_refused_cases_name_their_cause() {
+    let fixture = Fixture::new();
+    let mut connection = Connection::open(fixture.database()).unwrap();
     let tx = connection.transaction().unwrap();
 
     for case in cases("refused") {
@@ -111,7 +115,7 @@ async fn the_refused_cases_name_their_cause() {
         let is_too_large = case["error"] == "too_large";
         let kind = if is_too_large { ErrorKind::PayloadTooLarge } else { ErrorKind::InvalidMessage };
 
-        let error = database.store.outbox().enqueue(&tx, &message(&case)).unwrap_err();
+        let error = Outbox::new("outbox").unwrap().enqueue(&tx, &message(&case)).unwrap_err();
         assert_eq!(error.kind(), kind, "{name}");
         assert!(error.to_string().contains(&text(&case["mentions"])), "{name}: {error}");
     }

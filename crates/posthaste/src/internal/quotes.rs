@@ -1,7 +1,7 @@
 //! The quotes and whitespace that copying leaves around a value.
 
 /// Opening and closing quotes, including those that word processors and chat programs produce.
-pub(crate) const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
+pub const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
 
 /// Removes the whitespace, byte order mark and matching quotes around a value that cannot begin with them, such as a URL.
 /// It is not for passwords, which can.
