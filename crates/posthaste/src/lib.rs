@@ -90,6 +90,8 @@ mod store_argument;
 mod support;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod typed_event;
 mod validate;
 mod wake;

@@ -86,3 +86,43 @@ impl From<rusqlite::Error> for DriverError {
         Self::new(code, error.to_string(), error)
     }
 }
+
+#[cfg(feature = "testing")]
+mod testing {
+    use super::{Connection, Dialect, Error, InTransaction, Savepoint, Transaction};
+    use crate::outbox::Outbox;
+    use crate::testing::EnqueuedMessage;
+    use crate::testing::query::{self, Sealed};
+
+    macro_rules! implement {
+        ($($transaction:ty),*) => {$(
+            impl Sealed for $transaction {
+                fn read<'a>(self, outbox: &'a Outbox) -> Result<Vec<EnqueuedMessage>, Error>
+                where
+                    Self: 'a,
+                {
+                    read(&*self, outbox)
+                }
+            }
+        )*};
+    }
+
+    implement!(&Transaction<'_>, &mut Transaction<'_>, &Savepoint<'_>, &mut Savepoint<'_>);
+
+    impl Sealed for InTransaction<'_> {
+        fn read<'a>(self, outbox: &'a Outbox) -> Result<Vec<EnqueuedMessage>, Error>
+        where
+            Self: 'a,
+        {
+            read(self.0, outbox)
+        }
+    }
+
+    fn read(connection: &Connection, outbox: &Outbox) -> Result<Vec<EnqueuedMessage>, Error> {
+        let statement = connection.prepare(&query::sql(outbox, Dialect::Sqlite)?);
+        let rows = statement.and_then(|mut statement| {
+            statement.query_map([], |row| query::row(|index| row.get(index)))?.collect()
+        });
+        query::decode(Dialect::Sqlite, rows.map_err(Into::into))
+    }
+}

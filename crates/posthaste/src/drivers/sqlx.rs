@@ -114,12 +114,14 @@ macro_rules! sqlx_adapter {
         ) -> Pending<'a, R> {
             Box::pin(async move {
                 let dialect = dialect_of(DB::NAME)?;
-                let classify = |error| {
-                    let (code, message, constraint) = describe(dialect, &error);
-                    DriverError::new(code, message, error).with_constraint(constraint)
-                };
+                let classify = |error| driver_error(dialect, error);
                 run_script!(work.begin(dialect), |step| DB::run(connection, &step).await.map_err(classify))
             })
+        }
+
+        fn driver_error(dialect: Dialect, error: sqlx::Error) -> DriverError {
+            let (code, message, constraint) = describe(dialect, &error);
+            DriverError::new(code, message, error).with_constraint(constraint)
         }
 
         /// Returns the code, the database's message and the violated constraint.
@@ -143,6 +145,53 @@ macro_rules! sqlx_adapter {
                 return ErrorCode::MySql(error.number());
             }
             super::run::code_of(dialect, error.code().as_deref(), error.is_unique_violation())
+        }
+
+        #[cfg(feature = "testing")]
+        mod testing {
+            use super::*;
+            use crate::outbox::Outbox;
+            use crate::testing::EnqueuedMessage;
+            use crate::testing::query::{self, Sealed};
+
+            impl<DB> Sealed for &mut Transaction<'_, DB>
+            where
+                DB: Backend,
+                for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+                for<'v> Option<Vec<u8>>: Decode<'v, DB>,
+                usize: ColumnIndex<DB::Row>,
+            {
+                fn read<'a>(self, outbox: &'a Outbox) -> Pending<'a, Vec<EnqueuedMessage>>
+                where
+                    Self: 'a,
+                {
+                    Sealed::read(InTransaction(&mut **self), outbox)
+                }
+            }
+
+            impl<C, DB> Sealed for InTransaction<'_, C>
+            where
+                C: Connection<Database = DB>,
+                DB: Backend<Connection = C>,
+                for<'c> &'c mut C: Executor<'c, Database = DB>,
+                for<'v> Option<Vec<u8>>: Decode<'v, DB>,
+                usize: ColumnIndex<DB::Row>,
+            {
+                fn read<'a>(self, outbox: &'a Outbox) -> Pending<'a, Vec<EnqueuedMessage>>
+                where
+                    Self: 'a,
+                {
+                    Box::pin(async move {
+                        let dialect = dialect_of(DB::NAME)?;
+                        let sql = query::sql(outbox, dialect)?;
+                        let rows = self.0.fetch_all(sqlx::raw_sql(text(&sql))).await;
+
+                        let columns = |row: &DB::Row| query::row(|index| row.try_get_unchecked(index));
+                        let rows = rows.and_then(|rows| rows.iter().map(columns).collect());
+                        query::decode(dialect, rows.map_err(|error| driver_error(dialect, error)))
+                    })
+                }
+            }
         }
     };
 }

@@ -249,6 +249,16 @@ impl Outbox {
         Receipt::new(message.id(), self.waker.clone())
     }
 
+    /// Puts the name of the table into a statement.
+    #[cfg(feature = "testing")]
+    pub(crate) fn fill(&self, dialect: Dialect, template: &str) -> Result<String, Error> {
+        Ok(match dialect {
+            Dialect::Postgres => self.statements.postgres()?.table.fill(template, 0),
+            Dialect::MySql => self.statements.mysql()?.table.fill(template),
+            Dialect::Sqlite | Dialect::Memory => self.statements.sqlite()?.table.fill(template),
+        })
+    }
+
     /// The statements worth preparing on a long-lived PostgreSQL connection.
     #[cfg(feature = "tokio-postgres-0_7")]
     pub(crate) fn hot_statements(&self) -> Result<[Arc<str>; 3], Error> {

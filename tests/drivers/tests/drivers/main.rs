@@ -5,6 +5,7 @@ mod concurrent;
 mod conflicts;
 mod database;
 mod scenarios;
+mod typed;
 
 mod deadpool;
 mod diesel_async;

@@ -29,7 +29,7 @@ const STATEMENT_OVERHEAD: usize = 2 * 1024;
 /// The statements for one table.
 #[derive(Debug)]
 pub(super) struct Sql {
-    table: MySqlTable,
+    pub(super) table: MySqlTable,
     insert: String,
     row: String,
     /// `row` with the payload cast to binary, for payloads that are not UTF-8. Drivers send strings and bytes in the

@@ -26,7 +26,7 @@ const CHUNK: ChunkLimits = ChunkLimits { messages: 5_000, bytes: 8 * 1024 * 1024
 /// The statements for one table.
 #[derive(Debug)]
 pub(super) struct Sql {
-    table: PostgresTable,
+    pub(super) table: PostgresTable,
     pub(super) enqueue: Arc<str>,
     pub(super) enqueue_key: Arc<str>,
     enqueue_all: Arc<str>,

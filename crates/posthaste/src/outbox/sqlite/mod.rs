@@ -35,7 +35,7 @@ const ROW: &str = ", (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
 /// The statements for one table.
 #[derive(Debug)]
 pub(super) struct Sql {
-    table: SqliteTable,
+    pub(super) table: SqliteTable,
     enqueue: Arc<str>,
     enqueue_all: Arc<str>,
     enqueue_key: Arc<str>,
