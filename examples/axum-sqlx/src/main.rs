@@ -1,32 +1,63 @@
+//! A complete service on PostgreSQL and RabbitMQ. `POST /orders` writes an order and its event, a relay publishes the event,
+//! and a consumer writes one invoice for it. `/metrics` and `/readyz` are those of `posthaste relay`.
+//!
 //! ```sh
-//! createdb shop && psql shop -c 'CREATE TABLE orders (id bigint PRIMARY KEY, total text NOT NULL)'
-//! DATABASE_URL=postgres://localhost/shop cargo run
+//! createdb shop && psql shop -f schema.sql
+//! DATABASE_URL=postgres://localhost/shop AMQP_URL=amqp://localhost cargo run
 //! curl -i localhost:8080/orders --json '{"id": 7, "total": "12.50"}'
-//! curl localhost:8080/metrics
+//! psql shop -c 'TABLE invoices'
 //! ```
 
-use posthaste::BoxError;
+mod invoicing;
+mod orders;
+
+use std::env;
+use std::sync::Arc;
+
+use futures_util::TryFutureExt;
+use posthaste::{BoxError, TypedEvent, shutdown_signal};
+use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_rabbitmq::{ExchangeType, QueueSpec, RabbitOptions, RabbitPublisher, Topology};
+use posthaste_runtime::Runtime;
+use sqlx::PgPool;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
+
+use crate::invoicing::Invoicing;
+use crate::orders::OrderCreated;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let url = std::env::var("DATABASE_URL")?;
-    let address = std::env::var("ADDRESS").unwrap_or_else(|_| "127.0.0.1:8080".to_owned());
+    // lapin would log the payloads of unroutable messages.
+    tracing_subscriber::fmt().with_env_filter("info,lapin=off").with_writer(std::io::stderr).init();
+
+    let database_url = env::var("DATABASE_URL").map_err(|_| "set DATABASE_URL")?;
+    let amqp_url = env::var("AMQP_URL").map_err(|_| "set AMQP_URL")?;
+    let exchange = env::var("EXCHANGE").unwrap_or_else(|_| "shop".to_owned());
+    let address = env::var("ADDRESS").unwrap_or_else(|_| "127.0.0.1:8080".to_owned());
+
+    let pool = PgPool::connect(&database_url).await?;
+    let store = Arc::new(PostgresStore::connect(PostgresOptions::new(database_url)).await?);
+    posthaste::install(&store).await?;
+
+    let queue = format!("{exchange}.invoicing");
+    let topology = Topology::new(ExchangeType::Topic).queue(QueueSpec::new(&queue).bind(OrderCreated::TYPE));
+    let rabbit =
+        Arc::new(RabbitPublisher::start(RabbitOptions::new(&amqp_url).exchange(exchange).declare(topology))?);
+    let publisher = rabbit.clone();
+    let runtime = Runtime::recommended()
+        .outbox("outbox", store.clone(), move |relay| relay.publisher(publisher.clone()))
+        .build()?;
+
+    let app = orders::router(pool.clone(), store.outbox()).merge(runtime.router());
     let listener = TcpListener::bind(address).await?;
     println!("listening on {}", listener.local_addr()?);
-    let print =
-        |record: std::sync::Arc<posthaste::Record>| println!("{} {}", record.event_type, record.message_id());
-    posthaste_example_axum_sqlx::serve(&url, "public", listener, print, shutdown()?).await
-}
 
-/// Completes on Ctrl-C, or on SIGTERM, which systemd and Kubernetes send.
-fn shutdown() -> std::io::Result<impl Future<Output = ()>> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    })
+    let server = axum::serve(listener, app).with_graceful_shutdown(shutdown_signal()?).into_future();
+    let relay = runtime.run_until(shutdown_signal()?);
+    let invoicing = Invoicing { amqp_url, queue, pool, inbox: store.inbox() };
+    let consumer = tokio::spawn(invoicing.run_until(shutdown_signal()?));
+    tokio::try_join!(server.err_into::<BoxError>(), relay.err_into(), consumer.err_into())?;
+
+    rabbit.close().await;
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! End-to-end tests of the service, each in its own schema or database.
+//! An end-to-end test of the service, with its own database and exchange.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,8 +6,6 @@ use std::process::Command;
 
 use posthaste_test_program::{Program, SIGNALS};
 use sqlx::Executor;
-use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
 
 fn server() -> String {
     std::env::var("POSTHASTE_TEST_POSTGRES")
@@ -37,72 +35,49 @@ async fn execute(pool: &sqlx::PgPool, sql: impl Into<String>) {
     pool.execute(sqlx::raw_sql(sqlx::AssertSqlSafe(sql.into()))).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_order_is_published_once() {
-    let server = server();
-    let schema = format!("ph_example_axum_{}", std::process::id());
-    let pool = sqlx::PgPool::connect(&server).await.unwrap();
-    let create = format!(
-        "DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema};
-         CREATE TABLE {schema}.orders (id bigint PRIMARY KEY, total text NOT NULL)"
-    );
-    execute(&pool, create).await;
-
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let (published, mut publishes) = mpsc::unbounded_channel();
-    let (stop, stopped) = oneshot::channel();
-    let service = tokio::spawn({
-        let (url, schema) = (format!("{server}?options=-csearch_path%3D{schema}"), schema.clone());
-        let destination = move |record: std::sync::Arc<posthaste::Record>| published.send(record).unwrap();
-        async move {
-            let shutdown = async {
-                let _ = stopped.await;
-            };
-            posthaste_example_axum_sqlx::serve(&url, &schema, listener, destination, shutdown).await.unwrap();
-        }
-    });
-
-    let requests = tokio::task::spawn_blocking(move || {
-        [r#"{"id": 7, "total": "12.50"}"#, r#"{"id": 7, "total": "12.50"}"#, r#"{"id": 8, "total": "1.00"}"#]
-            .map(|body| post(port, body))
-    });
-    assert_eq!(requests.await.unwrap(), ["HTTP/1.1 201 Created", "HTTP/1.1 200 OK", "HTTP/1.1 201 Created"]);
-    let mut keys =
-        [publishes.recv().await.unwrap(), publishes.recv().await.unwrap()].map(|record| record.message_id());
-    keys.sort_unstable();
-    assert_eq!(keys, ["order 7", "order 8"]);
-
-    let [ready, metrics] =
-        tokio::task::block_in_place(|| ["/readyz", "/metrics"].map(|path| get(port, path)));
-    assert!(
-        ready.contains(r#""lanes_held":64"#) && metrics.contains("posthaste_lanes_held 64"),
-        "{ready}{metrics}"
-    );
-
-    stop.send(()).unwrap();
-    service.await.unwrap();
-    assert!(publishes.recv().await.is_none(), "nothing was published twice, and the relay has ended");
-    let drop = format!("DROP SCHEMA {schema} CASCADE");
-    execute(&pool, drop).await;
+async fn delete_exchange_and_queue(broker: &str, name: &str) {
+    let connection = lapin::Connection::connect(broker, Default::default()).await.unwrap();
+    let channel = connection.create_channel().await.unwrap();
+    channel.queue_delete(format!("{name}.invoicing").into(), Default::default()).await.unwrap();
+    channel.exchange_delete(name.into(), Default::default()).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_program_exits_cleanly_on_a_signal() {
-    let (server, name) = (server(), format!("ph_example_axum_{}", std::process::id()));
+async fn each_order_gets_one_invoice_despite_repeats_failures_and_restarts() {
+    let server = server();
+    let broker = std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| "amqp://127.0.0.1".to_owned());
+    let name = format!("ph_example_axum_{}", std::process::id());
     let url = format!("{}/{name}", server.rsplit_once('/').unwrap().0);
     let pool = sqlx::PgPool::connect(&server).await.unwrap();
     execute(&pool, format!("DROP DATABASE IF EXISTS {name}")).await;
     execute(&pool, format!("CREATE DATABASE {name}")).await;
     let shop = sqlx::PgPool::connect(&url).await.unwrap();
-    execute(&shop, "CREATE TABLE orders (id bigint PRIMARY KEY, total text NOT NULL)").await;
+    execute(&shop, include_str!("../schema.sql")).await;
+    // The consumer's first attempt fails.
+    execute(&shop, "ALTER TABLE invoices ADD CHECK (number > 1)").await;
+
     for (id, signal) in SIGNALS.into_iter().enumerate() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-axum-sqlx"));
-        let mut program = Program::start(command.env("DATABASE_URL", &url).env("ADDRESS", "127.0.0.1:0"));
+        command.envs([("DATABASE_URL", &url), ("AMQP_URL", &broker), ("EXCHANGE", &name)]);
+        let mut program = Program::start(command.env("ADDRESS", "127.0.0.1:0"));
         let port = program.wait_for_line("listening on 127.0.0.1:").parse().unwrap();
-        assert_eq!(post(port, &format!(r#"{{"id": {id}, "total": "1.00"}}"#)), "HTTP/1.1 201 Created");
-        program.wait_for_line("order.created");
+
+        let order = format!(r#"{{"id": {id}, "total": "1.00"}}"#);
+        assert_eq!([post(port, &order), post(port, &order)], ["HTTP/1.1 201 Created", "HTTP/1.1 200 OK"]);
+        program.wait_for_line(&format!("invoiced order {id}"));
+        assert!(get(port, "/readyz").contains(r#""lanes_held":64"#));
+        assert!(get(port, "/metrics").contains("posthaste_lanes_held 64"));
+
+        // A copy with the same message id stands in for a redelivery.
+        let copy = "INSERT INTO outbox (event_type, payload, idempotency_key) SELECT event_type, payload, id::text FROM outbox";
+        execute(&shop, format!("{copy} WHERE aggregate_id = '{id}'")).await;
+        program.wait_for_line(&format!("skipped a duplicate of order {id}"));
         program.stop_with(signal);
     }
+
+    let invoiced: Vec<i64> =
+        sqlx::query_scalar("SELECT order_id FROM invoices ORDER BY 1").fetch_all(&shop).await.unwrap();
+    assert_eq!(invoiced, [0, 1]);
     execute(&pool, format!("DROP DATABASE {name} WITH (FORCE)")).await;
+    delete_exchange_and_queue(&broker, &name).await;
 }

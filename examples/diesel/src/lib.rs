@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use diesel::prelude::*;
 use posthaste::diesel_2::InTransaction;
-use posthaste::{Admin, BoxError, Message, Outbox, Record, Relay, publish_fn};
+use posthaste::{BoxError, Delivery, Handlers, Message, Outbox, Relay, TypedEvent};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 
 diesel::table! {
@@ -17,10 +17,30 @@ diesel::table! {
 }
 
 /// A row of the `orders` table.
-#[derive(Insertable, serde::Serialize)]
+#[derive(Insertable)]
 pub struct Order<'a> {
     pub id: i64,
     pub total: &'a str,
+}
+
+/// The event of a new order.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub struct OrderCreated {
+    pub id: i64,
+    pub total: String,
+}
+
+impl TypedEvent for OrderCreated {
+    const TYPE: &str = "order.created";
+}
+
+/// Stands in for a client of a mail service. It takes the id of an order.
+pub type Mailer = Arc<dyn Fn(i64) + Send + Sync>;
+
+/// The handler of the event. If it returns an error, the relay retries.
+async fn send_confirmation(order: Delivery<OrderCreated>, mailer: Mailer) -> Result<(), BoxError> {
+    mailer(order.id);
+    Ok(())
 }
 
 /// The service, with its own database connection.
@@ -34,19 +54,12 @@ impl Shop {
     ///
     /// # Errors
     /// A database error.
-    pub async fn open(
-        path: &Path,
-        destination: impl Fn(Arc<Record>) + Send + Sync + 'static,
-    ) -> Result<(Self, Relay), BoxError> {
+    pub async fn open(path: &Path, mailer: Mailer) -> Result<(Self, Relay), BoxError> {
         let store = SqliteStore::open(path, SqliteOptions::default().create(true))?;
-        store.migrate().await?;
+        posthaste::install(&store).await?;
         let outbox = store.outbox();
-        let publisher = publish_fn(move |record| {
-            destination(record); // publish to your broker here; `Ok` confirms delivery
-            async { Ok::<_, BoxError>(()) }
-        })
-        .detect_outages();
-        let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
+        let handlers = Handlers::new(mailer).on(send_confirmation);
+        let relay = Relay::recommended(store).publisher(handlers).build()?;
 
         let mut connection =
             SqliteConnection::establish(path.to_str().ok_or("the path is not valid UTF-8")?)?;
@@ -65,7 +78,8 @@ impl Shop {
         // `BEGIN IMMEDIATE` takes the write lock first, so a concurrent write cannot abort the transaction.
         let receipt = self.connection.immediate_transaction(|connection| {
             diesel::insert_into(orders::table).values(order).execute(connection)?;
-            let message = Message::new("order.created").aggregate("order", order.id).json(order)?;
+            let event = OrderCreated { id: order.id, total: order.total.to_owned() };
+            let message = Message::of(&event)?.aggregate("order", order.id);
             Ok::<_, BoxError>(outbox.enqueue(InTransaction(connection), &message)?)
         })?;
         receipt.wake();

@@ -1,6 +1,7 @@
 //! End-to-end tests of the service, each with its own database file.
 
 use std::process::Command;
+use std::sync::Arc;
 
 use posthaste_example_diesel::{Order, Shop};
 use posthaste_test_program::{Program, SIGNALS};
@@ -10,8 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 async fn only_committed_orders_are_published() {
     let folder = tempfile::tempdir().unwrap();
     let (published, mut publishes) = mpsc::unbounded_channel();
-    let destination = move |record: std::sync::Arc<posthaste::Record>| published.send(record).unwrap();
-    let (mut shop, relay) = Shop::open(&folder.path().join("shop.db"), destination).await.unwrap();
+    let mailer = Arc::new(move |id| published.send(id).unwrap());
+    let (mut shop, relay) = Shop::open(&folder.path().join("shop.db"), mailer).await.unwrap();
     let (stop, stopped) = oneshot::channel::<()>();
     let relay = tokio::spawn(relay.run_until(async {
         let _ = stopped.await;
@@ -24,10 +25,10 @@ async fn only_committed_orders_are_published() {
     place.await.unwrap();
     let mut keys = Vec::new();
     for _ in 0..2 {
-        keys.push(publishes.recv().await.unwrap().aggregate.aggregate_id().to_owned());
+        keys.push(publishes.recv().await.unwrap());
     }
     keys.sort_unstable();
-    assert_eq!(keys, ["1", "2"]);
+    assert_eq!(keys, [1, 2]);
     stop.send(()).unwrap();
     assert_eq!(relay.await.unwrap().unwrap().published, 2);
 }
@@ -38,7 +39,7 @@ fn the_program_exits_cleanly_on_a_signal() {
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-diesel"));
         let mut program = Program::start(command.arg(folder.path().join("shop.db")));
-        program.wait_for_line("order.created");
+        program.wait_for_line("confirmed order");
         program.stop_with(signal);
     }
 }

@@ -4,9 +4,42 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use posthaste::{Admin, BoxError, Message, Outbox, Record, Relay, RelayHandle, Summary, publish_fn};
+use posthaste::{
+    BoxError, Delivery, Handlers, Message, Outbox, Receipt, Relay, RelayHandle, Summary, TypedEvent,
+};
 use posthaste_sqlite::{SqliteOptions, SqliteStore, fair_busy_timeout};
-use rusqlite::{Connection, TransactionBehavior};
+use rusqlite::{Connection, Transaction, TransactionBehavior};
+
+/// The event of a new order.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub struct OrderCreated {
+    pub id: i64,
+    pub total: String,
+}
+
+impl TypedEvent for OrderCreated {
+    const TYPE: &str = "order.created";
+}
+
+/// Stands in for a client of a mail service. It takes the id of an order.
+pub type Mailer = Arc<dyn Fn(i64) + Send + Sync>;
+
+/// The handler of the event. If it returns an error, the relay retries.
+async fn send_confirmation(order: Delivery<OrderCreated>, mailer: Mailer) -> Result<(), BoxError> {
+    mailer(order.id);
+    Ok(())
+}
+
+/// Writes an order and its event. Returns the order's id.
+///
+/// # Errors
+/// A database error.
+pub fn place_order(tx: &Transaction<'_>, outbox: &Outbox, total: &str) -> Result<(i64, Receipt), BoxError> {
+    tx.execute("INSERT INTO orders (total) VALUES (?1)", [total])?;
+    let id = tx.last_insert_rowid();
+    let message = Message::of(&OrderCreated { id, total: total.to_owned() })?.aggregate("order", id);
+    Ok((id, outbox.enqueue(tx, &message)?))
+}
 
 /// The program.
 pub struct Shop {
@@ -21,20 +54,13 @@ impl Shop {
     ///
     /// # Errors
     /// A database error.
-    pub fn open(
-        path: &Path,
-        destination: impl Fn(Arc<Record>) + Send + Sync + 'static,
-    ) -> Result<Self, BoxError> {
+    pub fn open(path: &Path, mailer: Mailer) -> Result<Self, BoxError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let store = SqliteStore::open(path, SqliteOptions::default().create(true))?;
-        runtime.block_on(store.migrate())?;
+        runtime.block_on(posthaste::install(&store))?;
         let outbox = store.outbox();
-        let publisher = publish_fn(move |record| {
-            destination(record); // publish to your broker here; `Ok` confirms delivery
-            async { Ok::<_, BoxError>(()) }
-        })
-        .detect_outages();
-        let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
+        let handlers = Handlers::new(mailer).on(send_confirmation);
+        let relay = Relay::recommended(store).publisher(handlers).build()?;
         let handle = relay.handle();
         let relay = std::thread::spawn(move || runtime.block_on(relay.run_until(std::future::pending())));
 
@@ -52,11 +78,7 @@ impl Shop {
     /// A database error.
     pub fn place(&mut self, total: &str) -> Result<i64, BoxError> {
         let tx = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        tx.execute("INSERT INTO orders (total) VALUES (?1)", [total])?;
-        let id = tx.last_insert_rowid();
-        let order = serde_json::json!({ "id": id, "total": total });
-        let message = Message::new("order.created").aggregate("order", id).json(&order)?;
-        let receipt = self.outbox.enqueue(&tx, &message)?;
+        let (id, receipt) = place_order(&tx, &self.outbox, total)?;
         tx.commit()?;
         receipt.wake();
         Ok(id)

@@ -3,11 +3,11 @@
 //! ```
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::{self, Sender};
 
-use posthaste::BoxError;
+use posthaste::{BoxError, shutdown_signal};
 use posthaste_example_rusqlite::Shop;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// A command for the main loop.
 enum Request {
@@ -17,7 +17,7 @@ enum Request {
 
 fn main() -> Result<(), BoxError> {
     let path = PathBuf::from(std::env::args().nth(1).unwrap_or_else(|| "shop.db".to_owned()));
-    let mut shop = Shop::open(&path, |record| println!("{}", record.event_type))?;
+    let mut shop = Shop::open(&path, Arc::new(|id| println!("confirmed order {id}")))?;
     let (sender, requests) = mpsc::channel();
     stop_on_signals(sender.clone())?;
     std::thread::spawn(move || read_orders(&sender));
@@ -40,17 +40,9 @@ fn read_orders(sender: &Sender<Request>) {
 /// Stops the program on Ctrl-C, or on SIGTERM, which systemd and Kubernetes send.
 fn stop_on_signals(sender: Sender<Request>) -> Result<(), BoxError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut interrupt, mut terminate) = {
-        let _entered = runtime.enter();
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
-    };
+    let signal = runtime.block_on(async { shutdown_signal() })?;
     std::thread::spawn(move || {
-        runtime.block_on(async {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        });
+        runtime.block_on(signal);
         let _ = sender.send(Request::Stop);
     });
     Ok(())

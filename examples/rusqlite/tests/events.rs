@@ -1,57 +1,28 @@
-//! Tests of a request's events, as docs/testing.md describes them.
+//! A test of a request's events, as docs/testing.md describes it.
 
-use std::sync::{Arc, mpsc};
-
-use posthaste::{Admin, BoxError, Message, Outbox, Record, Relay, publish_fn};
+use posthaste::BoxError;
+use posthaste::testing::enqueued;
+use posthaste_example_rusqlite::{OrderCreated, place_order};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::Connection;
-use serde_json::{Value, json};
-use tempfile::TempDir;
 
-/// The request under test. An invalid order fails after its event has been enqueued.
-fn place_order(db: &mut Connection, outbox: &Outbox, cents: i64) -> Result<(), BoxError> {
-    let tx = db.transaction()?;
-    outbox.enqueue(&tx, &Message::new("order.created").json(&json!({ "cents": cents }))?)?;
-    tx.execute("INSERT INTO orders (cents) VALUES (?1)", [cents])?;
-    Ok(tx.commit()?)
-}
-
-async fn database() -> Result<(TempDir, SqliteStore, Connection), BoxError> {
+#[tokio::test]
+async fn an_order_produces_one_event() -> Result<(), BoxError> {
     let directory = tempfile::tempdir()?;
     let path = directory.path().join("shop.db");
     let store = SqliteStore::open(&path, SqliteOptions::default().create(true))?;
-    store.migrate().await?;
+    posthaste::install(&store).await?;
+    let outbox = store.outbox();
+    let mut db = Connection::open(path)?;
+    db.execute_batch("CREATE TABLE orders (id INTEGER PRIMARY KEY, total TEXT NOT NULL)")?;
 
-    let db = Connection::open(path)?;
-    db.execute_batch("CREATE TABLE orders (id INTEGER PRIMARY KEY, cents INTEGER CHECK (cents > 0))")?;
-    Ok((directory, store, db))
-}
+    let tx = db.transaction()?;
+    place_order(&tx, &outbox, "12.50")?;
+    let messages = enqueued(&tx, &outbox)?;
+    assert_eq!(messages.len(), 1);
+    assert_eq!(messages[0].parse::<OrderCreated>()?.unwrap().total, "12.50");
 
-/// Drains the outbox, and returns what a handler receives.
-async fn events(store: SqliteStore) -> Result<Vec<Arc<Record>>, BoxError> {
-    let (sender, received) = mpsc::channel();
-    let handler = publish_fn(move |record| std::future::ready(sender.send(record)));
-    Relay::builder(Arc::new(store)).publisher(handler).build()?.drain().await?;
-    Ok(received.try_iter().collect())
-}
-
-#[tokio::test]
-async fn a_request_produces_one_event() -> Result<(), BoxError> {
-    let (_directory, store, mut db) = database().await?;
-    place_order(&mut db, &store.outbox(), 1250)?;
-
-    let events = events(store).await?;
-    assert_eq!(events.len(), 1);
-    assert_eq!(events[0].event_type, "order.created");
-    assert_eq!(events[0].json::<Value>()?, json!({ "cents": 1250 }));
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_rollback_produces_none() -> Result<(), BoxError> {
-    let (_directory, store, mut db) = database().await?;
-    assert!(place_order(&mut db, &store.outbox(), -1).is_err());
-
-    assert!(events(store).await?.is_empty());
+    tx.rollback()?;
+    assert!(enqueued(&db.transaction()?, &outbox)?.is_empty());
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! End-to-end tests of the program, each with its own database file.
 
 use std::process::Command;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use posthaste_example_rusqlite::Shop;
 use posthaste_test_program::{Program, SIGNALS};
@@ -10,10 +10,10 @@ use posthaste_test_program::{Program, SIGNALS};
 fn orders_are_published() {
     let folder = tempfile::tempdir().unwrap();
     let (published, publishes) = mpsc::channel();
-    let destination = move |record: std::sync::Arc<posthaste::Record>| published.send(record).unwrap();
-    let mut shop = Shop::open(&folder.path().join("shop.db"), destination).unwrap();
-    let mut placed = [shop.place("12.50").unwrap().to_string(), shop.place("1.00").unwrap().to_string()];
-    let mut keys = [(); 2].map(|()| publishes.recv().unwrap().aggregate.aggregate_id().to_owned());
+    let mailer = Arc::new(move |id| published.send(id).unwrap());
+    let mut shop = Shop::open(&folder.path().join("shop.db"), mailer).unwrap();
+    let mut placed = [shop.place("12.50").unwrap(), shop.place("1.00").unwrap()];
+    let mut keys = [(); 2].map(|()| publishes.recv().unwrap());
     placed.sort_unstable();
     keys.sort_unstable();
     assert_eq!(keys, placed);
@@ -27,7 +27,7 @@ fn the_program_exits_cleanly_on_a_signal() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-rusqlite"));
         let mut program = Program::start(command.arg(folder.path().join("shop.db")));
         program.write_line("12.50");
-        program.wait_for_line("order.created");
+        program.wait_for_line("confirmed order");
         program.stop_with(signal);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{Admin, BoxError, ErrorKind, Message, Outbox, Record, Relay, publish_fn};
+use posthaste::{BoxError, Delivery, ErrorKind, Handlers, Message, Outbox, Relay, TypedEvent};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use sea_orm::{ActiveModelTrait, ActiveValue::Set, DatabaseConnection, DbErr, RuntimeErr, TransactionTrait};
 
@@ -11,7 +11,7 @@ use sea_orm::{ActiveModelTrait, ActiveValue::Set, DatabaseConnection, DbErr, Run
 pub mod orders {
     use sea_orm::entity::prelude::*;
 
-    #[derive(Clone, Debug, PartialEq, Eq, DeriveEntityModel, serde::Serialize)]
+    #[derive(Clone, Debug, PartialEq, Eq, DeriveEntityModel)]
     #[sea_orm(table_name = "orders")]
     pub struct Model {
         #[sea_orm(primary_key, auto_increment = false)]
@@ -25,6 +25,26 @@ pub mod orders {
     impl ActiveModelBehavior for ActiveModel {}
 }
 
+/// The event of a new order.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub struct OrderCreated {
+    pub id: i64,
+    pub total: String,
+}
+
+impl TypedEvent for OrderCreated {
+    const TYPE: &str = "order.created";
+}
+
+/// Stands in for a client of a mail service. It takes the id of an order.
+pub type Mailer = Arc<dyn Fn(i64) + Send + Sync>;
+
+/// The handler of the event. If it returns an error, the relay retries.
+async fn send_confirmation(order: Delivery<OrderCreated>, mailer: Mailer) -> Result<(), BoxError> {
+    mailer(order.id);
+    Ok(())
+}
+
 /// The service.
 pub struct Shop {
     db: DatabaseConnection,
@@ -36,23 +56,15 @@ impl Shop {
     ///
     /// # Errors
     /// A database error.
-    pub async fn open(
-        url: &str,
-        schema: &str,
-        destination: impl Fn(Arc<Record>) + Send + Sync + 'static,
-    ) -> Result<(Self, Relay), BoxError> {
+    pub async fn open(url: &str, schema: &str, mailer: Mailer) -> Result<(Self, Relay), BoxError> {
         let mut options = sea_orm::ConnectOptions::new(url);
         options.set_schema_search_path(schema);
         let db = sea_orm::Database::connect(options).await?;
         let store = PostgresStore::new(PostgresOptions::new(url).table(format!("{schema}.outbox")))?;
-        store.migrate().await?;
+        posthaste::install(&store).await?;
         let outbox = store.outbox();
-        let publisher = publish_fn(move |record| {
-            destination(record); // publish to your broker here; `Ok` confirms delivery
-            async { Ok::<_, BoxError>(()) }
-        })
-        .detect_outages();
-        let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
+        let handlers = Handlers::new(mailer).on(send_confirmation);
+        let relay = Relay::recommended(store).publisher(handlers).build()?;
         Ok((Self { db, outbox }, relay))
     }
 
@@ -72,7 +84,7 @@ impl Shop {
     async fn try_to_place(&self, id: i64, total: &str) -> Result<(), BoxError> {
         let tx = self.db.begin().await?;
         let order = orders::ActiveModel { id: Set(id), total: Set(total.to_owned()) }.insert(&tx).await?;
-        let message = Message::new("order.created").aggregate("order", id).json(&order)?;
+        let message = Message::of(&OrderCreated { id, total: order.total })?.aggregate("order", id);
         let receipt = self.outbox.enqueue(&tx, &message).await?;
         tx.commit().await?;
         receipt.wake();

@@ -1,6 +1,7 @@
 //! End-to-end tests of the service, each in its own schema or database.
 
 use std::process::Command;
+use std::sync::Arc;
 
 use posthaste_example_sea_orm::Shop;
 use posthaste_test_program::{Program, SIGNALS};
@@ -24,8 +25,8 @@ async fn only_committed_orders_are_published() {
     db.execute_unprepared(&create).await.unwrap();
 
     let (published, mut publishes) = mpsc::unbounded_channel();
-    let destination = move |record: std::sync::Arc<posthaste::Record>| published.send(record).unwrap();
-    let (shop, relay) = Shop::open(&server, &schema, destination).await.unwrap();
+    let mailer = Arc::new(move |id| published.send(id).unwrap());
+    let (shop, relay) = Shop::open(&server, &schema, mailer).await.unwrap();
     let (stop, stopped) = oneshot::channel::<()>();
     let relay = tokio::spawn(relay.run_until(async {
         let _ = stopped.await;
@@ -35,10 +36,10 @@ async fn only_committed_orders_are_published() {
     shop.place(2, "1.00").await.unwrap();
     let mut keys = Vec::new();
     for _ in 0..2 {
-        keys.push(publishes.recv().await.unwrap().aggregate.aggregate_id().to_owned());
+        keys.push(publishes.recv().await.unwrap());
     }
     keys.sort_unstable();
-    assert_eq!(keys, ["1", "2"]);
+    assert_eq!(keys, [1, 2]);
     stop.send(()).unwrap();
     assert_eq!(relay.await.unwrap().unwrap().published, 2);
     db.execute_unprepared(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
@@ -58,7 +59,7 @@ async fn the_program_exits_cleanly_on_a_signal() {
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-sea-orm"));
         let mut program = Program::start(command.env("DATABASE_URL", &url));
-        program.wait_for_line("order.created");
+        program.wait_for_line("confirmed order");
         program.stop_with(signal);
     }
     db.execute_unprepared(&format!("DROP DATABASE {name} WITH (FORCE)")).await.unwrap();
