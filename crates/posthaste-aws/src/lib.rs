@@ -11,7 +11,7 @@
 //! use posthaste_aws::{AwsOptions, AwsPublisher};
 //!
 //! let publisher = AwsPublisher::new(AwsOptions::from_url("sqs://orders.fifo")?.region("eu-west-1")?);
-//! Relay::builder(store).publisher(publisher).build()?.drain().await?;
+//! Relay::recommended(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
 //! ```

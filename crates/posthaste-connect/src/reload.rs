@@ -43,7 +43,7 @@ const MAX_TRIES: usize = 4;
 /// use posthaste_connect::{ReloadingPublisher, Secret};
 ///
 /// let publisher = ReloadingPublisher::new(|| Ok(connect(Secret::from_file("/run/secrets/token")?)))?;
-/// let relay = Relay::builder(Arc::new(MemoryStore::new(64))).publisher(publisher).build()?;
+/// let relay = Relay::recommended(Arc::new(MemoryStore::new(64))).publisher(publisher).build()?;
 /// # Ok(())
 /// # }
 /// ```

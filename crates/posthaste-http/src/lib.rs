@@ -11,7 +11,7 @@
 //!
 //! let options = HttpOptions::new("https://example.com/hooks/{event_type}")
 //!     .secret(Secret::from_file("/run/secrets/webhook")?);
-//! Relay::builder(store).publisher(HttpPublisher::new(options)?).build()?.drain().await?;
+//! Relay::recommended(store).publisher(HttpPublisher::new(options)?).build()?.drain().await?;
 //! # Ok(())
 //! # }
 //! ```

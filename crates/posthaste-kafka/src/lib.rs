@@ -8,7 +8,7 @@
 //! use posthaste_kafka::{KafkaOptions, KafkaPublisher};
 //!
 //! let publisher = KafkaPublisher::new(KafkaOptions::new("kafka://localhost:9092", "events")?);
-//! Relay::builder(store).publisher(publisher.clone()).build()?.drain().await?;
+//! Relay::recommended(store).publisher(publisher.clone()).build()?.drain().await?;
 //! publisher.close().await;
 //! # Ok(())
 //! # }

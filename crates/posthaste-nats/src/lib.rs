@@ -8,7 +8,7 @@
 //! use posthaste_nats::{NatsOptions, NatsPublisher};
 //!
 //! let publisher = NatsPublisher::new(NatsOptions::new("nats://localhost", "events.{event_type}")?);
-//! Relay::builder(store).publisher(publisher).build()?.drain().await?;
+//! Relay::recommended(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
 //! ```

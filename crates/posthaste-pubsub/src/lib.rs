@@ -10,7 +10,7 @@
 //! use posthaste_pubsub::{PubSubOptions, PubSubPublisher};
 //!
 //! let options = PubSubOptions::from_url("pubsub://my-project/orders")?.region("europe-west1")?;
-//! Relay::builder(store).publisher(PubSubPublisher::new(options)).build()?.drain().await?;
+//! Relay::recommended(store).publisher(PubSubPublisher::new(options)).build()?.drain().await?;
 //! # Ok(())
 //! # }
 //! ```

@@ -47,7 +47,7 @@ const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
 ///
 /// let options = RabbitOptions::new("amqp://relay:password@rabbit/shop").exchange("events");
 /// let publisher = RabbitPublisher::start(options)?;
-/// let relay = Relay::builder(Arc::new(MemoryStore::new(64))).publisher(publisher.clone()).build()?;
+/// let relay = Relay::recommended(Arc::new(MemoryStore::new(64))).publisher(publisher.clone()).build()?;
 /// relay.drain().await?;
 /// publisher.close().await;
 /// # Ok(())

@@ -8,7 +8,7 @@
 //! use posthaste_redis::{RedisOptions, RedisPublisher};
 //!
 //! let publisher = RedisPublisher::new(RedisOptions::new("redis://localhost", "events")?.wait(2));
-//! Relay::builder(store).publisher(publisher).build()?.drain().await?;
+//! Relay::recommended(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
 //! ```

@@ -4,18 +4,15 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use posthaste::{BoxError, MemoryStore, publish_fn};
+//! use posthaste::{BoxError, Handlers, MemoryStore};
 //! use posthaste_runtime::Runtime;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), BoxError> {
 //! # let store = Arc::new(MemoryStore::new(4));
 //! # let shutdown = async {};
-//! let publisher = Arc::new(publish_fn(|record| async move {
-//!     println!("{}", record.event_type);
-//!     Ok::<_, BoxError>(())
-//! }));
-//! let runtime = Runtime::builder().outbox("outbox", store, move |relay| relay.publisher(publisher.clone())).build()?;
+//! # let handlers = Handlers::new(());
+//! let runtime = Runtime::recommended().outbox("outbox", store, move |relay| relay.publisher(handlers.clone())).build()?;
 //! let app: axum::Router = axum::Router::new().merge(runtime.router()); // serve it with your other routes
 //! runtime.run_until(shutdown).await?;
 //! # Ok(()) }

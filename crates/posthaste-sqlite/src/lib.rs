@@ -9,7 +9,7 @@
 //!
 //! # async fn example(path: &std::path::Path) -> Result<(), Box<dyn std::error::Error>> {
 //! let store = SqliteStore::open(path, SqliteOptions::default().create(true))?;
-//! store.migrate().await?; // or `posthaste migrate`, or apply `migration_sql()` with your migration tool
+//! posthaste::install(&store).await?; // or `posthaste migrate`, or apply `migration_sql()` with your migration tool
 //! let outbox = store.outbox(); // or `posthaste::Outbox::new("outbox")` where the relay runs elsewhere
 //!
 //! let mut connection = Connection::open(path)?;
@@ -36,7 +36,7 @@
 //! # });
 //! ```
 //!
-//! Pass `store` to [`Relay::builder`](posthaste::Relay::builder) to publish from this process, or run `posthaste relay`. An
+//! Pass `store` to [`Relay::recommended`](posthaste::Relay::recommended) to publish from this process, or run `posthaste relay`. An
 //! SQLite outbox has one lane: one relay publishes, and others on the same file stand by.
 //!
 //! Use `BEGIN IMMEDIATE` for a transaction that reads before it writes, and [`fair_busy_timeout`] if there are many writers.

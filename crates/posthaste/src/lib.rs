@@ -1,5 +1,40 @@
 #![doc = include_str!("../README.md")]
 //!
+//! ```
+//! use posthaste::{BoxError, Delivery, Handlers, MemoryStore, Message, Relay, TypedEvent};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Serialize, Deserialize)]
+//! struct OrderPaid {
+//!     id: i64,
+//! }
+//!
+//! impl TypedEvent for OrderPaid {
+//!     const TYPE: &str = "order.paid";
+//! }
+//!
+//! async fn invoice(event: Delivery<OrderPaid>, _state: ()) -> Result<(), BoxError> {
+//!     println!("invoicing order {}", event.id);
+//!     Ok(())
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), BoxError> {
+//! let store = MemoryStore::new(4); // or the store of your database
+//! posthaste::install(&store).await?;
+//! let outbox = store.outbox("outbox")?;
+//!
+//! let mut tx = store.begin(); // or your driver's transaction, in which you first change the order
+//! outbox.enqueue(&mut tx, &Message::of(&OrderPaid { id: 7 })?.aggregate("order", 7)).await?;
+//! tx.commit();
+//!
+//! let relay = Relay::recommended(store).publisher(Handlers::new(()).on(invoice)).build()?;
+//! assert_eq!(relay.drain().await?.published, 1); // a service calls `run_until`
+//! # Ok(()) }
+//! ```
+//!
+//! The feature `signal` adds `shutdown_signal`. The features `webhook` and `testing` add the modules of those names.
+//!
 //! # Interfaces by audience
 //!
 //! Most programs need only the first list. The traits, modules and protocol types repeat their audience in their own
@@ -7,6 +42,7 @@
 //!
 //! ## Applications
 //!
+//! - A service: [`install`], [`TypedEvent`], [`Handlers`], [`Delivery`], [`Relay::recommended`].
 //! - Enqueueing: [`Outbox`], [`Message`], [`MessageId`], [`Receipt`], [`Rules`], and the module named after your driver.
 //! - Publishing: [`Relay`], [`RelayBuilder`], [`RelayHandle`], [`Destination`], [`Route`], [`RetryPolicy`],
 //!   [`publish_fn`], [`Record`], and [`fan_out`] for several destinations per message.

@@ -23,7 +23,7 @@
 //! tx.enqueue(&Message::new("order.created"))?;
 //! tx.commit();
 //!
-//! let relay = Relay::builder(store)
+//! let relay = Relay::recommended(store)
 //!     .destination(Destination::new("rabbit", rabbit))
 //!     .destination(Destination::new("audit", audit))
 //!     .route_by(Route::to_each(["rabbit", "audit"]).event_type("order.*"))

@@ -186,7 +186,7 @@ impl RelayBuilder {
     /// # fn main() -> Result<(), posthaste::Error> {
     /// # let rabbit = publish_fn(|_| async { Ok::<_, BoxError>(()) });
     /// # let archive = publish_fn(|_| async { Ok::<_, BoxError>(()) });
-    /// let relay = Relay::builder(Arc::new(MemoryStore::new(4)))
+    /// let relay = Relay::recommended(Arc::new(MemoryStore::new(4)))
     ///     .destination(Destination::new("rabbit", rabbit).max_in_flight(64))
     ///     .destination(Destination::new("archive", archive))
     ///     .destination(Destination::elsewhere("billing"))

@@ -48,7 +48,7 @@ use crate::fan_out::COPIER;
 /// let group = RelayGroup::new();
 /// let mut relays = tokio::task::JoinSet::new();
 /// for tenant in ["north", "south"] {
-///     let relay = Relay::builder(Arc::new(MemoryStore::new(4)))
+///     let relay = Relay::recommended(Arc::new(MemoryStore::new(4)))
 ///         .outbox(tenant)
 ///         .group(&group)
 ///         .destination(Destination::new("mail", mail.clone()).rate_limit(50, Duration::from_secs(1)))
