@@ -72,6 +72,11 @@ impl<'a> Rows<'a> {
         Ok(self.adoption.marks_rows && self.number(session, sql, "TRUE").await?.is_some())
     }
 
+    /// The statement that marks the forwarded rows that have no mark.
+    pub(super) fn restore_marks(&self) -> String {
+        fill("UPDATE {source} AS NEW SET {mark} WHERE {unsent} AND {has_receipt}", &self.values).concat()
+    }
+
     /// Whether a forwarded row has its mark.
     pub(super) async fn has_marked(&self, session: &mut Session) -> Result<bool, Fault> {
         let sql =

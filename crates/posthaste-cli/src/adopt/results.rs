@@ -17,6 +17,31 @@ use crate::output::counted;
 
 pub(super) const CHECK: &str = "adoption";
 
+/// The statement that marks the forwarded rows that look unsent, if there are any.
+pub(super) async fn restore_marks(
+    session: &mut Session,
+    adoption: &Adoption,
+    table: &Table,
+) -> Result<Option<String>, Fault> {
+    let dialect = session.dialect;
+    let code = forwarding_code(session, adoption).await?;
+    let Some(columns) = code.and_then(|code| recorded_columns(adoption, table, dialect, &code)) else {
+        return Ok(None);
+    };
+
+    let row = Expressions { dialect, columns: &columns };
+    let rows = Rows::all(session, adoption, &row).recent(session).await?;
+    Ok(rows.has_unmarked(session).await?.then(|| rows.restore_marks()))
+}
+
+/// The code of the trigger that forwards rows.
+async fn forwarding_code(session: &mut Session, adoption: &Adoption) -> Result<Option<String>, Fault> {
+    let source = adoption.source(session);
+    let triggers = Trigger::on(session, &source).await?;
+    let forward = triggers.into_iter().find(|it| it.role(session, adoption) == Some(Role::Forward));
+    Ok(forward.map(|trigger| trigger.code))
+}
+
 /// What is wrong with an adoption whose triggers exist.
 #[derive(Default)]
 pub(super) struct Results {
@@ -37,9 +62,7 @@ impl Results {
         let dialect = session.dialect;
         let source = adoption.source(session);
         let again = format!("run `{}` again with the table's columns", command(&source));
-        let triggers = Trigger::on(session, &source).await?;
-        let forward = triggers.into_iter().find(|it| it.role(session, &adoption) == Some(Role::Forward));
-        let code = forward.map(|trigger| trigger.code).unwrap_or_default();
+        let code = forwarding_code(session, &adoption).await?.unwrap_or_default();
         let Some(columns) = recorded_columns(&adoption, table, dialect, &code) else { return Ok(()) };
         let obstacles = Obstacles::find(session, &source, table, &columns).await?;
         obstacles.record(&mut adoption, table);

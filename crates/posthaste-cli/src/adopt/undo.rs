@@ -7,6 +7,7 @@ use super::files::sql;
 use super::identify::{Relation, identify};
 use super::registry::{Adoption, REGISTRY};
 use super::removal::Removal;
+use super::results::restore_marks;
 use super::switch::transact;
 use super::visibility::require_triggers;
 use crate::database::dialect::{Dialect, fill, owned};
@@ -19,6 +20,9 @@ pub(crate) struct Undo {
     pub(crate) into: String,
     /// Whether forwarded rows were marked as sent.
     pub(crate) marks_rows: bool,
+    /// The statement that marks forwarded rows that look unsent. The user runs it, because the user may have reset
+    /// those rows for the old relay.
+    pub(crate) repair: Option<String>,
     pub(crate) warnings: Vec<String>,
     statements: Vec<String>,
 }
@@ -47,7 +51,8 @@ impl Undo {
             if !is_complete {
                 tables.clear();
             }
-            if Table::describe(session, &source).await?.is_some_and(|table| !table.is_view()) {
+            let table = Table::describe(session, &source).await?.filter(|table| !table.is_view());
+            if table.is_some() {
                 tables.insert(&source);
             }
             if dialect == Dialect::MySql && !tables.is_empty() {
@@ -64,11 +69,18 @@ impl Undo {
                 statements.extend(fill(sql!(dialect, "drop_enqueue"), &adoption.names(session)));
                 statements.push(forget(session, &adoption, &all));
             }
+
+            let repair = match table.filter(|_| is_complete) {
+                // The removal must also work if the rows cannot be read.
+                Some(table) => restore_marks(session, &adoption, &table).await.unwrap_or_default(),
+                None => None,
+            };
             let into = session.own("").to_string();
             return Ok(Self {
                 from: source.to_string(),
                 into,
                 marks_rows: adoption.marks_rows,
+                repair,
                 warnings,
                 statements,
             });

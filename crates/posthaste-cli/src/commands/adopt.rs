@@ -120,11 +120,17 @@ async fn adopt(session: &mut Session, target: &Target, args: &Args) -> Result<()
 async fn undo(session: &mut Session, args: &Args) -> Result<(), Failure> {
     let undo = Undo::new(session, &args.from).await?;
     undo.warnings.iter().for_each(|warning| warn(warning));
+    if let Some(repair) = &undo.repair {
+        warn(&format!("some forwarded rows look unsent; to mark them, run: {repair}"));
+    }
+
     let Undo { from, into, .. } = &undo;
     let advice = format!(
         "Messages that were forwarded stay in {into}. To keep their order, let the relay publish them before you start \
          the old one. {}",
-        if undo.marks_rows {
+        if undo.repair.is_some() {
+            "Some of their rows are not marked, so an old relay or another adoption publishes them again."
+        } else if undo.marks_rows {
             "Their rows are marked as sent, including those of dead letters and delayed messages."
         } else {
             "Their rows are not marked, so an old relay that reads them publishes them again."

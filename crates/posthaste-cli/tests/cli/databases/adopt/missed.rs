@@ -109,3 +109,16 @@ fn a_new_table_that_reuses_ids_loses_no_row(db: &Fixture) {
     db.adopt(EVENTS);
     assert_eq!(field(&db.drain(), "event_type"), ["old", "new"]);
 }
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn undoing_tells_how_to_restore_lost_marks(db: &Fixture) {
+    db.create_events("events");
+    db.adopt(EVENTS);
+    save_twice(db, "twice");
+    db.bypass_triggers(&insert("missed"));
+
+    let warnings = db.run_line("adopt --from events --undo").stderr;
+    db.execute(warnings.lines().find_map(|line| line.split_once("to mark them, run: ")).unwrap().1);
+    db.adopt(EVENTS);
+    assert_eq!(field(&db.drain(), "event_type"), ["twice", "missed"]);
+}
