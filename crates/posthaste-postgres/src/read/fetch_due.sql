@@ -22,10 +22,13 @@ WITH {schedule_checks:}, missed AS MATERIALIZED (
 ), due AS MATERIALIZED (
     -- OFFSET 0 keeps the conditions below from making the waiting index a candidate.
     SELECT t.* FROM unnest($5) AS c(id) CROSS JOIN LATERAL (
-        SELECT t.*, {row_ctid:t} AS row_ctid
+        SELECT t.*, {row_ctid:t} AS row_ctid, t.xmax AS deleter
         FROM {outbox} t WHERE t.id = c.id OFFSET 0
     ) t
     WHERE t.status = 0 AND t.next_attempt_at <= now()
+      -- A row that an open transaction has withdrawn keeps waiting. Its settle would block all other settles.
+      AND (t.deleter = '0' OR t.attempts > 0
+           OR EXISTS (SELECT FROM {outbox} w WHERE w.id = t.id FOR KEY SHARE SKIP LOCKED))
 ), page_key AS MATERIALIZED (
     SELECT aggregate_type, aggregate_id, min(seq) AS lowest FROM (
         (SELECT r.* FROM scan s CROSS JOIN LATERAL (
