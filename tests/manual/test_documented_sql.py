@@ -57,6 +57,20 @@ def test_sql_contract(shop):
     assert (paid["aggregate_id"], paid["headers"], paid["content_type"]) == ("7", {"tenant": "acme"}, "application/json")
 
 
+@on(*SERVERS, "sqlite")
+def test_the_withdrawal_statement(shop):
+    [block] = [block for block in sql_blocks("docs/sql-contract.md") if "DELETE FROM" in block]
+    ids = [shop.cli("enqueue", "--event-type=e", *options).stdout.strip() for options in ([], ["--delay=1h"])]
+    user = shop
+    if shop.dialect != "sqlite":
+        script = shop.cli("migrate", "--print", "--grant=withdrawer=app").stdout
+        user = shop.user(*re.findall(r"^(GRANT .*) TO ", script, re.MULTILINE))
+
+    for message_id in ids:
+        user.sql(*statements(shop, [re.sub("[0-9a-f-]{36}", message_id, block)]))
+    assert shop.sql("SELECT next_attempt_at FROM outbox") == [(None,)]
+
+
 @on(*SERVERS)
 def test_the_routine_checks_neither_json_nor_size(db):
     db.migrate()

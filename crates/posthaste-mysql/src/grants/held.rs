@@ -19,6 +19,11 @@ pub(crate) async fn load(table: &Table) -> Result<Vec<Held>, Error> {
     for (object, privilege) in ROLES.distinguishing() {
         let (name, columns) = split_columns(privilege);
         let is_held = match (object, name) {
+            (Object::Table(suffix), "SELECT") if !columns.is_empty() => {
+                let statement =
+                    format!("SELECT {} FROM {}", columns.join(", "), table.name.qualified(suffix));
+                is_allowed(table, &statement).await.map_err(|failure| table.error(OPERATION, failure))?
+            }
             (Object::Table(suffix), "SELECT" | "INSERT" | "UPDATE" | "DELETE") => {
                 let column = columns.last().copied().unwrap_or(unrepaired_column(suffix));
                 probe(table, suffix, name, column).await.map_err(|failure| table.error(OPERATION, failure))?
@@ -52,7 +57,10 @@ pub(crate) async fn probe(
         "DELETE" => format!("DELETE FROM {name}"),
         _ => format!("SELECT * FROM {name}"),
     };
+    is_allowed(table, &statement).await
+}
 
+async fn is_allowed(table: &Table, statement: &str) -> Result<bool, Failure> {
     let mut session = table.connections.session(Purpose::Other, table.timeout).await?;
     let explained = session.rows(&format!("EXPLAIN {statement} WHERE FALSE")).await;
     match session.finish(explained).await {

@@ -2,12 +2,13 @@
 
 use posthaste::internal::grants::Object::{Routine, Schema, Table};
 use posthaste::internal::grants::Role::{
-    Cleaner, Consumer, Migrator, Operator, Partitioner, Producer, Relay, Viewer,
+    Cleaner, Consumer, Migrator, Operator, Partitioner, Producer, Relay, Viewer, Withdrawer,
 };
 use posthaste::internal::grants::Roles;
 use posthaste::internal::grants::Scope::{Both, Branch, Outbox};
 
 const REPAIR: &str = "UPDATE (status, attempt_count, next_attempt_at, parked, last_error, processed_at)";
+const READ_SCHEDULE: &str = "SELECT (id, created_ts, status, attempt_count, last_error, next_attempt_at)";
 
 pub(crate) const ROLES: Roles = Roles(&[
     (Migrator, Outbox, Schema, &["CREATE", "ALTER", "INDEX", "DROP", "CREATE ROUTINE", "ALTER ROUTINE"]),
@@ -16,6 +17,7 @@ pub(crate) const ROLES: Roles = Roles(&[
     (Producer, Outbox, Table("key"), &["INSERT"]),
     (Producer, Outbox, Table("migrations"), &["SELECT"]),
     (Producer, Outbox, Routine("enqueue"), &["EXECUTE"]),
+    (Withdrawer, Outbox, Table(""), &[READ_SCHEDULE, "DELETE"]),
     (Relay, Outbox, Table(""), &["SELECT", "UPDATE", "DELETE"]),
     (Relay, Branch, Table(""), &["SELECT", "INSERT", "UPDATE", "DELETE"]),
     (Relay, Both, Table("lane"), &["SELECT", "INSERT", "UPDATE"]),

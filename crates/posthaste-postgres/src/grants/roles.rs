@@ -2,12 +2,13 @@
 
 use posthaste::internal::grants::Object::{Routine, Schema, Sequence, Table};
 use posthaste::internal::grants::Role::{
-    Cleaner, Consumer, Migrator, Operator, Partitioner, Producer, Relay, Viewer,
+    Cleaner, Consumer, Migrator, Operator, Partitioner, Producer, Relay, Viewer, Withdrawer,
 };
 use posthaste::internal::grants::Roles;
 use posthaste::internal::grants::Scope::{Both, Branch, Outbox};
 
 const REPAIR: &str = "UPDATE (status, attempts, next_attempt_at, last_error, processed_at)";
+const READ_SCHEDULE: &str = "SELECT (id, status, attempts, last_error, next_attempt_at)";
 
 pub(crate) const ROLES: Roles = Roles(&[
     (Migrator, Outbox, Schema, &["CREATE", "USAGE"]),
@@ -17,6 +18,8 @@ pub(crate) const ROLES: Roles = Roles(&[
     (Producer, Outbox, Table("wake"), &["SELECT"]),
     (Producer, Outbox, Routine("lane_of"), &["EXECUTE"]),
     (Producer, Outbox, Routine("enqueue"), &["EXECUTE"]),
+    (Withdrawer, Outbox, Schema, &["USAGE"]),
+    (Withdrawer, Outbox, Table(""), &[READ_SCHEDULE, "DELETE"]),
     (Relay, Both, Schema, &["USAGE"]),
     (Relay, Outbox, Table(""), &["SELECT", "UPDATE", "DELETE"]),
     (Relay, Branch, Table(""), &["SELECT", "INSERT", "UPDATE", "DELETE"]),

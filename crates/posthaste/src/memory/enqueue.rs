@@ -8,6 +8,7 @@ use super::MemoryStore;
 use super::row::{Row, Status, deadline};
 use super::table::Table;
 use crate::error::{Error, ErrorKind};
+use crate::id::MessageId;
 use crate::message::{Due, Message};
 use crate::outbox::{Answer, Dialect, Memory, OutboxTransaction, Pending, Progress, Work, run_script};
 use crate::record::Record;
@@ -23,13 +24,21 @@ pub struct MemoryTransaction {
     rows: Vec<Row>,
     /// The inbox entries that it has added: consumer and message id.
     seen: Vec<(String, String)>,
+    /// The messages that its commit deletes.
+    withdrawn: Vec<MessageId>,
 }
 
 impl MemoryStore {
     /// Begins a producer's transaction.
     pub fn begin(&self) -> MemoryTransaction {
         let number = self.table().next_transaction();
-        MemoryTransaction { store: self.clone(), number, rows: Vec::new(), seen: Vec::new() }
+        MemoryTransaction {
+            store: self.clone(),
+            number,
+            rows: Vec::new(),
+            seen: Vec::new(),
+            withdrawn: Vec::new(),
+        }
     }
 }
 
@@ -72,6 +81,12 @@ impl MemoryTransaction {
             table.open_inbox.remove(&seen);
             table.inbox.insert(seen);
         }
+        for id in self.withdrawn.drain(..) {
+            table.open_withdrawals.remove(&id);
+            if let Some(row_key) = table.ids.get(&id).copied() {
+                table.remove(row_key);
+            }
+        }
         drop(table);
         self.store.waker.wake();
     }
@@ -93,11 +108,31 @@ impl MemoryTransaction {
     fn execute(&mut self, request: Option<Memory>) -> Result<Answer, Error> {
         match request {
             Some(Memory::Enqueue(messages)) => self.enqueue_all(&messages).map(|_| Answer::default()),
+            Some(Memory::Withdraw(id)) => Ok(Answer { row: self.withdraw_row(id)?.then(Vec::new) }),
             Some(Memory::FirstTime(consumer, id)) => {
                 Ok(Answer { row: self.first_time(consumer, id)?.then(Vec::new) })
             }
             None => Ok(Answer::default()),
         }
+    }
+
+    fn withdraw_row(&mut self, id: MessageId) -> Result<bool, Error> {
+        let now = self.store.clock.now();
+        let mut table = self.store.table();
+        let committed = table.ids.get(&id).and_then(|row_key| table.rows.get(row_key));
+        let row = committed.or_else(|| self.rows.iter().find(|row| row.record.id == id));
+        if self.withdrawn.contains(&id) || !row.is_some_and(|row| row.is_withdrawable(now)) {
+            return Ok(false);
+        }
+
+        if !table.open_withdrawals.insert(id) {
+            return Err(Error::new(
+                ErrorKind::Conflict,
+                "another open transaction has withdrawn the same message",
+            ));
+        }
+        self.withdrawn.push(id);
+        Ok(true)
     }
 
     fn first_time(&mut self, consumer: String, id: String) -> Result<bool, Error> {
@@ -136,6 +171,9 @@ impl Drop for MemoryTransaction {
         let mut table = self.store.table();
         for seen in self.seen.drain(..) {
             table.open_inbox.remove(&seen);
+        }
+        for id in &self.withdrawn {
+            table.open_withdrawals.remove(id);
         }
     }
 }
@@ -250,6 +288,33 @@ mod tests {
         assert_eq!(third.enqueue(&message).unwrap_err().kind(), ErrorKind::DuplicateKey);
         let keys: Vec<_> = store.messages().into_iter().map(|message| message.idempotency_key).collect();
         assert_eq!(keys, [Some("key".to_owned())]);
+    }
+
+    #[test]
+    fn a_withdrawal_takes_effect_at_the_commit() {
+        let store = MemoryStore::new(4);
+        let outbox = store.outbox("outbox").unwrap();
+        let reminder = || Message::new("reminder").delay(std::time::Duration::from_hours(1));
+        let messages = [reminder(), reminder(), Message::new("due")];
+        let withdraw = |tx: &mut MemoryTransaction, index: usize| {
+            outbox.withdraw(tx.blocking(), messages[index].id()).map_err(|error| error.kind())
+        };
+
+        let mut tx = store.begin();
+        tx.enqueue_all(&messages).unwrap();
+        assert_eq!([0, 0, 2].map(|index| withdraw(&mut tx, index)), [Ok(true), Ok(false), Ok(false)]);
+        tx.commit();
+
+        let mut first = store.begin();
+        let mut second = store.begin();
+        assert_eq!(withdraw(&mut first, 1), Ok(true));
+        assert_eq!(withdraw(&mut second, 1), Err(ErrorKind::Conflict));
+        first.rollback();
+        assert_eq!(store.messages().len(), 2);
+
+        assert_eq!(withdraw(&mut second, 1), Ok(true));
+        second.commit();
+        assert_eq!(store.messages().len(), 1);
     }
 
     #[test]

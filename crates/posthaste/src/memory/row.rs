@@ -50,6 +50,12 @@ impl Row {
         self.status == Status::Pending && self.next_attempt_at.is_some_and(|at| at <= now)
     }
 
+    /// Pending, not yet due, and without an attempt or an error.
+    pub(super) fn is_withdrawable(&self, now: SystemTime) -> bool {
+        let is_untried = self.record.attempts == 0 && self.last_error.is_none();
+        self.status == Status::Pending && is_untried && self.next_attempt_at.is_some_and(|at| at > now)
+    }
+
     /// The position of its key's first scheduled row, if that precedes it.
     pub(super) fn blocked_at(&self, blockers: &Blockers) -> Option<Position> {
         let earliest = *blockers.get(self.record.key()?)?;

@@ -26,6 +26,8 @@ pub(super) struct Table {
     /// The committed and the uncommitted inbox entries: consumer and message id.
     pub(super) inbox: BTreeSet<(String, String)>,
     pub(super) open_inbox: BTreeSet<(String, String)>,
+    /// The messages that open transactions have withdrawn.
+    pub(super) open_withdrawals: BTreeSet<MessageId>,
     /// The positions assigned to open transactions.
     pub(super) open_positions: BTreeSet<Position>,
     /// The revision of each lane.

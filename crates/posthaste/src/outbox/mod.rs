@@ -41,6 +41,9 @@ use crate::message::Message;
 use crate::validate::Rules;
 use crate::wake::{Receipt, Waker};
 
+const WITHDRAWING: &str = "withdrawing a message";
+const WITHDRAWER: &str = "the grants that `posthaste migrate --print --grant withdrawer=NAME` prints";
+
 /// Writes messages in the caller's transaction, so that they exist if and only if it commits. It has no connection of its own
 /// and is cheap to clone.
 ///
@@ -238,6 +241,37 @@ impl Outbox {
                 Ok(messages.iter().map(|message| self.receipt(message)).collect())
             })
         })
+    }
+
+    /// Deletes a scheduled message in a transaction, and returns whether it did.
+    ///
+    /// The message must be pending and not yet due, and have no attempt or error. Its idempotency key stays used. If it
+    /// falls due before the transaction commits, it may still be sent.
+    ///
+    /// # Errors
+    /// [`ErrorKind::PermissionDenied`](crate::ErrorKind::PermissionDenied) without the grants of the role `withdrawer`,
+    /// which a producer does not have. After any error, roll back.
+    ///
+    /// # Cancel safety
+    /// Drop the transaction, as for [`enqueue`](Self::enqueue).
+    pub fn withdraw<'a, T>(&'a self, tx: T, id: MessageId) -> T::Outcome<'a, bool>
+    where
+        T: OutboxTransaction + 'a,
+    {
+        tx.perform(Work::new(move |dialect, io| {
+            Box::pin(async move {
+                let sql = &self.statements;
+                let trace = TraceContext::default();
+                match dialect {
+                    Dialect::Postgres => Call { sql: sql.postgres()?, io, trace }.withdraw(id).await,
+                    Dialect::MySql => Call { sql: sql.mysql()?, io, trace }.withdraw(id).await,
+                    Dialect::Sqlite => {
+                        Call { sql: sql.sqlite()?, io, trace }.withdraw(id, self.clock.now()).await
+                    }
+                    Dialect::Memory => Ok(in_memory(&io, Memory::Withdraw(id)).await?.row.is_some()),
+                }
+            })
+        }))
     }
 
     /// Wakes the store's relays in this process. Call it after the commit; otherwise they find the message at their next poll.

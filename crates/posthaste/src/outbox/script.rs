@@ -12,6 +12,7 @@ use std::task::{Context, Poll, Waker};
 use super::failure::DriverError;
 use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
+use crate::id::MessageId;
 use crate::message::Message;
 
 type Running<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>>;
@@ -158,6 +159,7 @@ pub struct Step<'a> {
 #[derive(Debug, Clone)]
 pub(crate) enum Memory {
     Enqueue(Vec<Message>),
+    Withdraw(MessageId),
     FirstTime(String, String),
 }
 

@@ -78,6 +78,7 @@ where
             .into()
             .map(|receipts| receipts.len())
             .map_err(|error| error.kind()),
+        Op::Withdraw(id) => database.outbox.withdraw(tx, *id).map(usize::from).map_err(|error| error.kind()),
         Op::FirstTime(id) => database
             .inbox
             .first_time(tx, "consumer", id)

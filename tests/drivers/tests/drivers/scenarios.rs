@@ -6,7 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use posthaste::{ErrorKind, Message};
+use posthaste::{ErrorKind, Message, MessageId};
 
 use crate::concurrent::Concurrent;
 use crate::database::{Database, Kind};
@@ -19,6 +19,7 @@ pub enum Op {
     Sql(String),
     Enqueue(Message),
     EnqueueAll(Vec<Message>),
+    Withdraw(MessageId),
     FirstTime(&'static str),
     /// Operations in a savepoint, which is released or rolled back.
     Nested(Vec<Op>, bool),
@@ -38,7 +39,8 @@ pub enum End {
     Drop,
 }
 
-/// An operation's result: the number of enqueued messages, or 1 if an id was new or a cancelled future completed.
+/// An operation's result: the number of enqueued or withdrawn messages, or 1 if an id was new or a cancelled future
+/// completed.
 pub type OpResult = Result<usize, ErrorKind>;
 
 /// Whether the connection must not return to the pool. A cancelled query can leave an sqlx connection to MySQL
@@ -66,6 +68,9 @@ macro_rules! run_op {
                     .enqueue_all($tx, messages)$(.$wait)?
                     .map(|receipts| receipts.len())
                     .map_err(|error| error.kind())
+            }
+            $crate::scenarios::Op::Withdraw(id) => {
+                $database.outbox.withdraw($tx, *id)$(.$wait)?.map(usize::from).map_err(|error| error.kind())
             }
             $crate::scenarios::Op::FirstTime(id) => {
                 $database
@@ -132,6 +137,22 @@ pub async fn rolled_back_messages_are_not_stored(driver: impl Driver, kind: Kind
     // The same rows can be inserted again, so no data or lock is left over.
     driver.run(&database, &ops, End::Commit).await;
     assert_eq!(events(&database.committed().await), (vec!["a", "b", "c"], 1));
+}
+
+pub async fn only_a_scheduled_message_is_withdrawn(driver: impl Driver, kind: Kind) {
+    let database = Database::new(kind).await;
+    let reminder = || message("reminder").idempotency_key("key").delay(Duration::from_secs(3_600));
+    let messages = vec![reminder(), message("paid")];
+    let ops = [messages[0].id(), messages[0].id(), messages[1].id(), MessageId::generate()].map(Op::Withdraw);
+    driver.run(&database, &[Op::EnqueueAll(messages)], End::Commit).await;
+
+    for (end, published) in [(End::Rollback, vec![]), (End::Commit, vec!["paid"])] {
+        assert_eq!(driver.run(&database, &ops, end).await, [Ok(1), Ok(0), Ok(0), Ok(0)], "{end:?}");
+        assert_eq!(events(&database.committed().await), (published, 0), "{end:?}");
+    }
+
+    let repeated = driver.run(&database, &[Op::Enqueue(reminder())], End::Rollback).await;
+    assert_eq!(repeated, [Err(ErrorKind::DuplicateKey)]);
 }
 
 pub async fn a_panic_leaves_nothing(driver: impl Driver, kind: Kind) {
@@ -475,6 +496,7 @@ macro_rules! tests {
             $crate::scenarios::tests!(@each $driver, $kind,
                 commit_keeps_everything_in_order,
                 rolled_back_messages_are_not_stored,
+                only_a_scheduled_message_is_withdrawn,
                 a_panic_leaves_nothing,
                 savepoints_are_respected,
                 duplicates_leave_the_transaction_usable,

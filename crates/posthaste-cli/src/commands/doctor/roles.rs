@@ -35,7 +35,8 @@ pub(super) fn adapt(mut findings: Vec<Finding>, roles: &[Role], has_destination:
     }
 
     // People run the command with the relay's file. A service's user there is a mistake in the deployment.
-    let is_service = roles.iter().all(|role| matches!(role, Role::Producer | Role::Consumer));
+    let is_service =
+        roles.iter().all(|role| matches!(role, Role::Producer | Role::Withdrawer | Role::Consumer));
     if is_service && has_destination {
         let message = format!("a relay would not start: this user has the grants of {}", describe(roles));
         let fix = "give the relay its own database user; `posthaste migrate --print --grant relay=NAME` prints its grants";
@@ -60,6 +61,7 @@ fn describe(roles: &[Role]) -> String {
     let mut main: Vec<_> = largest.collect();
     if main.is_empty() {
         main = roles.to_vec();
+        main.retain(|role| *role != Role::Withdrawer || !roles.contains(&Role::Cleaner));
     }
     let named = Role::NAMED.into_iter().filter(|(_, role)| main.contains(role));
     named.map(|(name, _)| format!("the {name}")).collect::<Vec<_>>().join(" and ")

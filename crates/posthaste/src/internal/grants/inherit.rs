@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::roles::Object;
 
 const MESSAGES: Object = Object::Table("");
+/// The columns that a withdrawer reads, on either database.
+const WITHDRAWAL_COLUMNS: [&str; 7] =
+    ["id", "created_ts", "status", "attempts", "attempt_count", "last_error", "next_attempt_at"];
 
 /// One privilege on the outbox, as the catalog lists it.
 #[derive(Debug)]
@@ -32,6 +35,14 @@ impl Privilege {
         }
     }
 
+    fn is_for_withdrawer(&self) -> bool {
+        match (self.name.as_str(), self.object, self.column.as_deref()) {
+            ("DELETE", MESSAGES, _) => true,
+            ("SELECT", MESSAGES, Some(column)) => WITHDRAWAL_COLUMNS.contains(&column),
+            _ => false,
+        }
+    }
+
     /// Whether a branch inherits this privilege. Nobody enqueues into a branch, or maintains partitions there.
     fn applies_to_branch(&self) -> bool {
         match self.name.as_str() {
@@ -52,7 +63,7 @@ pub fn inherited_statements(
     for privilege in on_outbox {
         by_grantee.entry(&privilege.grantee).or_default().push(privilege);
     }
-    by_grantee.retain(|_, held| !only_produces_or_consumes(held));
+    by_grantee.retain(|_, held| !is_service(held));
 
     let mut statements = Vec::new();
     for (grantee, held) in by_grantee {
@@ -82,8 +93,15 @@ pub fn inherited_statements(
     statements
 }
 
-fn only_produces_or_consumes(held: &[&Privilege]) -> bool {
-    held.iter().any(|it| it.name == "INSERT") && held.iter().all(|it| it.is_for_producer_or_consumer())
+/// Whether a grantee only produces, withdraws or consumes, and so needs nothing on a branch.
+fn is_service(held: &[&Privilege]) -> bool {
+    let inserts = held.iter().any(|it| it.name == "INSERT");
+    let withdraws = ["SELECT", "DELETE"]
+        .iter()
+        .all(|name| held.iter().any(|it| it.name == *name && it.is_for_withdrawer()));
+    let is_explained =
+        |it: &&Privilege| it.is_for_producer_or_consumer() || (withdraws && it.is_for_withdrawer());
+    (inserts || withdraws) && held.iter().all(is_explained)
 }
 
 /// What a grantee needs on a branch beyond what it holds on the outbox.

@@ -9,6 +9,8 @@ pub enum Role {
     Migrator,
     /// Enqueues messages.
     Producer,
+    /// Withdraws scheduled messages.
+    Withdrawer,
     /// Publishes messages.
     Relay,
     /// Records messages in the inbox.
@@ -25,7 +27,7 @@ pub enum Role {
 
 impl Role {
     /// Every role, with its name in the documentation.
-    pub const NAMED: [(&str, Self); 8] = [
+    pub const NAMED: [(&str, Self); 9] = [
         ("migrator", Self::Migrator),
         ("producer", Self::Producer),
         ("relay", Self::Relay),
@@ -34,6 +36,7 @@ impl Role {
         ("operator", Self::Operator),
         ("cleaner", Self::Cleaner),
         ("partitioner", Self::Partitioner),
+        ("withdrawer", Self::Withdrawer),
     ];
 
     fn includes(self, other: Self) -> bool {

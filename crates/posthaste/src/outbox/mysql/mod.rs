@@ -1,4 +1,4 @@
-//! Enqueue and inbox statements for MySQL and MariaDB.
+//! The producer's and the inbox's statements for MySQL and MariaDB.
 
 mod error;
 mod table;
@@ -15,9 +15,11 @@ use super::batch::{
 };
 use super::due::{MYSQL_LATEST, due_micros};
 use super::failure::DriverError;
-use super::script::{Call, Step, Value};
+use super::script::{Answer, Call, Step, Value};
 use super::trace::TraceContext;
+use super::{WITHDRAWER, WITHDRAWING};
 use crate::error::{Error, ErrorKind};
+use crate::id::MessageId;
 use crate::message::Message;
 
 const CHUNK: ChunkLimits = ChunkLimits { messages: 500, bytes: 1024 * 1024 };
@@ -41,6 +43,9 @@ pub(super) struct Sql {
     enqueue_key: Arc<str>,
     forget_key: Arc<str>,
     first_time: Arc<str>,
+    is_withdrawable: Arc<str>,
+    lock_withdrawable: Arc<str>,
+    withdraw: Arc<str>,
     max_packet: Arc<str>,
 }
 
@@ -51,6 +56,7 @@ impl Sql {
         let row = table.fill(include_str!("row.sql"));
         let insert_key = table.fill(include_str!("enqueue_key.sql"));
         let binary_row = row.replacen(ROW_PREFIX, "(?, ?, ?, ?, CAST(? AS BINARY), ", 1);
+        let is_withdrawable = table.fill(include_str!("is_withdrawable.sql"));
 
         Ok(Self {
             enqueue: rows(&insert, &row, 1),
@@ -58,6 +64,9 @@ impl Sql {
             enqueue_key: rows(&insert_key, KEY_ROW, 1),
             forget_key: table.fill(include_str!("forget_key.sql")).into(),
             first_time: table.fill(include_str!("first_time.sql")).into(),
+            lock_withdrawable: format!("{is_withdrawable} FOR UPDATE").into(),
+            is_withdrawable: is_withdrawable.into(),
+            withdraw: table.fill(include_str!("withdraw.sql")).into(),
             max_packet: table.fill(include_str!("max_packet.sql")).into(),
             table,
             insert,
@@ -133,6 +142,35 @@ impl<'a> Call<'a, Sql> {
             self.io.run(step).await.map_err(|error| self.insert_error(error, || duplicate_id(None)))?;
         }
         Ok(())
+    }
+
+    pub(super) async fn withdraw(&self, id: MessageId) -> Result<bool, Error> {
+        // Under REPEATABLE READ, a row stays locked even if it does not match, and the relay may have to settle it.
+        // A row that the snapshot lacks may have been committed since.
+        let seen = self.withdrawal_step(&self.sql.is_withdrawable, id, &["withdrawable"]).await?;
+        if seen.row.is_some() && seen.integer(0) == 0 {
+            return Ok(false);
+        }
+
+        let locked = self.withdrawal_step(&self.sql.lock_withdrawable, id, &["withdrawable"]).await?;
+        if locked.integer(0) == 0 {
+            return Ok(false);
+        }
+        self.withdrawal_step(&self.sql.withdraw, id, &[]).await.map(|_| true)
+    }
+
+    /// Runs a statement whose parameters are a message's primary key.
+    async fn withdrawal_step(
+        &self,
+        sql: &Arc<str>,
+        id: MessageId,
+        columns: &'static [&'static str],
+    ) -> Result<Answer, Error> {
+        let millis = id.as_uuid().as_u128() >> 80;
+        let created_ts = i64::try_from(millis / 1_000).ok();
+        let values = vec![Value::text(id.as_uuid().simple().to_string()), Value::Integer(created_ts)];
+        let answer = self.io.run(Step::new(sql, values, columns)).await;
+        answer.map_err(|error| mysql_error(WITHDRAWING, WITHDRAWER, error))
     }
 
     pub(super) async fn first_time(&self, consumer: &'a str, id: String) -> Result<bool, Error> {

@@ -1,4 +1,4 @@
-//! Enqueue and inbox statements for PostgreSQL.
+//! The producer's and the inbox's statements for PostgreSQL.
 
 mod arrays;
 mod error;
@@ -18,7 +18,9 @@ use super::due::{POSTGRES_LATEST, due_micros};
 use super::failure::DriverError;
 use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
+use super::{WITHDRAWER, WITHDRAWING};
 use crate::error::Error;
+use crate::id::MessageId;
 use crate::message::Message;
 
 const CHUNK: ChunkLimits = ChunkLimits { messages: 5_000, bytes: 8 * 1024 * 1024 };
@@ -33,6 +35,7 @@ pub(super) struct Sql {
     enqueue_all_keys: Arc<str>,
     forget_key: Arc<str>,
     pub(super) first_time: Arc<str>,
+    withdraw: Arc<str>,
 }
 
 /// The named enqueue statements, for tests of their query plans.
@@ -64,6 +67,7 @@ impl Sql {
             enqueue_all_keys: fill(include_str!("enqueue_all_keys.sql")),
             forget_key: fill(include_str!("forget_key.sql")),
             first_time: fill(include_str!("first_time.sql")),
+            withdraw: fill(include_str!("withdraw.sql")),
             table,
         })
     }
@@ -131,6 +135,12 @@ impl<'a> Call<'a, Sql> {
             Err(error) if error.is_duplicate() => Ok(Some(duplicate_id(None))),
             Err(error) => Err(self.error(error)),
         }
+    }
+
+    pub(super) async fn withdraw(&self, id: MessageId) -> Result<bool, Error> {
+        let step = Step::new(&self.sql.withdraw, vec![Value::text(id.to_string())], &["withdrawn"]);
+        let answer = self.io.run(step).await;
+        Ok(answer.map_err(|error| postgres_error(WITHDRAWING, WITHDRAWER, error))?.row.is_some())
     }
 
     pub(super) async fn first_time(&self, consumer: &'a str, id: String) -> Result<bool, Error> {

@@ -1,4 +1,4 @@
-//! Enqueue and inbox statements for SQLite.
+//! The producer's and the inbox's statements for SQLite.
 
 mod error;
 mod table;
@@ -11,11 +11,13 @@ pub use error::{sqlite_code, sqlite_error};
 pub use table::SqliteTable;
 
 use self::error::{is_version_mismatch, may_be_schema_error};
+use super::WITHDRAWING;
 use super::batch::{at, check_duplicates, duplicate_id, duplicate_key, headers_json};
 use super::failure::DriverError;
 use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
+use crate::id::MessageId;
 use crate::message::{Due, Message};
 
 /// The SQLite schema version that this crate supports.
@@ -40,6 +42,7 @@ pub(super) struct Sql {
     enqueue_all: Arc<str>,
     enqueue_key: Arc<str>,
     first_time: Arc<str>,
+    withdraw: Arc<str>,
     version: Arc<str>,
     find: Arc<str>,
     has_id: Arc<str>,
@@ -54,6 +57,7 @@ impl Sql {
             enqueue_all: (table.fill(include_str!("enqueue_all.sql")) + &ROW.repeat(ROWS - 1)).into(),
             enqueue_key: fill(include_str!("enqueue_key.sql")),
             first_time: fill(include_str!("first_time.sql")),
+            withdraw: fill(include_str!("withdraw.sql")),
             version: fill(include_str!("version.sql")),
             find: fill(include_str!("find.sql")),
             has_id: fill(include_str!("has_id.sql")),
@@ -108,6 +112,14 @@ impl<'a> Call<'a, Sql> {
             self.insert(message, now).await.map_err(|error| at(first + index, error))?;
         }
         Ok(())
+    }
+
+    pub(super) async fn withdraw(&self, id: MessageId, now: SystemTime) -> Result<bool, Error> {
+        let values = vec![Value::text(id.to_string()), Value::Integer(Some(millis(now)))];
+        match self.io.run(Step::new(&self.sql.withdraw, values, &["withdrawn"])).await {
+            Ok(answer) => Ok(answer.row.is_some()),
+            Err(error) => Err(self.explain(WITHDRAWING, error).await),
+        }
     }
 
     pub(super) async fn first_time(

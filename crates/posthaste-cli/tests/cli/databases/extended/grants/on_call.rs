@@ -63,7 +63,7 @@ fn doctor_refuses_a_service_s_user_for_a_relay(site: &Site) {
     site.create_roles(&ROLES);
     for role in ROLES {
         let doctor = site.run_as(role, "doctor --to null");
-        let is_service = ["producer", "consumer"].contains(&role);
+        let is_service = ["producer", "withdrawer", "consumer"].contains(&role);
         assert_eq!(doctor.code, i32::from(is_service), "{role}: {}", doctor.stdout);
     }
 }
