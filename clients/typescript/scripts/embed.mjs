@@ -5,12 +5,15 @@ const repository = new URL("../../../", import.meta.url);
 const dist = new URL("../dist/", import.meta.url);
 const generated = new URL("../src/generated/", import.meta.url);
 
+/** @param {string} path */
+function readScript(path) {
+  // Git can convert the line endings, and the installer splits a script at its empty lines.
+  return readFileSync(new URL(`sql/${path}`, repository), "utf8").replaceAll("\r\n", "\n");
+}
+
 /** @param {string} server */
 function scriptsOf(server) {
-  return {
-    install: readFileSync(new URL(`sql/${server}/install.sql`, repository), "utf8"),
-    uninstall: readFileSync(new URL(`sql/${server}/uninstall.sql`, repository), "utf8"),
-  };
+  return { install: readScript(`${server}/install.sql`), uninstall: readScript(`${server}/uninstall.sql`) };
 }
 
 const servers = ["postgres", "mysql", "mariadb", "sqlite"];
