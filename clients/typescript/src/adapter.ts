@@ -1,6 +1,6 @@
 // The interface that each driver's adapter implements. No adapter imports its driver.
 
-import { PosthasteError } from "./errors.js";
+import { NoTransaction, PosthasteError } from "./errors.js";
 
 export type Dialect = "postgres" | "mysql" | "sqlite";
 
@@ -9,6 +9,8 @@ export interface Statement {
   sql: string;
   values: (string | number | Buffer | null)[];
   returnsRows: boolean;
+  /** Whether it must run even if an earlier statement of its call has failed. */
+  isCleanup?: boolean;
 }
 
 export interface Result {
@@ -16,6 +18,22 @@ export interface Result {
   rows: readonly unknown[];
   /** The number of changed rows. Only MySQL needs it, because the other databases have RETURNING. */
   affected?: number;
+}
+
+/** The result of each statement. The statements after a failed one may have run too. */
+export type Results = PromiseSettledResult<Result>[];
+
+/** Lets a writing statement check that the caller's transaction is still open when the database runs it. */
+export interface Guard {
+  /** The statements that must directly precede it. Their results are ignored. */
+  probes: Statement[];
+  /** An SQL condition that is false outside the transaction. */
+  condition: string;
+  values: Statement["values"];
+  /** On MySQL, the condition of a statement that must directly follow a successful INSERT. */
+  afterInsert?: string;
+  /** On PostgreSQL, receives the start time of the transaction in which the statement ran. */
+  remember?(start: string): void;
 }
 
 interface BaseAdapter {
@@ -34,6 +52,10 @@ export interface SyncAdapter extends BaseAdapter {
 /** What `fromPg` and most other adapters return. Its members are not a stable interface. */
 export interface AsyncAdapter extends BaseAdapter {
   execute(statement: Statement): Promise<Result>;
+  /** Runs a call's statements in order, and before those of any later call. */
+  executeAll?(statements: Statement[]): Promise<Results>;
+  /** Returns nothing if the driver itself refuses a statement after the transaction's end. */
+  guard?(): Guard | undefined;
   /** Runs the callback on one connection, even if the adapter has a pool. The scripts keep state in their session. */
   pin?<T>(use: (adapter: AsyncAdapter) => Promise<T>): Promise<T>;
 }
@@ -63,6 +85,26 @@ export function dialectNamed(name: string | undefined): Dialect {
 
 export function hasMethod(value: unknown, name: string): boolean {
   return typeof (value as Record<string, unknown> | null | undefined)?.[name] === "function";
+}
+
+export function requireAdapter(adapter: Adapter): void {
+  if (!hasMethod(adapter, "inTransaction")) {
+    throw new TypeError("pass the transaction through its adapter, as in fromPg(client) or fromPrisma(tx)");
+  }
+}
+
+export function requireTransaction(adapter: Adapter): void {
+  if (!adapter.inTransaction()) {
+    throw new NoTransaction(`outside a transaction, the statement would commit by itself; ${adapter.advice}`);
+  }
+}
+
+export function withRows(sql: string, values: Statement["values"] = []): Statement {
+  return { sql, values, returnsRows: true };
+}
+
+export function withoutRows(sql: string, values: Statement["values"] = []): Statement {
+  return { sql, values, returnsRows: false };
 }
 
 /** The statement's SQL with the database's own placeholders. */

@@ -13,7 +13,7 @@ export class PayloadTooLarge extends InvalidMessage {
   override name = "PayloadTooLarge";
 }
 
-/** The idempotency key was already used. Nothing was enqueued, and the transaction is still usable. */
+/** The idempotency key was already used. After `enqueue`, the transaction is still usable. After `enqueueAll`, roll back. */
 export class DuplicateKey extends PosthasteError {
   override name = "DuplicateKey";
 

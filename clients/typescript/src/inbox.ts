@@ -1,9 +1,10 @@
-import type { Adapter, Outcome } from "./adapter.js";
-import { PosthasteError } from "./errors.js";
+import { type Adapter, type Guard, type Outcome, withoutRows } from "./adapter.js";
 import type { WebhookEvent } from "./event.js";
 import { type Id, checkKey, checkName } from "./fields.js";
+import { UNGUARDED, assertion } from "./guard.js";
 import { OutboxName, type Table } from "./names.js";
-import { type Script, asHex, change, query, run } from "./script.js";
+import { asHex } from "./script.js";
+import { type Write, changeOnPostgres, changeReturning, isChanged, write } from "./write.js";
 
 /** Records the messages that a consumer has handled. It takes the same adapters as `Outbox`. */
 export class Inbox {
@@ -23,8 +24,8 @@ export class Inbox {
    * @throws {NoTransaction} The entry would be committed by itself.
    */
   firstTime<A extends Adapter>(transaction: A, consumer: string, event: WebhookEvent | Id): Outcome<A, boolean> {
-    return run(transaction, "transaction", () =>
-      record(this.name.tableIn(transaction.dialect), checkEntry(consumer, event)),
+    return write(transaction, (guard) =>
+      record(this.name.tableIn(transaction.dialect), checkEntry(consumer, event), guard),
     );
   }
 }
@@ -40,18 +41,18 @@ function checkEntry(consumer: string, event: WebhookEvent | Id): Entry {
   return [checkKey("consumer, with the name of the outbox,", scoped), checkKey("message id", id)];
 }
 
-/** Both statements need only the INSERT privilege, and a conflict leaves the transaction usable. */
-function* record(table: Table, entry: Entry): Script<boolean> {
+/** Each statement needs only the INSERT privilege, and a conflict leaves the transaction usable. */
+function record(table: Table, entry: Entry, guard: Guard): Write<boolean> {
   const target = `${table.sql("inbox")} (consumer, message_id)`;
-  if (table.dialect !== "mysql") {
-    const rows = yield* query(`INSERT INTO ${target} VALUES (?, ?) ON CONFLICT DO NOTHING RETURNING 1`, entry);
-    return rows.length > 0;
+  if (table.dialect === "mysql") {
+    // IGNORE would also truncate a value, but the lengths have been checked.
+    const consumer = `IF(${assertion("mysql", guard.condition)}, UNHEX(?), NULL)`;
+    const statement = withoutRows(`INSERT IGNORE INTO ${target} VALUES (${consumer}, UNHEX(?))`, entry.map(asHex));
+    return { statements: [statement], read: (resultOf) => isChanged(resultOf(statement).affected) };
   }
 
-  // IGNORE would also truncate a value, but the lengths have been checked.
-  const affected = yield* change(`INSERT IGNORE INTO ${target} VALUES (UNHEX(?), UNHEX(?))`, entry.map(asHex));
-  if (affected !== 0 && affected !== 1) {
-    throw new PosthasteError("the driver did not report whether the entry is new; roll the transaction back");
-  }
-  return affected === 1;
+  const insert = (row: string): string => `INSERT INTO ${target} ${row} ON CONFLICT DO NOTHING`;
+  if (guard === UNGUARDED) return changeReturning(insert("VALUES (?, ?)"), entry);
+  if (table.dialect === "postgres") return changeOnPostgres(insert("SELECT ?::text, ?::text FROM guard"), entry, guard);
+  return changeReturning(insert(`SELECT ?, ? WHERE ${assertion("sqlite", guard.condition)}`), entry);
 }

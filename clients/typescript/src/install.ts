@@ -45,6 +45,13 @@ export function* install(named: Table): Script<void> {
 
 export function* uninstall(named: Table): Script<void> {
   const [table, server] = yield* locate(named);
+  if (named.dialect === "postgres" && named.schema === null && !(yield* isInCurrentSchema(table))) {
+    const name = `${table.schema}.${table.name}`;
+    const text = `the outbox ${name} is outside the current schema, and was not uninstalled; name it in full to drop it`;
+    process.emitWarning(text, "PosthasteWarning");
+    return;
+  }
+
   let statements = split(render("uninstall", table, server));
   if (table.dialect === "sqlite") {
     const existing = yield* listTables(table);
@@ -52,6 +59,12 @@ export function* uninstall(named: Table): Script<void> {
   }
 
   for (const sql of statements) yield* sql.startsWith("SELECT") ? query(sql) : change(sql);
+}
+
+/** An outbox that comes later in the search path may be shared, as by the tenants of an application. */
+function* isInCurrentSchema({ schema }: Table): Script<boolean> {
+  const rows = yield* query("SELECT current_schema()::text");
+  return rows[0]?.[0] === schema;
 }
 
 /** Returns those of the outbox's tables that exist. Refuses to take over a table of the application. */

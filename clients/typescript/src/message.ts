@@ -1,13 +1,23 @@
 // Validates a message before any SQL is sent, so that a refusal leaves the transaction usable.
 
-import { InvalidMessage, PayloadTooLarge } from "./errors.js";
+import { DuplicateKey, InvalidMessage, PayloadTooLarge } from "./errors.js";
 import { type Id, asBuffer, checkKey, checkName, checkText, checkWellFormed, idAsText, kindOf } from "./fields.js";
 import { isJsonType, serialize, validate } from "./json.js";
 import { traceHeaders } from "./trace.js";
 
 const MAX_HEADER_BYTES = 64 * 1024;
 const MAX_DELAY_MS = 3660 * 24 * 60 * 60 * 1000;
-const PROPERTIES = ["eventType", "payload", "aggregate", "headers", "idempotencyKey", "delayMs", "contentType"];
+const PROPERTIES = [
+  "eventType",
+  "payload",
+  "aggregate",
+  "headers",
+  "idempotencyKey",
+  "delayMs",
+  "dueAt",
+  "contentType",
+];
+const TIME_WITH_ZONE = /^(\d{4}-\d\d-(\d\d))[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d(:?\d\d)?)$/i;
 
 /** A message to enqueue. */
 export interface Message {
@@ -23,6 +33,8 @@ export interface Message {
   idempotencyKey?: Id | null | undefined;
   /** The milliseconds before publishing. Later messages of the same aggregate wait too. */
   delayMs?: number | null | undefined;
+  /** When to publish, by the database's clock, instead of `delayMs`. A string must be in ISO 8601, with its zone. */
+  dueAt?: Date | string | null | undefined;
   /** Replaces the default for the payload's type. */
   contentType?: string | null | undefined;
 }
@@ -36,6 +48,30 @@ export interface CheckedMessage {
   contentType: string | null;
   idempotencyKey: string | null;
   delayMs: number | null;
+  /** The milliseconds since 1970. */
+  dueAtMs: number | null;
+}
+
+export function checkMessages(messages: Iterable<Message>, maxPayloadBytes: number): CheckedMessage[] {
+  if (typeof messages !== "object" || !messages?.[Symbol.iterator]) {
+    throw new InvalidMessage(`the messages must be an array or another iterable, not ${kindOf(messages)}`);
+  }
+
+  const checked = Array.from(messages, (message, index) => {
+    try {
+      return checkMessage(message, maxPayloadBytes);
+    } catch (error) {
+      if (error instanceof InvalidMessage) error.message = `messages[${index}]: ${error.message}`;
+      throw error;
+    }
+  });
+
+  const keys = new Set<string>();
+  for (const key of checked.flatMap(({ idempotencyKey }) => idempotencyKey ?? [])) {
+    if (keys.has(key)) throw new DuplicateKey(key);
+    keys.add(key);
+  }
+  return checked;
 }
 
 export function checkMessage(message: Message, maxPayloadBytes: number): CheckedMessage {
@@ -65,6 +101,7 @@ export function checkMessage(message: Message, maxPayloadBytes: number): Checked
     contentType: givenType ?? defaultType,
     idempotencyKey: idempotencyKey === null ? null : checkKey("idempotencyKey", idempotencyKey),
     delayMs: checkDelay(delayMs ?? 0),
+    dueAtMs: checkDueAt(message),
   };
 }
 
@@ -120,4 +157,23 @@ function checkDelay(delayMs: number): number | null {
     throw new InvalidMessage("delayMs is longer than ten years; pass a duration, not a timestamp");
   }
   return delayMs > 0 ? delayMs : null;
+}
+
+function checkDueAt({ dueAt = null, delayMs = null }: Message): number | null {
+  if (dueAt === null) return null;
+  if (delayMs !== null) throw new InvalidMessage("a message can have delayMs or dueAt, but not both");
+
+  const time = kindOf(dueAt) === "Date" ? Number(dueAt) : parseTime(dueAt);
+  if (Number.isNaN(time)) {
+    throw new InvalidMessage("dueAt must be a valid Date, or a time with its zone, such as 2030-01-31T09:00:00Z");
+  }
+  if (time - Date.now() > MAX_DELAY_MS) throw new InvalidMessage("dueAt is more than ten years away");
+  return Math.max(time, 0);
+}
+
+function parseTime(text: unknown): number {
+  const [whole, date, day] = (typeof text === "string" && TIME_WITH_ZONE.exec(text)) || [];
+  // JavaScript would take February 30 for a day in March.
+  if (!whole || !date || new Date(date).getUTCDate() !== Number(day)) return NaN;
+  return Date.parse(whole.replace(/[+-]\d\d$/, "$&:00"));
 }

@@ -1,11 +1,17 @@
 import type { Adapter, Outcome } from "./adapter.js";
-import { enqueue } from "./enqueue.js";
 import type { EnqueuedMessage } from "./event.js";
+import { checkId } from "./ids.js";
 import { install, uninstall } from "./install.js";
-import { type Message, checkMessage } from "./message.js";
+import { type Message, checkMessage, checkMessages } from "./message.js";
 import { OutboxName } from "./names.js";
+import * as mysql from "./producer/mysql.js";
+import * as postgres from "./producer/postgres.js";
+import * as sqlite from "./producer/sqlite.js";
 import { run } from "./script.js";
 import { clear, enqueued } from "./testing.js";
+import { write } from "./write.js";
+
+const PRODUCERS = { postgres, mysql, sqlite };
 
 export interface OutboxOptions {
   /** Larger payloads are refused. Default: 1 MiB. */
@@ -39,9 +45,40 @@ export class Outbox {
    * @throws {NoTransaction} The message would be committed by itself.
    */
   enqueue<A extends Adapter>(transaction: A, message: Message): Outcome<A, string> {
-    return run(transaction, "transaction", () =>
-      enqueue(this.name.tableIn(transaction.dialect), checkMessage(message, this.maxPayloadBytes)),
-    );
+    return write(transaction, (guard) => {
+      const table = this.name.tableIn(transaction.dialect);
+      return PRODUCERS[table.dialect].enqueue(table, checkMessage(message, this.maxPayloadBytes), guard);
+    });
+  }
+
+  /**
+   * Adds messages in order with few statements, and returns their UUIDs. All are validated before the first is sent.
+   *
+   * @throws {InvalidMessage} A message breaks a rule. Nothing was enqueued, and the transaction is still usable.
+   * @throws {DuplicateKey} A key was already used. Roll back, because a part of the batch may have been written.
+   * @throws {NoTransaction} The messages would be committed by themselves.
+   */
+  enqueueAll<A extends Adapter>(transaction: A, messages: Iterable<Message>): Outcome<A, string[]> {
+    return write(transaction, (guard) => {
+      const table = this.name.tableIn(transaction.dialect);
+      return PRODUCERS[table.dialect].enqueueAll(table, checkMessages(messages, this.maxPayloadBytes), guard);
+    });
+  }
+
+  /**
+   * Deletes a scheduled message in the transaction, and returns whether it did. It needs the withdrawer's grants.
+   *
+   * The message must be pending and not yet due, and have no attempt or error. Its idempotency key stays used. If it
+   * falls due before the commit, it may still be sent.
+   *
+   * @throws {InvalidMessage} The id is not a UUID.
+   * @throws {NoTransaction} The deletion would be committed by itself.
+   */
+  withdraw<A extends Adapter>(transaction: A, id: string): Outcome<A, boolean> {
+    return write(transaction, (guard) => {
+      const table = this.name.tableIn(transaction.dialect);
+      return PRODUCERS[table.dialect].withdraw(table, checkId(id), guard);
+    });
   }
 
   /** For tests: returns the outbox's messages in order, including those of the adapter's open transaction. */

@@ -1,4 +1,4 @@
-// Operations are generators of statements, so that synchronous and asynchronous drivers share their logic.
+// The installer and the test helpers are generators of statements, so that all drivers share their logic.
 
 import {
   type Adapter,
@@ -7,28 +7,31 @@ import {
   type Result,
   type Statement,
   type SyncAdapter,
-  hasMethod,
+  requireAdapter,
+  withRows,
+  withoutRows,
 } from "./adapter.js";
-import { NoTransaction, PosthasteError } from "./errors.js";
+import { PosthasteError } from "./errors.js";
 import { asBuffer } from "./fields.js";
 
 export type Script<T> = Generator<Statement, T, Result>;
 export type Row = (string | null)[];
 
-/** What an operation needs: the caller's transaction, the same connection for each statement, or neither. */
-type Scope = "transaction" | "session" | "any";
+/** Whether a script needs the same connection for each statement. */
+type Scope = "session" | "any";
 
-/** Runs a statement, and returns its values as text, however the driver is configured to convert them. */
 export function* query(sql: string, values: Statement["values"] = []): Script<Row[]> {
-  const { rows } = yield { sql, values, returnsRows: true };
-  if (!Array.isArray(rows)) throw new PosthasteError("the driver returned no list of rows; roll the transaction back");
-  return Array.from(rows, (row) => Object.values(row as object).map(asText));
+  return textRows(yield withRows(sql, values));
 }
 
-/** Runs a statement that returns no rows. Returns the number of rows that it changed on MySQL. */
-export function* change(sql: string, values: Statement["values"] = []): Script<number | undefined> {
-  const { affected } = yield { sql, values, returnsRows: false };
-  return affected;
+export function* change(sql: string): Script<void> {
+  yield withoutRows(sql);
+}
+
+/** Returns the values as text, however the driver is configured to convert them. */
+export function textRows({ rows }: Result): Row[] {
+  if (!Array.isArray(rows)) throw new PosthasteError("the driver returned no list of rows; roll the transaction back");
+  return Array.from(rows, (row) => Object.values(row as object).map(asText));
 }
 
 function asText(value: unknown): string | null {
@@ -43,11 +46,9 @@ export function asHex(value: string | Buffer | null): string | null {
 }
 
 export function run<A extends Adapter, T>(adapter: A, scope: Scope, start: () => Script<T>): Outcome<A, T> {
-  if (!hasMethod(adapter, "inTransaction")) {
-    throw new TypeError("pass the transaction through its adapter, as in fromPg(client) or fromPrisma(tx)");
-  }
+  requireAdapter(adapter);
 
-  const script = checked(adapter, scope, start);
+  const script = deferred(start);
   if ("executeSync" in adapter) return runSync(adapter, script) as Outcome<A, T>;
   if (scope === "session" && adapter.pin) {
     return adapter.pin((pinned) => runAsync(pinned, script)) as Outcome<A, T>;
@@ -55,11 +56,8 @@ export function run<A extends Adapter, T>(adapter: A, scope: Scope, start: () =>
   return runAsync(adapter, script) as Outcome<A, T>;
 }
 
-/** The checks are a part of the script, so that an asynchronous call rejects its promise instead of throwing. */
-function* checked<T>(adapter: Adapter, scope: Scope, start: () => Script<T>): Script<T> {
-  if (scope === "transaction" && !adapter.inTransaction()) {
-    throw new NoTransaction(`outside a transaction, the statement would commit by itself; ${adapter.advice}`);
-  }
+/** Delays the checks of `start`, so that an asynchronous call rejects its promise instead of throwing. */
+function* deferred<T>(start: () => Script<T>): Script<T> {
   return yield* start();
 }
 

@@ -4,21 +4,15 @@ import { test } from "node:test";
 
 import { Inbox, InvalidMessage, NoTransaction, Outbox, parseWebhook } from "posthaste-client";
 
+import { BATCHES } from "./conformance/batches.mjs";
+import { CONCURRENT_CALLS, DEADLOCKS } from "./conformance/concurrent-calls.mjs";
+import { SCHEDULES } from "./conformance/schedules.mjs";
 import { DRIVERS, withDriver } from "./drivers.mjs";
-import { CASES, SECRET, assertDelivered, assertMatches, messageOf } from "./support.mjs";
+import { CASES, SECRET, TABLES, assertDelivered, assertMatches, messageOf, rolledBack } from "./support.mjs";
 
 const outbox = new Outbox();
 const inbox = new Inbox();
 const KEYED = { eventType: "e", idempotencyKey: "k" };
-const TABLES = ["outbox", "outbox_key", "outbox_inbox"];
-
-function rolledBack(transaction, use) {
-  const done = transaction(async (tx) => {
-    await use(tx);
-    throw new Error("roll back");
-  });
-  return assert.rejects(done, { message: "roll back" });
-}
 
 const SUITE = {
   async "a receiver gets the accepted cases"({ transaction, from }, db) {
@@ -177,9 +171,17 @@ for (const [name, [kinds]] of Object.entries(DRIVERS)) {
         await db.migrate();
         await db.sql("CREATE TABLE orders (id integer)");
 
-        for (const [behaviour, check] of Object.entries(SUITE)) {
+        const detectsDeadlocks = kind === "mariadb" || (kind === "mysql" && !name.startsWith("Prisma"));
+        const suite = {
+          ...SUITE,
+          ...BATCHES,
+          ...SCHEDULES,
+          ...CONCURRENT_CALLS,
+          ...(detectsDeadlocks && DEADLOCKS),
+        };
+        for (const [behaviour, check] of Object.entries(suite)) {
           for (const table of ["orders", ...TABLES]) await driver.sql(driver.root, `DELETE FROM ${table}`);
-          await t.test(behaviour, () => check(driver, db));
+          await t.test(behaviour, () => check({ ...driver, name }, db));
         }
       }));
   }

@@ -16,10 +16,12 @@ import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzlePg } from "drizzle-orm/node-postgres";
 import { drizzle as drizzlePostgresJs } from "drizzle-orm/postgres-js";
 import createKnex from "knex";
-import { CamelCasePlugin, Kysely, MysqlDialect, PostgresDialect, SqliteDialect, sql } from "kysely";
+import * as kysely from "kysely";
+import * as oldKysely from "kysely-0.28.8";
 import mysql from "mysql2";
 import pg from "pg";
 import postgres from "postgres";
+import oldPostgres from "postgres-3.4";
 import * as client from "posthaste-client";
 import { DataSource } from "typeorm";
 
@@ -56,8 +58,13 @@ function pooled(root, from, borrow) {
   };
 }
 
-function openPg(db) {
-  const pool = new pg.Pool({ connectionString: db.url, options: "-c timezone=America/Lima" });
+/** Before 8.21, a client does not report its transaction. */
+class OldPgClient extends pg.Client {
+  getTransactionStatus = undefined;
+}
+
+function openPg(db, options) {
+  const pool = new pg.Pool({ connectionString: db.url, options: "-c timezone=America/Lima", ...options });
   return pooled(pool, client.fromPg, () => pool.connect());
 }
 
@@ -133,7 +140,8 @@ function openLibsql(db) {
   return { ...drizzled(root), sql: (tx, text) => tx.run(text), close: () => root.$client.close() };
 }
 
-function openKysely(db) {
+function openKysely(db, library = kysely) {
+  const { CamelCasePlugin, Kysely, MysqlDialect, PostgresDialect, SqliteDialect, sql } = library;
   const dialects = {
     postgres: () => new PostgresDialect({ pool: new pg.Pool({ connectionString: db.url }) }),
     mysql: () => new MysqlDialect({ pool: mysql.createPool(db.url) }),
@@ -178,6 +186,8 @@ async function openTypeOrm(db) {
 
 export const DRIVERS = {
   pg: [["postgres"], openPg],
+  "pg without a status": [["postgres"], (db) => openPg(db, { Client: OldPgClient })],
+  "pg in pipeline mode": [["postgres"], (db) => openPg(db, { pipeline: true })],
   mysql2: [MYSQL, openMysql2],
   "mysql2 with unusual options": [MYSQL, openUnusualMysql2],
   "better-sqlite3": [["sqlite"], openBetterSqlite3],
@@ -185,8 +195,13 @@ export const DRIVERS = {
   "Prisma with an extension and the text protocol": [MYSQL, (db) => openPrisma(db, { useTextProtocol: true })],
   Drizzle: [KINDS, openDrizzle],
   "Drizzle with Postgres.js": [["postgres"], (db) => drizzled(drizzlePostgresJs(postgres(db.url, { onnotice() {} })))],
+  "Drizzle with Postgres.js 3.4": [
+    ["postgres"],
+    (db) => drizzled(drizzlePostgresJs(oldPostgres(db.url, { onnotice() {} }))),
+  ],
   "Drizzle with libSQL": [["sqlite"], openLibsql],
   Kysely: [KINDS, openKysely],
+  "Kysely 0.28.8": [KINDS, (db) => openKysely(db, oldKysely)],
   Knex: [KINDS, openKnex],
   TypeORM: [KINDS, openTypeOrm],
 };

@@ -1,5 +1,6 @@
 // Installing through each migration tool, and the names of an outbox's tables.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
@@ -120,6 +121,24 @@ testOn(["postgres"], "the schema comes from the name or the search path", async 
   });
   await db.assertComplete("billing.events");
   await db.assertComplete("billing.outbox");
+  assert.deepEqual(await db.tables(), []);
+});
+
+testOn(["postgres"], "only a full name uninstalls another schema's outbox", async ({ transaction, from }, db) => {
+  await db.migrate();
+  await db.sql("CREATE SCHEMA tenant");
+  const uninstall = (name) =>
+    transaction(async (trx) => {
+      await trx.raw("SET LOCAL search_path = tenant, public");
+      await new Outbox(name).uninstall(from(trx));
+    });
+
+  const warning = once(process, "warning");
+  await uninstall("outbox");
+  await db.assertComplete();
+  assert.match(String(await warning), /public.outbox is outside the current schema/);
+
+  await uninstall("public.outbox");
   assert.deepEqual(await db.tables(), []);
 });
 

@@ -86,6 +86,12 @@ test("values that would change are refused", () => {
     [{ headers: new Map([["a", "b"]]) }, /plain object/],
     [{ delayMs: NaN }, /finite/],
     [{ delayMs: Date.now() }, /not a timestamp/],
+    [{ dueAt: "2020-01-31T09:00:00" }, /with its zone/],
+    [{ dueAt: "2020-01-31" }, /with its zone/],
+    [{ dueAt: "2020-02-30T09:00:00Z" }, /valid Date/],
+    [{ dueAt: new Date(NaN) }, /valid Date/],
+    [{ dueAt: new Date(8e15) }, /ten years/],
+    [{ dueAt: new Date(), delayMs: 1 }, /not both/],
     [{ idempotency_key: "k" }, /no property "idempotency_key"/],
   ];
   for (const [fields, message] of messages) assert.throws(() => stored(fields), { name: "InvalidMessage", message });
@@ -110,6 +116,13 @@ test("a number that MySQL's JSON layout would round is refused", () =>
       assert.deepEqual(message.json(), exact);
     });
   }));
+
+test("a due time can have any usual form of zone", () => {
+  const year = new Date().getFullYear() + 2;
+  for (const time of ["T09:00Z", "t09:00:00z", "T14:30:00.000000+05:30", " 04:00:00-05", "T11:00:00+0200"]) {
+    assert.deepEqual(stored({ dueAt: `${year}-01-31${time}` }).dueAt, new Date(Date.UTC(year, 0, 31, 9)));
+  }
+});
 
 test("the payload limit can be changed", () => {
   assert.ok(stored({ payload: Buffer.alloc(2e6) }, new Outbox("outbox", { maxPayloadBytes: 2e6 })));

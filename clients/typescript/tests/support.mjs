@@ -14,6 +14,7 @@ import pg from "pg";
 
 export const SERVERS = ["postgres", "mysql", "mariadb"];
 export const KINDS = [...SERVERS, "sqlite"];
+export const TABLES = ["outbox", "outbox_key", "outbox_inbox"];
 export const SECRET = `whsec_${randomBytes(32).toString("base64")}`;
 // Their tables have plain names, a hash, shortened side tables, and shortened names.
 export const BRANCHES = `--add-branch=audit,Audit-log,${"x".repeat(40)},${"x".repeat(46)},${"x".repeat(64)}`;
@@ -115,6 +116,14 @@ export async function withDatabase(kind, use) {
   await server.sql(`CREATE DATABASE ${name} ${isPostgres ? "TEMPLATE template0 ENCODING UTF8" : "CHARSET utf8mb4"}`);
   await use(new Database(kind, new URL(name, server.url).href));
   await server.sql(`DROP DATABASE ${name}`);
+}
+
+export function rolledBack(transaction, use) {
+  const done = transaction(async (tx) => {
+    await use(tx);
+    throw new Error("roll back");
+  });
+  return assert.rejects(done, { message: "roll back" });
 }
 
 function expand(_, value) {

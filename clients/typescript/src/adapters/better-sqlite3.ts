@@ -1,4 +1,4 @@
-import type { SyncAdapter } from "../adapter.js";
+import { type Guard, type SyncAdapter, hasMethod } from "../adapter.js";
 
 interface Prepared {
   all(values: unknown[]): unknown[];
@@ -12,6 +12,7 @@ export interface BetterSqlite3Database {
 
 /** Preparing the outbox's INSERT takes longer than running it. */
 const preparedQueries = new WeakMap<BetterSqlite3Database, Map<string, Prepared>>();
+const guardedDatabases = new WeakSet<BetterSqlite3Database>();
 
 /** Adapts a better-sqlite3 database inside `db.transaction()`. Calls on the adapter are synchronous. */
 export function fromBetterSqlite3(database: BetterSqlite3Database): SyncAdapter {
@@ -30,6 +31,18 @@ export function fromBetterSqlite3(database: BetterSqlite3Database): SyncAdapter 
       return { rows: [] };
     },
   };
+}
+
+/** For a library that uses the database asynchronously. SQL has no other way to ask for the transaction's state. */
+export function betterSqlite3Guard(given: unknown): Guard | undefined {
+  if (!hasMethod(given, "function")) return undefined;
+
+  const database = given as BetterSqlite3Database & { function(name: string, body: () => number): unknown };
+  if (!guardedDatabases.has(database)) {
+    database.function("posthaste_in_transaction", () => Number(database.inTransaction));
+    guardedDatabases.add(database);
+  }
+  return { probes: [], condition: "posthaste_in_transaction()", values: [] };
 }
 
 function prepareOnce(database: BetterSqlite3Database, sql: string): Prepared {

@@ -2,6 +2,7 @@ import {
   type Adapter,
   type AsyncAdapter,
   type Dialect,
+  type Guard,
   type Result,
   type Statement,
   type SyncAdapter,
@@ -9,9 +10,11 @@ import {
   mysqlResult,
   nativeSql,
 } from "../adapter.js";
+import { POSTGRES_MARKER, boundTo } from "../guard.js";
+import { executeAtOnce, executeInTurn } from "../queue.js";
 import { type BetterSqlite3Database, fromBetterSqlite3 } from "./better-sqlite3.js";
-import { type Mysql2Connection, mysql2InTransaction, pinMysql2 } from "./mysql2.js";
-import { type PgClient, pgInTransaction } from "./pg.js";
+import { type Mysql2Connection, mysql2Guard, mysql2InTransaction, pinMysql2 } from "./mysql2.js";
+import { type PgClient, pgGuard, pgInTransaction } from "./pg.js";
 
 export interface DrizzleTransaction {
   readonly _: object;
@@ -44,6 +47,13 @@ export function fromDrizzle(tx: DrizzleTransaction): Adapter {
     advice: "pass the tx of db.transaction() before it ends",
     inTransaction: () => driverInTransaction(client, dialect) ?? hasMethod(db, "rollback"),
     execute: (statement) => execute(db, dialect, statement),
+    guard: () => guardOf(db, dialect),
+
+    executeAll(this: AsyncAdapter, statements) {
+      // The other clients, which mostly use HTTP, may reorder statements.
+      const hasQueue = ["query", "unsafe", "executeMultiple"].some((method) => hasMethod(client, method));
+      return hasQueue ? executeAtOnce(this, statements) : executeInTurn(this, statements, db);
+    },
 
     pin(use) {
       if (dialect === "mysql") return pinMysql2(client as Mysql2Connection, use);
@@ -63,6 +73,18 @@ function dialectOf(db: Drizzle): Dialect {
 function driverInTransaction(client: unknown, dialect: Dialect): boolean | undefined {
   if (!hasMethod(client, "query")) return undefined;
   return dialect === "mysql" ? mysql2InTransaction(client as Mysql2Connection) : pgInTransaction(client as PgClient);
+}
+
+/** Guards node-postgres, Postgres.js and mysql2, which run a statement on whatever their connection does by then. */
+function guardOf(db: Drizzle, dialect: Dialect): Guard | undefined {
+  const { client } = db.session;
+  if (dialect === "sqlite") return undefined;
+  // Postgres.js refuses an ended transaction in the versions that have `cancel`.
+  if (hasMethod(client, "unsafe")) return hasMethod(client, "cancel") ? undefined : boundTo(db, POSTGRES_MARKER);
+  if (!hasMethod(client, "query")) return undefined;
+
+  if (dialect === "mysql") return mysql2Guard(client);
+  return hasMethod(db, "rollback") ? boundTo(db, pgGuard(client)) : pgGuard(client);
 }
 
 async function execute(db: Drizzle, dialect: Dialect, statement: Statement): Promise<Result> {

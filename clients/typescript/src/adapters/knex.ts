@@ -1,4 +1,6 @@
 import { type AsyncAdapter, dialectNamed, hasMethod, mysqlResult } from "../adapter.js";
+import { MYSQL_OR_MARIADB } from "../guard.js";
+import { executeAtOnce, executeInTurn } from "../queue.js";
 
 export interface KnexTransaction {
   readonly client: {
@@ -33,6 +35,15 @@ function adapt(trx: KnexTransaction, connection?: unknown): AsyncAdapter {
       if (!statement.returnsRows) return { rows: [] };
       return Array.isArray(result) ? { rows: result } : (result as { rows: unknown[] });
     },
+
+    executeAll(statements) {
+      const mayReorder =
+        dialect === "sqlite" && (trx.client as { driverName?: string }).driverName !== "better-sqlite3";
+      return mayReorder ? executeInTurn(this, statements, trx) : executeAtOnce(this, statements);
+    },
+
+    // Knex refuses a statement after its own ROLLBACK, but does not know that a MySQL deadlock ends the transaction.
+    guard: () => (dialect === "mysql" ? MYSQL_OR_MARIADB : undefined),
 
     async pin(use) {
       const borrowed = await trx.client.acquireConnection();

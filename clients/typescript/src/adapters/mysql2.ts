@@ -1,4 +1,6 @@
-import { type AsyncAdapter, hasMethod, mysqlResult } from "../adapter.js";
+import { type AsyncAdapter, type Guard, hasMethod, mysqlResult } from "../adapter.js";
+import { MARIADB, MYSQL_OR_MARIADB } from "../guard.js";
+import { executeAtOnce } from "../queue.js";
 
 const SERVER_STATUS_IN_TRANS = 1;
 const SERVER_STATUS_AUTOCOMMIT = 2;
@@ -9,7 +11,7 @@ export interface Mysql2Connection {
 }
 
 interface PromiseApi extends Mysql2Connection {
-  connection?: { serverStatus?: number; authorized: boolean };
+  connection?: { serverStatus?: number; authorized: boolean; _handshakePacket?: { serverVersion?: string } };
   query(options: string | object, values?: unknown[]): Promise<[unknown, unknown]>;
   getConnection?(): Promise<PromiseApi & { release(): void }>;
 }
@@ -31,6 +33,11 @@ export function fromMysql2(connection: Mysql2Connection): AsyncAdapter {
       return mysqlResult(statement, result);
     },
 
+    executeAll(statements) {
+      return executeAtOnce(this, statements);
+    },
+
+    guard: () => mysql2Guard(client),
     pin: (use) => pinMysql2(client, use),
   };
 }
@@ -49,6 +56,11 @@ export function mysql2InTransaction(connection: Mysql2Connection): boolean | und
   if (status === 0 && !authorized) return false;
   if (status === undefined) return undefined;
   return (status & SERVER_STATUS_IN_TRANS) !== 0 || (status & SERVER_STATUS_AUTOCOMMIT) === 0;
+}
+
+export function mysql2Guard(connection: unknown): Guard {
+  const greeting = connection ? promiseApi(connection as Mysql2Connection).connection?._handshakePacket : undefined;
+  return greeting?.serverVersion?.includes("MariaDB") ? MARIADB : MYSQL_OR_MARIADB;
 }
 
 function promiseApi(connection: Mysql2Connection & { promise?(): unknown }): PromiseApi {

@@ -1,9 +1,23 @@
-import { type AsyncAdapter, hasMethod, nativeSql } from "../adapter.js";
+import { type AsyncAdapter, type Guard, hasMethod, nativeSql } from "../adapter.js";
+import { POSTGRES_MARKER } from "../guard.js";
+import { executeAtOnce } from "../queue.js";
 
 export interface PgClient {
   query(sql: string, values: unknown[]): Promise<{ rows: unknown[] }>;
   getTransactionStatus?(): string | null;
 }
+
+interface Connection {
+  prependListener(event: "readyForQuery", listener: (message: { status: string }) => void): void;
+}
+
+interface Client extends PgClient {
+  connection?: Connection;
+  pipeline?: boolean;
+}
+
+/** The last transaction status of each connection whose client does not record it, as before pg 8.21. */
+const statuses = new WeakMap<Connection, string | undefined>();
 
 /** Adapts a node-postgres client on which `BEGIN` has run. */
 export function fromPg(client: PgClient): AsyncAdapter {
@@ -14,6 +28,11 @@ export function fromPg(client: PgClient): AsyncAdapter {
     advice: 'take a client from the pool, and await client.query("BEGIN") first',
     inTransaction: () => pgInTransaction(client) ?? true,
     execute: (statement) => client.query(nativeSql(statement, "postgres"), statement.values),
+    guard: () => pgGuard(client),
+
+    executeAll(statements) {
+      return executeAtOnce(this, statements);
+    },
   };
 }
 
@@ -24,4 +43,26 @@ export function pgInTransaction(client: PgClient): boolean | undefined {
 
   const status = client.getTransactionStatus?.();
   return status === undefined ? undefined : status === "T" || status === "E";
+}
+
+/**
+ * node-postgres converts a parameter when it sends the statement, after the server has answered all earlier ones.
+ * The status is current at that moment, so it can be passed without a further round trip.
+ */
+export function pgGuard(given: unknown): Guard {
+  const client = given as Client | undefined;
+  const connection = client?.connection;
+  if (!connection || !hasMethod(connection, "prependListener") || client.pipeline) return POSTGRES_MARKER;
+
+  const status = (): string | undefined => client.getTransactionStatus?.() ?? watchedStatus(connection);
+  if (status() === undefined) return POSTGRES_MARKER;
+  return { probes: [], condition: "?::text = 'T'", values: [{ toPostgres: status } as unknown as string] };
+}
+
+function watchedStatus(connection: Connection): string | undefined {
+  if (!statuses.has(connection)) {
+    statuses.set(connection, undefined);
+    connection.prependListener("readyForQuery", ({ status }) => statuses.set(connection, status));
+  }
+  return statuses.get(connection);
 }

@@ -1,5 +1,7 @@
 import { type AsyncAdapter, dialectNamed, hasMethod, nativeSql } from "../adapter.js";
 import { PosthasteError } from "../errors.js";
+import { ONLY_MARIADB } from "../guard.js";
+import { executeInTurn } from "../queue.js";
 
 export interface PrismaTransaction {
   $queryRawUnsafe(sql: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -19,14 +21,25 @@ export function fromPrisma(tx: PrismaTransaction): AsyncAdapter {
 
     async execute(statement) {
       const sql = nativeSql(statement, dialect);
-      if (!statement.returnsRows) return { rows: [], affected: await tx.$executeRawUnsafe(sql, ...statement.values) };
+      // Prisma starts a statement at `then`. `await` would call that later, and so reorder the statements.
+      if (!statement.returnsRows)
+        return tx.$executeRawUnsafe(sql, ...statement.values).then((affected) => ({ rows: [], affected }));
 
       const rows = (await tx.$queryRawUnsafe(sql, ...statement.values).then(undefined, explain)) as object[];
-      if (!sql.startsWith("CALL")) return { rows };
+      // Prisma returns nothing if a concurrent statement has failed.
+      if (!rows || !sql.startsWith("CALL")) return { rows };
 
       // The MariaDB adapter returns each result of a CALL as a row, with the actual rows as its values.
       return { rows: [Object.values(rows[0] ?? {}).flat()] };
     },
+
+    // Prisma combines concurrent statements, and fails all of them if one fails.
+    executeAll(statements) {
+      return executeInTurn(this, statements, tx);
+    },
+
+    // Prisma refuses a statement after its own ROLLBACK, but does not know that a MySQL deadlock ends the transaction.
+    guard: () => (dialect === "mysql" ? ONLY_MARIADB : undefined),
 
     async pin(use) {
       if (dialect !== "mysql") return use(this);

@@ -1,4 +1,8 @@
 import { type AsyncAdapter, dialectNamed, hasMethod, mysqlResult, nativeSql } from "../adapter.js";
+import { executeAtOnce, executeInTurn } from "../queue.js";
+import { betterSqlite3Guard } from "./better-sqlite3.js";
+import { mysql2Guard } from "./mysql2.js";
+import { pgGuard } from "./pg.js";
 
 export interface TypeOrmTransaction {
   query(sql: string, values?: unknown[]): Promise<unknown>;
@@ -6,11 +10,12 @@ export interface TypeOrmTransaction {
 
 interface DataSource {
   options: { type: string };
+  driver?: { databaseConnection?: unknown };
   createQueryRunner(): TypeOrmTransaction & { release(): Promise<void> };
 }
 
 interface EntityManager {
-  queryRunner?: { isTransactionActive: boolean; isReleased: boolean };
+  queryRunner?: { isTransactionActive: boolean; isReleased: boolean; databaseConnection?: unknown };
   dataSource?: DataSource;
   /** The name of `dataSource` before TypeORM 1.0. */
   connection?: DataSource;
@@ -39,6 +44,16 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
 
       if (dialect === "mysql") return mysqlResult(statement, result);
       return { rows: statement.returnsRows ? (result as unknown[]) : [] };
+    },
+
+    executeAll(statements) {
+      const mayReorder = source.options.type === "sqlite";
+      return mayReorder ? executeInTurn(this, statements, source) : executeAtOnce(this, statements);
+    },
+
+    guard() {
+      if (dialect === "sqlite") return betterSqlite3Guard(source.driver?.databaseConnection);
+      return dialect === "mysql" ? mysql2Guard(runner?.databaseConnection) : pgGuard(runner?.databaseConnection);
     },
 
     async pin(use) {
