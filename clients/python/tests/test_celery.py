@@ -6,6 +6,7 @@ import queue
 import uuid
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from unittest.mock import Mock
 
 import kombu
 import pytest
@@ -220,3 +221,52 @@ def test_an_asynchronous_transaction(db, connection, task):
             return await enqueue_task_async(transaction, task)
 
     assert asyncio.run(enqueue()) == Outbox().enqueued(connection)[0].headers["id"]
+
+
+def do_nothing():
+    pass
+
+
+def for_tenant(options):
+    return options | {"headers": {"tenant": "acme"}}
+
+
+class TenantApp(Celery):
+    def send_task(self, name, args=None, kwargs=None, **options):
+        return super().send_task(name, args, kwargs, **for_tenant(options))
+
+
+class DelayingApp(Celery):
+    """It drops the other options, including the producer."""
+
+    def send_task(self, name, args=None, kwargs=None, countdown=0, **options):
+        return Celery.send_task(self, name, args, kwargs, **for_tenant({"countdown": 2 * countdown}))
+
+
+def wrapped_app(**settings):
+    app = Celery(**settings)
+    original = app.send_task
+    app.send_task = lambda *arguments, **options: original(*arguments, **for_tenant(options))
+    return app
+
+
+@pytest.mark.parametrize(("create", "hours"), [(TenantApp, 1), (DelayingApp, 2), (wrapped_app, 1)])
+def test_an_overridden_send_task_applies_without_the_broker(connection, create, hours):
+    start = datetime.now(timezone.utc) - timedelta(seconds=1)
+    with create(broker="amqp://127.0.0.1:1", backend="rpc://") as app:
+        app.conf.update(task_send_sent_event=True, task_default_queue_type="quorum", task_default_exchange_type="topic")
+        for task in [app.task(name="known", shared=False)(do_nothing), "unknown"]:
+            enqueue_task(connection, task, countdown=3600)
+
+    known, unknown = Outbox().enqueued(connection)
+    for message in [known, unknown]:
+        assert (message.headers["tenant"], message.headers["eta"]) == ("acme", "null")
+        assert message.headers["ignore_result"] != "true"
+        assert start < message.due_at - timedelta(hours=hours) < datetime.now(timezone.utc) + timedelta(seconds=1)
+
+
+def test_a_mock_of_send_task_is_ignored(connection, app, task):
+    app.send_task = Mock()
+    enqueue_task(connection, task)
+    app.send_task.assert_not_called()
+    assert len(Outbox().enqueued(connection)) == 1

@@ -1,7 +1,7 @@
 """Runs Celery's own `apply_async`, and records the message instead of publishing it.
 
-Routes, the task's defaults, signals and an overridden `apply_async` therefore apply as usual. Nothing connects to the
-broker or the result backend, and neither the app nor the task is changed.
+Routes, the task's defaults, signals and an overridden `apply_async` or `send_task` therefore apply as usual. Nothing
+connects to the broker or the result backend, and neither the app nor the task is changed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,6 +15,7 @@ from celery import Celery, Task, current_app
 from celery.canvas import Signature
 
 from .._errors import InvalidMessage
+from .._overlay import Overlay
 from .options import check_app, check_options, take_delay
 
 
@@ -65,24 +66,22 @@ def _as_signature(task: object) -> Any:
     return task
 
 
-class _Overlay:
-    """A view of an object in which some attributes are replaced."""
-
-    def __init__(self, target: object, **replaced: object) -> None:
-        self._target = target
-        vars(self).update(replaced)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._target, name)
-
-
 class _Recorder:
     def __init__(self, app: Any) -> None:
         self.publications: list[Publication] = []
-        self._app = _Overlay(
+        self._original = app
+        self._delay: timedelta | None = None
+
+        # With an AMQP transport, Celery would route a delayed task through the broker's delay exchanges.
+        transport = SimpleNamespace(driver_type="outbox")
+        connection = SimpleNamespace(_reraise_as_library_errors=nullcontext, transport=transport)
+        self._producer = SimpleNamespace(publish=self._publish, connection=connection)
+        self._app = Overlay(
             app,
-            conf=_Overlay(app.conf, task_always_eager=False, task_send_sent_event=False),
+            conf=Overlay(app.conf, task_always_eager=False, task_send_sent_event=False),
             backend=SimpleNamespace(on_task_call=lambda producer, task_id: None),
+            producer_pool=SimpleNamespace(connections=self._producer),
+            producer_or_acquire=lambda producer=None: nullcontext(self._producer),
             send_task=self.send_task,
         )
 
@@ -93,11 +92,40 @@ class _Recorder:
         return bound
 
     def send_task(self, name: str, args: object = None, kwargs: object = None, **options: Any) -> Any:
-        delay = take_delay(options)
+        options["producer"] = self._producer
+        undelayed = dict(options)
+        delay = take_delay(undelayed)
 
-        def publish(body: object, **arguments: Any) -> None:
-            self.publications.append(Publication(body, arguments, delay))
+        # An application's tests replace the method with a mock, so that nothing reaches the broker.
+        assigned = vars(self._original).get("send_task")
+        if assigned is not None and not _is_mock(assigned):
+            self._delay = delay
+            return self._send_through(assigned, name, args, kwargs, undelayed)
 
-        connection = SimpleNamespace(_reraise_as_library_errors=nullcontext)
-        options["producer"] = SimpleNamespace(publish=publish, connection=connection)
-        return Celery.send_task(self._app, name, args, kwargs, **options)
+        override = self._original.__class__.send_task
+        if override is not Celery.send_task and not _is_mock(override):
+            return override(self._app, name, args, kwargs, **options)
+
+        self._delay = delay
+        return Celery.send_task(self._app, name, args, kwargs, **undelayed)
+
+    def _send_through(self, wrapper: Any, name: str, args: object, kwargs: object, options: dict[str, Any]) -> Any:
+        """A function that was assigned to the app calls the app itself. `ignore_result` keeps that from its backend."""
+        result = wrapper(name, args, kwargs, **options | {"ignore_result": True})
+        for publication in self.publications:
+            publication.arguments["headers"]["ignore_result"] = options.get("ignore_result")
+        return result
+
+    def _publish(self, body: object, **arguments: Any) -> None:
+        headers = arguments["headers"]
+        is_sent_event = "task" not in headers
+        if is_sent_event:
+            return
+
+        # An override of `send_task` can change or add a delay.
+        delay = self._delay or take_delay({"eta": headers.get("eta")})
+        self.publications.append(Publication(body, arguments | {"headers": headers | {"eta": None}}, delay))
+
+
+def _is_mock(function: object) -> bool:
+    return hasattr(function, "assert_not_called")
