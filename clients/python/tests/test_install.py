@@ -113,6 +113,20 @@ def test_the_schema_comes_from_the_name_or_the_search_path(db):
     db.assert_complete("billing.events")
 
 
+@on("postgres")
+def test_only_a_full_name_uninstalls_the_outbox_of_another_schema(db, caplog):
+    install(db)
+    db.sql("CREATE SCHEMA tenant")
+    for name, remaining in [("outbox", db.tables()), ("public.outbox", set())]:
+        with db.engine.begin() as connection:
+            connection.exec_driver_sql("SET search_path = tenant, public")
+            Outbox(name).uninstall(connection)
+        assert db.tables() == remaining
+
+    [warning] = caplog.messages
+    assert "public.outbox is outside the current schema" in warning
+
+
 @on("postgres", "mysql", "sqlite")
 @pytest.mark.parametrize("name", ["outbox", 'It\'s "a" `b` {c}', "é" * 10 + "x" * 42])
 def test_the_names_match_those_of_the_binary(db, name):

@@ -52,3 +52,51 @@ def test_the_express_example(artifacts, db, tmp_path):
 
     project = copy_example("express", inner)
     assert " pass 4\n" in run("npm", "test", cwd=project, TEST_DATABASE_URL=db.plain_url, PATH=PATH)
+
+
+@pytest.fixture
+def download(tmp_path):
+    """The repository as Git on Windows writes it: with CRLF, and with a text file for each symbolic link."""
+    for name in run("git", "ls-files", "clients", "sql", "LICENSE-*", cwd=ROOT).splitlines():
+        source, copy = ROOT / name, tmp_path / "post haste" / name
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.write_text(
+            os.readlink(source) if source.is_symlink() else source.read_text("utf-8"), "utf-8", newline="\r\n"
+        )
+    return tmp_path / "post haste"
+
+
+def test_pip_installs_from_a_download(download, db, tmp_path):
+    packages = str(tmp_path / "packages")
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "--no-index",
+        "--no-build-isolation",
+        "--target",
+        packages,
+        download / "clients/python",
+    )
+    shutil.rmtree(download)
+
+    script = "import sqlite3, sys, posthaste_client\n"
+    script += "posthaste_client.Outbox().install(sqlite3.connect(sys.argv[1], isolation_level=None))"
+    run(sys.executable, "-c", script, db.url.database, cwd=tmp_path, PYTHONPATH=packages)
+    db.assert_complete()
+
+
+@pytest.mark.parametrize("option", ["--omit=dev", "--install-links"])
+def test_npm_installs_from_a_download(artifacts, download, db, tmp_path, option):
+    # Building the artifacts has put the compiler into npm's cache.
+    project = tmp_path / "shop"
+    project.mkdir()
+    (project / "package.json").write_text("{}")
+    run("npm", "install", "--offline", "--no-audit", option, download / "clients/typescript", cwd=project)
+
+    script = """
+        const { Outbox, fromBetterSqlite3 } = require("posthaste-client");
+        new Outbox().install(fromBetterSqlite3(require("better-sqlite3")(process.argv[1])));"""
+    run("node", "--eval", script, db.url.database, cwd=project, NODE_PATH=str(ROOT / "clients/node_modules"))
+    db.assert_complete()

@@ -3,10 +3,12 @@
 import re
 from dataclasses import replace
 from importlib.resources import files
+from pathlib import Path
 from typing import Literal
 
 from ._catalog import has_routine, list_columns, list_tables, own_branches
 from ._errors import PosthasteError
+from ._log import warn
 from ._names import BRANCH_SUFFIX, Table
 from ._script import Script, Statement
 
@@ -51,8 +53,16 @@ def install(table: Table) -> Script[None]:
         yield Statement(sql)
 
 
-def uninstall(table: Table) -> Script[None]:
-    table, server = yield from _locate(table)
+def uninstall(named: Table) -> Script[None]:
+    table, server = yield from _locate(named)
+    # An outbox that comes later in the search path may be shared, as by the tenants of an application.
+    if named.dialect == "postgres" and named.schema is None:
+        current = yield Statement("SELECT current_schema()::text")
+        if current.rows != [[table.schema]]:
+            text = "the outbox %s.%s is outside the current schema, and was not uninstalled; name it in full to drop it"
+            warn(text, table.schema, table.name)
+            return
+
     statements = _split(render("uninstall", table, server))
     if table.dialect == "sqlite":
         existing = yield from list_tables(table)
@@ -121,13 +131,21 @@ def _locate(table: Table) -> Script[tuple[Table, str]]:
 def render(action: Action, table: Table, server: str) -> str:
     """Returns a script with the outbox's name in place of the default."""
     _check_name(table)
-    script = (files("posthaste_client") / "_sql" / server / f"{action}.sql").read_text("utf-8")
+    script = _read_script(action, server)
     if table.dialect != "postgres":
         return re.sub(r"""(?<=["`'])outbox""", table.name, script)
 
     schema = table.schema or "public"
     names = {'"public"': f'"{schema}"', '"outbox': f'"{table.name}', "public.outbox": f"{schema}.{table.name}"}
     return re.sub("|".join(map(re.escape, names)), lambda match: names[match[0]], script)
+
+
+def _read_script(action: Action, server: str) -> str:
+    directory = files("posthaste_client") / "_sql"
+    # Only a built package has its own copy.
+    if not directory.is_dir():
+        directory = Path(__file__).resolve().parent / "../../../../sql"
+    return (directory / server / f"{action}.sql").read_text("utf-8")
 
 
 def _check_name(table: Table) -> None:
