@@ -1,4 +1,4 @@
-"""Compares `enqueue` with the hand-written call: python benchmark.py SQLALCHEMY_URL…
+"""Compares `enqueue` with the hand-written call, and with `enqueue_all`: python benchmark.py SQLALCHEMY_URL…
 
 It installs an outbox in each database, and rolls its messages back.
 """
@@ -9,14 +9,17 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import closing
+from timeit import timeit
 
 from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session
 
-from posthaste_client import Outbox
+from posthaste_client import Message, Outbox
 
 ROUNDS = 200
 CALLS = 100
+BATCH_ROUNDS = 5
+BATCH = 10_000
 PAYLOAD = {"id": 7, "state": "paid", "total": "12.50", "note": "x" * 450}
 BY_HAND = {
     "postgresql": "SELECT outbox_enqueue('order.paid', {}, 'order', {}, NULL, 'application/json', NULL, NULL)",
@@ -43,6 +46,14 @@ def compare(name: str, transaction: object, by_hand: Callable[[], object]) -> No
     baseline = statistics.median(hand for hand, _ in rounds)
     ratio = statistics.median(client / hand for hand, client in rounds)
     print(f"{name}: {baseline:.0f} µs by hand, ratio {ratio:.2f}")
+
+    def by_batch() -> object:
+        return outbox.enqueue_all(
+            transaction, [Message("order.paid", PAYLOAD, aggregate=("order", 7)) for _ in range(BATCH)]
+        )
+
+    gain = statistics.median(timeit(by_client, number=BATCH) / timeit(by_batch, number=1) for _ in range(BATCH_ROUNDS))
+    print(f"{name}: enqueue_all is {gain:.1f} times as fast as the loop")
 
 
 def measure(url: str) -> None:

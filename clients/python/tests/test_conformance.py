@@ -9,7 +9,7 @@ import pytest
 from drivers import DRIVERS
 from support import CASES, SECRET, arguments_of, assert_delivered, assert_matches, new_database
 
-from posthaste_client import DuplicateKey, InvalidMessage, NoTransaction, PayloadTooLarge, parse_webhook
+from posthaste_client import DuplicateKey, InvalidMessage, Message, NoTransaction, PayloadTooLarge, parse_webhook
 
 MATRIX = [(name, kind) for name, (kinds, _) in DRIVERS.items() for kind in kinds]
 
@@ -105,6 +105,68 @@ def test_uuids_and_delays(driver):
     assert (due.aggregate, due.idempotency_key, due.due_at) == (("order", str(key)), str(key), None)
     for message, delay in zip(delayed, delays, strict=True):
         assert before < message.due_at - delay < after
+
+
+def test_a_batch_stores_what_the_loop_would(driver):
+    messages = [Message(**arguments_of(case)) for case in CASES["accepted"]]
+    with driver.transaction():
+        assert driver.call("enqueue_all", []) == []
+        with pytest.raises(InvalidMessage, match=r"messages\[1\]: event_type"):
+            driver.call("enqueue_all", [Message("e"), Message("")])
+        ids = driver.call("enqueue_all", iter(messages))
+        stored = driver.call("enqueued")
+
+    assert [message.id for message in stored] == ids
+    for message, case in zip(stored, CASES["accepted"], strict=True):
+        assert_matches(message, case)
+
+
+def test_a_batch_names_its_first_used_key(driver):
+    with driver.transaction():
+        driver.call("enqueue_all", [Message("e", idempotency_key=key) for key in "bc"])
+
+    for keys, used in [("acbd", "c"), ("ada", "a")]:
+        with driver.transaction(commit=False), pytest.raises(DuplicateKey) as duplicate:
+            driver.call("enqueue_all", [Message("e", idempotency_key=key) for key in keys])
+        assert duplicate.value.key == used
+    assert driver.db.count("outbox") == 2
+
+
+def test_a_message_is_not_due_before_its_time(driver):
+    hour = timedelta(hours=1)
+    start = datetime.now(timezone(5.5 * hour)).replace(microsecond=0)
+    schedules = [{"due_at": start - hour}, {"due_at": start + hour}, {"delay": hour}]
+    with driver.transaction():
+        for schedule in schedules:
+            driver.call("enqueue", "e", **schedule)
+        driver.call("enqueue_all", [Message("e", **schedule) for schedule in schedules])
+        times = [message.due_at for message in driver.call("enqueued")]
+
+    end = datetime.now(timezone.utc) + timedelta(seconds=1)
+    assert [time and start <= time - hour <= end for time in times] == [None, True, True] * 2
+
+
+def test_only_an_untried_message_that_is_not_yet_due_is_withdrawn(driver):
+    changes = {
+        "ready": "next_attempt_at = NULL",
+        "due": "next_attempt_at = " + ("1" if driver.db.kind == "sqlite" else "'2020-01-01'"),
+        "tried": "attempt_count = 1" if driver.db.dialect == "mysql" else "attempts = 1",
+        "failed": "last_error = 'HTTP 500'",
+        "dead": "status = -1",
+    }
+    messages = [Message(name, idempotency_key=name, delay=timedelta(hours=1)) for name in ["reminder", *changes]]
+    with driver.transaction():
+        reminder, *others = driver.call("enqueue_all", messages)
+        for name, change in changes.items():
+            driver.sql(f"UPDATE outbox SET {change} WHERE event_type = '{name}'")
+
+    for commit in [False, True]:
+        with driver.transaction(commit):
+            with pytest.raises(InvalidMessage, match="UUID"):
+                driver.call("withdraw", "reminder")
+            assert driver.call("withdraw", reminder.upper())
+            assert not any(driver.call("withdraw", other) for other in [reminder, uuid4(), *others])
+    assert [driver.db.count("outbox"), driver.db.count("outbox_key")] == [len(others), len(messages)]
 
 
 def test_the_inbox_tells_ids_and_consumers_apart(driver):

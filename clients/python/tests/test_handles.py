@@ -13,7 +13,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import sessionmaker
 from support import SERVERS, Database, on
 
-from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox, PosthasteError
+from posthaste_client import AsyncOutbox, Inbox, Message, NoTransaction, Outbox, PosthasteError
 
 outbox = Outbox()
 
@@ -80,8 +80,9 @@ def test_the_printed_grants_are_enough(db):
 
     with Database(db.kind, db.url.set(username=name, password="test")).engine.begin() as connection:
         outbox.enqueue(connection, "e", [2**70], idempotency_key="k")
+        outbox.enqueue_all(connection, [Message("e", idempotency_key=key) for key in "ab"])
         assert [Inbox().first_time(connection, "c", "k") for _ in range(2)] == [True, False]
-    assert db.count("outbox") == 1
+    assert db.count("outbox") == 3
 
 
 @on("mariadb")

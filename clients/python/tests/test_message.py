@@ -6,18 +6,20 @@ import pickle
 import sqlite3
 import sys
 from contextlib import closing
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from types import MappingProxyType
+from typing import Annotated
 from uuid import UUID
 
 import psycopg
+import pydantic
 import pytest
 from django.utils.datastructures import MultiValueDict
 from opentelemetry import trace
 from support import ROOT, on, run
 
-from posthaste_client import DuplicateKey, InvalidMessage, Outbox, PayloadTooLarge
+from posthaste_client import DuplicateKey, InvalidMessage, Message, Outbox, PayloadTooLarge
 
 outbox = Outbox()
 
@@ -134,3 +136,65 @@ def test_an_error_can_cross_a_process_boundary():
 def test_the_package_needs_only_the_standard_library():
     program = "import posthaste_client; print(posthaste_client.Outbox())"
     assert run(sys.executable, "-S", "-c", program, cwd=ROOT / "clients/python/src") == "Outbox('outbox')\n"
+
+
+def test_a_pydantic_model_is_sent_as_pydantic_serializes_it(connection):
+    class User(pydantic.BaseModel):
+        at: datetime
+        tags: set[str]
+        score: float
+        token: pydantic.SecretStr
+        password: str = pydantic.Field(exclude=True)
+
+    user = User(at=0, tags={"é"}, score=float("nan"), token="secret", password="secret")
+    assert stored(connection, "e", user).text() == user.model_dump_json()
+    assert stored(connection, "e", [user]).text() == f"[{user.model_dump_json()}]"
+
+
+def test_a_pydantic_dataclass_loses_only_its_excluded_fields(connection):
+    @dataclasses.dataclass
+    class Card:
+        number: Annotated[str, pydantic.Field(exclude=True)]
+
+    @pydantic.dataclasses.dataclass
+    class User:
+        at: datetime
+        card: Card
+        password: str = pydantic.Field(exclude=True)
+        note: str = pydantic.Field(exclude_if=lambda note: note == "secret")
+
+    user = User(0, Card("secret"), "secret", "secret")
+    assert stored(connection, "e", [user]).text() == '[{"at":"1970-01-01T00:00:00+00:00","card":{}}]'
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ({"due_at": datetime(2020, 1, 1)}, "time zone"),
+        ({"due_at": "2020-01-01"}, "must be a datetime"),
+        ({"due_at": datetime.max.replace(tzinfo=timezone.utc)}, "ten years"),
+        ({"due_at": datetime(2020, 1, 1, tzinfo=timezone.utc), "delay": timedelta(0)}, "not both"),
+    ],
+)
+def test_an_unclear_due_time_is_refused(connection, options, cause):
+    with pytest.raises(InvalidMessage, match=cause):
+        outbox.enqueue(connection, "e", **options)
+
+
+@on("mysql", "mariadb")
+@pytest.mark.parametrize("has_sequence", [True, False])
+def test_a_batch_suits_the_json_layout_and_keeps_the_last_insert_id(db, has_sequence):
+    db.cli("migrate", "--payload=json")
+    if not has_sequence:
+        db.sql("ALTER TABLE outbox DROP COLUMN seq")
+    payloads = [None, *([number, "🦀" * 2000] for number in range(300))]
+
+    with db.engine.begin() as connection:
+        connection.exec_driver_sql("DO LAST_INSERT_ID(77)")
+        if db.kind == "mysql":
+            with pytest.raises(InvalidMessage, match="would round"):
+                outbox.enqueue_all(connection, [Message("e"), Message("e", [2**70])])
+        outbox.enqueue_all(connection, [Message("e", payload) for payload in payloads])
+
+        assert connection.exec_driver_sql("SELECT LAST_INSERT_ID()").scalar() == 77
+        assert [message.payload and message.json() for message in outbox.enqueued(connection)] == payloads

@@ -9,10 +9,18 @@ from flask import Flask
 from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import String, Update, create_engine, event, update
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
+from sqlalchemy.orm import (
+    DeclarativeBase,
+    Mapped,
+    MappedAsDataclass,
+    Session,
+    mapped_column,
+    scoped_session,
+    sessionmaker,
+)
 from support import SERVERS, new_database, on
 
-from posthaste_client import AsyncOutbox, Inbox, NoTransaction, Outbox, PosthasteError
+from posthaste_client import AsyncOutbox, Inbox, Message, NoTransaction, Outbox, PosthasteError
 
 outbox = Outbox()
 
@@ -25,6 +33,12 @@ class Order(Base):
     __tablename__ = "orders"
     id: Mapped[int] = mapped_column(primary_key=True)
     state: Mapped[str] = mapped_column(String(20), default="new")
+
+
+class Note(MappedAsDataclass, Base):
+    __tablename__ = "notes"
+    id: Mapped[int] = mapped_column(primary_key=True, init=False)
+    order_id: Mapped[int | None]
 
 
 @pytest.fixture(autouse=True)
@@ -114,6 +128,38 @@ def test_a_listener_cannot_enqueue_before_the_update(db):
         session.get(Order, 1).state = "paid"
         with pytest.raises(PosthasteError, match="after_flush"):
             session.commit()
+
+
+@pytest.mark.parametrize("moment", ["before", "after"])
+@pytest.mark.parametrize("action", ["insert", "update", "delete"])
+def test_a_listener_before_the_row_lock_gets_one_warning(db, caplog, request, moment, action):
+    def announce(mapper, connection, order):
+        outbox.enqueue(connection, "e", aggregate=("order", order.id))
+
+    event.listen(Order, f"{moment}_{action}", announce)
+    request.addfinalizer(lambda: event.remove(Order, f"{moment}_{action}", announce))
+    with Session(db.engine) as session, session.begin():
+        for order in [Order(id=1), Order(id=2)]:
+            session.add(order)
+            session.flush()
+            order.state = "paid"
+            session.flush()
+            session.delete(order)
+
+    assert db.count("outbox") == 2
+    assert caplog.text.count(f"enqueue in after_{action}") == int(moment == "before" and action != "insert")
+
+
+def test_a_new_mapped_dataclass_has_its_id(db):
+    with Session(db.engine) as session, session.begin():
+        session.add(first := Note(None))
+        outbox.enqueue(session, "e", first)
+        session.add(second := Note(7))
+        outbox.enqueue_all(session, [Message("e", [second])])
+        assert [message.json() for message in outbox.enqueued(session)] == [
+            {"id": 1, "order_id": None},
+            [{"id": 2, "order_id": 7}],
+        ]
 
 
 @pytest.fixture

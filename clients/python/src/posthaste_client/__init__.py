@@ -7,6 +7,7 @@ recognizes repeated deliveries.
 from ._errors import DuplicateKey, InvalidMessage, InvalidWebhook, NoTransaction, PayloadTooLarge, PosthasteError
 from ._event import EnqueuedMessage, Event
 from ._inbox import AsyncInbox, Inbox
+from ._message import Message
 from ._outbox import AsyncOutbox, Outbox
 from ._webhook import parse_webhook
 
@@ -19,6 +20,7 @@ __all__ = [
     "Inbox",
     "InvalidMessage",
     "InvalidWebhook",
+    "Message",
     "NoTransaction",
     "Outbox",
     "PayloadTooLarge",

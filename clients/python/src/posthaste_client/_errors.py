@@ -14,7 +14,7 @@ class PayloadTooLarge(InvalidMessage):
 
 
 class DuplicateKey(PosthasteError):
-    """The idempotency key was already used. Nothing was enqueued, and the transaction is still usable."""
+    """The idempotency key was already used. The transaction is usable after `enqueue`, but not after `enqueue_all`."""
 
     def __init__(self, key: str) -> None:
         super().__init__(key)

@@ -1,11 +1,11 @@
 """Deduplication of messages for consumers."""
 
 from . import _fields
-from ._adapters import Operation, run, run_async
+from ._adapters import run, run_async
 from ._errors import PosthasteError
 from ._event import Event
 from ._names import Table, parse_table, possible_tables
-from ._script import Script, Statement, as_hex
+from ._script import Operation, Script, Statement, as_hex
 
 
 class _BaseInbox:

@@ -3,14 +3,17 @@
 import dataclasses
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from typing import Any, NoReturn
 from uuid import UUID
 
 from ._errors import InvalidMessage
+from ._models import included_fields, is_pydantic_model, unflushed_columns
+from ._script import T
 
 _EXACT_TYPES = frozenset({str, int, bool, type(None)})
 
@@ -20,22 +23,45 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_READING_ENCODER = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), default=lambda read: _simplify(read()))
 # Numbers stay text, because Python refuses to convert a very long integer.
 DECODER = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=_refuse_constant)
 
 
-def serialize(payload: object) -> str:
-    """Returns compact JSON. Refuses a value that JSON cannot represent exactly."""
+class JsonPayload:
+    """A payload that is sent as JSON. A value that JSON cannot represent exactly is refused."""
+
+    def __init__(self, payload: Any) -> None:
+        self._model = payload if type(payload) is not dict and is_pydantic_model(payload) else None
+        self._tree = _explained(_simplify, payload) if self._model is None else None
+        self.awaits_flush = self._model is not None and bool(unflushed_columns(payload))
+        """After `serialize`, whether a flush can change its result."""
+
+    def serialize(self) -> str:
+        if self._model is not None:
+            return str(_explained(type(self._model).model_dump_json, self._model))
+        return _explained(self._encode, self._tree)
+
+    def _encode(self, tree: object) -> str:
+        try:
+            return ENCODER.encode(tree)
+        except TypeError:
+            # `_simplify` leaves no other unknown type than the readers of unflushed values.
+            self.awaits_flush = True
+            return _READING_ENCODER.encode(tree)
+
+
+def _explained(convert: Callable[[Any], T], value: object) -> T:
     try:
-        return ENCODER.encode(_simplify(payload))
+        return convert(value)
     except RecursionError:
         raise InvalidMessage("the payload contains itself, or is nested too deeply") from None
     except ValueError as error:
         raise InvalidMessage(f"the payload cannot be serialized as JSON: {error}") from None
 
 
-def _simplify(value: object) -> object:
-    """Converts a value to the types that the encoder writes without loss."""
+def _simplify(value: Any) -> object:
+    """Converts a value to the types that the encoder writes without loss. An unflushed one becomes a function."""
     if type(value) in _EXACT_TYPES:
         return value
     if isinstance(value, (dict, Mapping)):
@@ -59,10 +85,24 @@ def _simplify(value: object) -> object:
     if isinstance(value, (date, time)):
         return value.isoformat()
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: _simplify(getattr(value, field.name)) for field in dataclasses.fields(value)}
+        return _simplify_dataclass(value)
+    if is_pydantic_model(value):
+        return partial(_dump_model, value) if unflushed_columns(value) else _simplify(_dump_model(value))
 
-    advice = 'pass its model_dump(mode="json")' if hasattr(value, "model_dump") else "convert it first"
-    raise ValueError(f"it contains a value of type {type(value).__name__}; {advice}")
+    raise ValueError(f"it contains a value of type {type(value).__name__}; convert it first")
+
+
+def _dump_model(model: Any) -> object:
+    """Unlike `model_dump`, this follows the model's setting for NaN."""
+    return json.loads(model.model_dump_json())
+
+
+def _simplify_dataclass(instance: object) -> dict[str, object]:
+    members = {name: _simplify(value) for name, value in included_fields(instance).items()}
+    for name in unflushed_columns(instance):
+        if name in members:
+            members[name] = partial(getattr, instance, name)
+    return members
 
 
 def _simplify_mapping(mapping: Mapping[Any, object]) -> dict[str, object]:

@@ -1,11 +1,12 @@
 """Validates a message before any SQL is sent, so that a refusal leaves the transaction usable."""
 
-from collections.abc import Mapping
-from datetime import timedelta
+from collections.abc import Iterable, Mapping
+from dataclasses import KW_ONLY, dataclass
+from datetime import datetime, timedelta, timezone
 from typing import NamedTuple
 
 from . import _fields, _json
-from ._errors import InvalidMessage, PayloadTooLarge
+from ._errors import DuplicateKey, InvalidMessage, PayloadTooLarge
 from ._trace import trace_headers
 
 DEFAULT_MAX_PAYLOAD_BYTES = 1024 * 1024
@@ -13,9 +14,22 @@ MAX_HEADER_BYTES = 64 * 1024
 MAX_DELAY = timedelta(days=3660)
 
 
-class Message(NamedTuple):
-    """The arguments of `outbox_enqueue`, in its order."""
+@dataclass(slots=True)
+class Message:
+    """A message for `enqueue_all`. It takes the arguments of `Outbox.enqueue`, without the transaction."""
 
+    event_type: str
+    payload: object = None
+    _: KW_ONLY
+    aggregate: tuple[str, _fields.Id] | None = None
+    headers: Mapping[str, str] | None = None
+    idempotency_key: _fields.Id | None = None
+    delay: timedelta | None = None
+    due_at: datetime | None = None
+    content_type: str | None = None
+
+
+class CheckedMessage(NamedTuple):
     event_type: str
     payload: bytes | None
     aggregate_type: str
@@ -24,42 +38,70 @@ class Message(NamedTuple):
     content_type: str | None
     idempotency_key: str | None
     delay_seconds: float | None
+    due_microseconds: int | None
+    """The time since 1970."""
+    unflushed: _json.JsonPayload | None
+    """The payload, if it must be serialized again after the flush."""
+
+    @property
+    def content(self) -> tuple[str | bytes | None, ...]:
+        """The first seven arguments of `outbox_enqueue`, in its order."""
+        return self[:7]
+
+    def flushed(self, max_payload_bytes: int) -> "CheckedMessage":
+        if self.unflushed is None:
+            return self
+        body = _fields.utf8("payload", self.unflushed.serialize())
+        _check_size(body, max_payload_bytes)
+        return self._replace(payload=body)
 
 
 class JsonText(str):
     """A header's value that is already JSON. It is stored with its type, for RabbitMQ's `typed_headers`."""
 
 
-def build_message(
-    event_type: str,
-    payload: object,
-    *,
-    aggregate: tuple[str, _fields.Id] | None,
-    headers: Mapping[str, str] | None,
-    idempotency_key: _fields.Id | None,
-    delay: timedelta | None,
-    content_type: str | None,
-    max_payload_bytes: int,
-) -> Message:
-    event_type = _fields.name("event_type", event_type)
-    aggregate_type, aggregate_id = _aggregate(aggregate)
-    key = None if idempotency_key is None else _fields.key("idempotency_key", idempotency_key)
+def check_messages(messages: Iterable[Message], max_payload_bytes: int) -> list[CheckedMessage]:
+    checked = []
+    for index, message in enumerate(messages):
+        if not isinstance(message, Message):
+            raise InvalidMessage(f"messages[{index}] must be a Message, not {type(message).__name__}")
+        try:
+            checked.append(check_message(message, max_payload_bytes))
+        except InvalidMessage as error:
+            raise type(error)(f"messages[{index}]: {error}") from None
 
-    body, default_type = _encode_payload(payload)
-    if body is not None and len(body) > max_payload_bytes:
-        raise PayloadTooLarge(
-            f"payload has {len(body)} bytes, more than the limit of {max_payload_bytes} (max_payload_bytes)"
-        )
+    keys = set()
+    for key in filter(None, (each.idempotency_key for each in checked)):
+        if key in keys:
+            raise DuplicateKey(key)
+        keys.add(key)
+    return checked
 
-    if content_type is None:
-        content_type = default_type
-    else:
-        content_type = _fields.name("content_type", content_type, may_be_empty=True)
+
+def check_message(message: Message, max_payload_bytes: int) -> CheckedMessage:
+    event_type = _fields.name("event_type", message.event_type)
+    aggregate_type, aggregate_id = _aggregate(message.aggregate)
+    key = None if message.idempotency_key is None else _fields.key("idempotency_key", message.idempotency_key)
+
+    body, content_type, unflushed = _encode_payload(message.payload)
+    _check_size(body, max_payload_bytes)
+
+    if message.content_type is not None:
+        content_type = _fields.name("content_type", message.content_type, may_be_empty=True)
         if body is not None and _json.is_json_type(content_type):
             _json.validate(body)
 
-    stored_headers = _encode_headers(headers)
-    return Message(event_type, body, aggregate_type, aggregate_id, stored_headers, content_type, key, _seconds(delay))
+    headers = _encode_headers(message.headers)
+    delay = _seconds(message.delay)
+    due = _due_microseconds(message)
+    return CheckedMessage(
+        event_type, body, aggregate_type, aggregate_id, headers, content_type, key, delay, due, unflushed
+    )
+
+
+def _check_size(body: bytes | None, limit: int) -> None:
+    if body is not None and len(body) > limit:
+        raise PayloadTooLarge(f"payload has {len(body)} bytes, more than the limit of {limit} (max_payload_bytes)")
 
 
 def _aggregate(aggregate: object) -> tuple[str, str]:
@@ -77,15 +119,18 @@ def _aggregate(aggregate: object) -> tuple[str, str]:
     return aggregate_type, aggregate_id
 
 
-def _encode_payload(payload: object) -> tuple[bytes | None, str | None]:
-    """Returns the payload's bytes and its default content type."""
+def _encode_payload(payload: object) -> tuple[bytes | None, str | None, _json.JsonPayload | None]:
+    """Returns the payload's bytes, its default content type, and the payload if a flush can change it."""
     if payload is None:
-        return None, None
+        return None, None, None
     if isinstance(payload, str):
-        return _fields.utf8("payload", payload), "text/plain; charset=utf-8"
+        return _fields.utf8("payload", payload), "text/plain; charset=utf-8", None
     if isinstance(payload, (bytes, bytearray, memoryview)):
-        return bytes(payload), "application/octet-stream"
-    return _fields.utf8("payload", _json.serialize(payload)), "application/json"
+        return bytes(payload), "application/octet-stream", None
+
+    document = _json.JsonPayload(payload)
+    body = _fields.utf8("payload", document.serialize())
+    return body, "application/json", document if document.awaits_flush else None
 
 
 def _encode_headers(headers: Mapping[str, str] | None) -> str | None:
@@ -125,3 +170,16 @@ def _seconds(delay: object) -> float | None:
     if delay > MAX_DELAY:
         raise InvalidMessage("delay is longer than ten years")
     return delay.total_seconds() if delay > timedelta(0) else None
+
+
+def _due_microseconds(message: Message) -> int | None:
+    due_at = message.due_at
+    if due_at is None:
+        return None
+    if message.delay is not None:
+        raise InvalidMessage("a message can have delay or due_at, but not both")
+    if not isinstance(due_at, datetime) or due_at.utcoffset() is None:
+        raise InvalidMessage("due_at must be a datetime with a time zone")
+    if due_at - datetime.now(timezone.utc) > MAX_DELAY:
+        raise InvalidMessage("due_at is more than ten years away")
+    return max(round(due_at.timestamp() * 1_000_000), 0)

@@ -1,6 +1,6 @@
 """Operations as generators of statements, so that blocking and asynchronous drivers share their logic."""
 
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Literal, NamedTuple, TypeVar
 
 T = TypeVar("T")
@@ -21,6 +21,7 @@ class Result(NamedTuple):
 
 
 Script = Generator[Statement, Result, T]
+Operation = Callable[[Dialect], Script[T]]
 
 
 def as_hex(value: str | bytes | None) -> str | None:

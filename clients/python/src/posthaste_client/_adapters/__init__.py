@@ -3,17 +3,16 @@
 Classes are recognized by package and name, so that no driver is imported.
 """
 
-from collections.abc import Callable
-from functools import lru_cache
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any
 
 from .._errors import NoTransaction
-from .._script import Dialect, Script, T
-from . import django, mysql, postgres, sqlalchemy, sqlite
+from .._message import CheckedMessage
+from .._script import Operation, Script, T
+from . import django, mysql, postgres, sqlalchemy, sqlalchemy_async, sqlite
 from .base import Adapter, AsyncAdapter
-
-Operation = Callable[[Dialect], Script[T]]
 
 _ADAPTERS: dict[str, Callable[[Any], Adapter]] = {
     "sqlalchemy.Session": sqlalchemy.Session,
@@ -50,8 +49,11 @@ _WRAPPERS: dict[str, Callable[[Any], object]] = {
 _KNOWN = frozenset({*_ADAPTERS, *_ASYNC_ADAPTERS, *_ASYNC_SQLALCHEMY, *_WRAPPERS})
 
 
-def run(handle: object, operation: Operation[T], *, atomic: bool = False) -> T:
-    """Runs an operation. If it is `atomic`, it must commit together with the caller's changes."""
+def run(handle: object, operation: Operation[T], *, atomic: bool = False, messages: Sequence[CheckedMessage] = ()) -> T:
+    """Runs an operation. If it is `atomic`, it must commit together with the caller's changes.
+
+    `messages` are those that it enqueues.
+    """
     kind, connection = _identify(handle)
     if kind not in _ADAPTERS:
         raise TypeError(f"{kind} is asynchronous; use AsyncOutbox, AsyncInbox or enqueue_task_async")
@@ -60,40 +62,49 @@ def run(handle: object, operation: Operation[T], *, atomic: bool = False) -> T:
     if atomic:
         adapter.join_transaction()
 
-    script = operation(adapter.dialect)
-    statement = next(script)
+    outcome = _run_script(adapter, operation(adapter.dialect))
+    if messages and isinstance(adapter, sqlalchemy.Connection):
+        adapter.watch(messages)
+    return outcome
+
+
+def _run_script(adapter: Adapter, script: Script[T]) -> T:
+    result: Any = None
     while True:
-        result = adapter.execute(statement)
         try:
             statement = script.send(result)
         except StopIteration as end:
             outcome: T = end.value
             return outcome
+        result = adapter.execute(statement)
 
 
-async def run_async(handle: object, operation: Operation[T], *, atomic: bool = False) -> T:
+async def run_async(
+    handle: object, operation: Operation[T], *, atomic: bool = False, messages: Sequence[CheckedMessage] = ()
+) -> T:
     """`run` for asynchronous drivers."""
     kind, connection = _identify(handle)
-    outcome: T
     if kind in _ASYNC_SQLALCHEMY:
-        outcome = await connection.run_sync(run, operation, atomic=atomic)
-        return outcome
+        return await sqlalchemy_async.run_in_turn(connection, partial(run, atomic=atomic, messages=messages), operation)
     if kind not in _ASYNC_ADAPTERS:
         raise TypeError(f"{kind} is not asynchronous; use Outbox, Inbox or enqueue_task")
 
     adapter = _ASYNC_ADAPTERS[kind](connection)
-    if atomic:
-        adapter.join_transaction()
+    async with adapter.exclusive():
+        if atomic:
+            adapter.join_transaction()
+        return await _run_script_async(adapter, operation(adapter.dialect))
 
-    script = operation(adapter.dialect)
-    statement = next(script)
+
+async def _run_script_async(adapter: AsyncAdapter, script: Script[T]) -> T:
+    result: Any = None
     while True:
-        result = await adapter.execute(statement)
         try:
             statement = script.send(result)
         except StopIteration as end:
-            outcome = end.value
+            outcome: T = end.value
             return outcome
+        result = await adapter.execute(statement)
 
 
 def _identify(handle: Any) -> tuple[str, Any]:

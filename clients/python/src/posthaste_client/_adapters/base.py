@@ -3,6 +3,7 @@
 import itertools
 import re
 from collections.abc import Iterable
+from contextlib import AbstractAsyncContextManager
 from functools import lru_cache
 from typing import Any, Protocol
 
@@ -24,6 +25,9 @@ class Adapter(Protocol):
 class AsyncAdapter(Protocol):
     dialect: Dialect
 
+    def exclusive(self) -> AbstractAsyncContextManager[object]:
+        """Keeps other tasks' statements, and their COMMIT or ROLLBACK, from running between the adapter's."""
+
     def join_transaction(self) -> None: ...
 
     async def execute(self, statement: Statement) -> Result: ...
@@ -33,13 +37,18 @@ def autocommit_error(advice: str) -> NoTransaction:
     return NoTransaction(f"the connection is not in a transaction, so the statement would commit by itself; {advice}")
 
 
+def ended_error() -> NoTransaction:
+    return NoTransaction(
+        "the transaction ended while the call waited; await every call before it commits or rolls back"
+    )
+
+
 def dialect_named(name: str) -> Dialect:
     if name not in _DIALECTS:
         raise PosthasteError(f"the database is {name}, but Posthaste needs PostgreSQL, MySQL, MariaDB or SQLite")
     return _DIALECTS[name]
 
 
-@lru_cache(maxsize=1024)
 def with_placeholders(sql: str, paramstyle: str) -> str:
     """Replaces each `?` with the placeholder of a DB-API parameter style."""
     if paramstyle == "qmark":
@@ -47,9 +56,14 @@ def with_placeholders(sql: str, paramstyle: str) -> str:
     if paramstyle in ("format", "pyformat"):
         return sql.replace("?", "%s")
     if paramstyle == "numeric_dollar":
-        numbers = itertools.count(1)
-        return re.sub(r"\?", lambda _: f"${next(numbers)}", sql)
+        return _with_numbers(sql)
     raise PosthasteError(f"the parameter style {paramstyle!r} is not supported; use the driver's default")
+
+
+@lru_cache(maxsize=1024)
+def _with_numbers(sql: str) -> str:
+    numbers = itertools.count(1)
+    return re.sub(r"\?", lambda _: f"${next(numbers)}", sql)
 
 
 def text_rows(rows: Iterable[Any]) -> list[list[str | None]]:

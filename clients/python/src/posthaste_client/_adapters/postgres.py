@@ -1,12 +1,15 @@
 """Adapters for psycopg 3, psycopg2 and asyncpg."""
 
+from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import lru_cache
 from typing import Any
 
+from .._overlay import Overlay
 from .._script import Dialect, Result, Statement
-from .base import autocommit_error, read_cursor, text_rows, with_placeholders
+from .base import autocommit_error, ended_error, read_cursor, text_rows, with_placeholders
 
-# libpq's PQTRANS_INTRANS and PQTRANS_INERROR
+# libpq's PQTRANS_IDLE, PQTRANS_INTRANS and PQTRANS_INERROR
+_IDLE = 0
 _OPEN_STATES = (2, 3)
 
 
@@ -56,6 +59,26 @@ class Psycopg(_BasePsycopg):
 
 
 class AsyncPsycopg(_BasePsycopg):
+    """Tasks queue for the connection's lock, so the state of the transaction is known only while that is held."""
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        self._was_idle = connection.pgconn.transaction_status == _IDLE
+
+    def exclusive(self) -> AbstractAsyncContextManager[object]:
+        lock: AbstractAsyncContextManager[object] = self._connection.lock
+        return lock
+
+    def join_transaction(self) -> None:
+        super().join_transaction()
+        # Without autocommit, the statement would start the next transaction.
+        if not self._was_idle and self._connection.pgconn.transaction_status == _IDLE:
+            raise ended_error()
+
+    def _cursor(self) -> Any:
+        locked = Overlay(self._connection, lock=nullcontext())
+        return locked.__class__.cursor(locked, row_factory=lambda cursor: tuple)
+
     async def execute(self, statement: Statement) -> Result:
         async with self._cursor() as cursor:
             await cursor.execute(self._sql(statement), statement.values or None)
@@ -83,6 +106,10 @@ class Asyncpg:
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
+
+    def exclusive(self) -> AbstractAsyncContextManager[object]:
+        """asyncpg refuses a statement while another one runs."""
+        return nullcontext()
 
     def join_transaction(self) -> None:
         if not self._connection.is_in_transaction():

@@ -1,12 +1,15 @@
 """The adapters for SQLAlchemy's connections and sessions. Their asynchronous forms use these through `run_sync`."""
 
+from collections.abc import Sequence
 from typing import Any
 
 from .._errors import PosthasteError
+from .._message import CheckedMessage
 from .._script import Result, Statement
 from . import mysql, postgres, sqlite
 from .base import autocommit_error, dialect_named, text_rows, with_placeholders
 from .sqlalchemy_binds import writing_connection
+from .sqlalchemy_warnings import warn_if_dropped, warn_in_early_listener
 
 
 class Connection:
@@ -21,6 +24,11 @@ class Connection:
             if started is not None:
                 started.close()
             raise autocommit_error("use a connection whose isolation level is not AUTOCOMMIT")
+
+    def watch(self, messages: Sequence[CheckedMessage]) -> None:
+        """Warns if messages that were just enqueued can be reordered or lost."""
+        if any(message.aggregate_id for message in messages):
+            warn_in_early_listener(self._connection)
 
     def _is_transactional(self) -> bool:
         """Asks the driver, because SQLAlchemy reports a transaction even in autocommit mode."""
@@ -59,3 +67,8 @@ class Session(Connection):
         is_before_flush = session._transaction.origin.name != "SUBTRANSACTION"
         if is_before_flush and (session.dirty or session.deleted):
             raise PosthasteError("in before_flush, no row lock orders concurrent events yet; enqueue in after_flush")
+
+    def watch(self, messages: Sequence[CheckedMessage]) -> None:
+        if self._session._flushing:
+            super().watch(messages)
+        warn_if_dropped(self._session, self._connection, messages[0].event_type)
