@@ -99,13 +99,13 @@ def test_other_keys_continue_if_the_message_falls_due_before_the_commit(db, comm
             for number in range(5):
                 enqueue(db, f"other {number}", aggregate=("order", 8))
                 published = wait_for(f"other {number}")
-            # With one settle at a time, a relay on PostgreSQL would stop when its buffer is full.
-            assert db.kind != "postgres" or not {"reminder", "follower"} & set(published)
+            # The reminder's settle would block the others, and the relay would stop when its buffer is full.
+            assert not {"reminder", "follower"} & set(published)
 
             (connection.commit if commits else connection.rollback)()
             enqueue(db, "after", aggregate=ORDER)
-            of_key = [name for name in wait_for("after") if name in ("reminder", "follower", "after")]
-            assert of_key == ["reminder", "follower", "after"] or (commits and of_key == ["follower", "after"])
+            expected = ["follower", "after"] if commits else ["reminder", "follower", "after"]
+            assert wait_for("after") == published + expected
 
 
 @on(*SERVERS)

@@ -97,6 +97,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
         arms("read/snapshot/landmark", &["posthaste_ready"]),
         arms("read/snapshot/due_by_time", &["posthaste_ready"]),
         arms("read/snapshot/scheduled_by_key", &["posthaste_held"]),
+        one("read/snapshot/undeleted", 0, &["PRIMARY"]),
         one("read/rows/load_payloads", 0, &["PRIMARY"]),
         one("read/pending_entries", 4_096, &["posthaste_ready"]),
         one("read/rows/load_rows", 0, &["PRIMARY", "posthaste_held"]),

@@ -13,6 +13,7 @@ use crate::read::rows::large_json::LargeJson;
 use crate::read::rows::loader::RowLoader;
 use crate::read::snapshot::scanner::{Snapshot, SnapshotScanner};
 use crate::read::snapshot::uncommitted::{UncommittedCheck, UncommittedSql};
+use crate::read::snapshot::withdrawals::{WithdrawalCheck, WithdrawalSql};
 use crate::read::watermark::Watermarks;
 use crate::table::{Order, OrderCache, Table};
 
@@ -25,6 +26,7 @@ pub(crate) struct Reader {
     pending: PendingScanner,
     snapshots: SnapshotScanner,
     uncommitted: UncommittedSql,
+    withdrawals: WithdrawalSql,
     watermarks: Watermarks,
     rows: RowLoader,
     large_json: Arc<LargeJson>,
@@ -43,6 +45,7 @@ impl Reader {
             pending: PendingScanner::new(table, may_share_lanes),
             snapshots: SnapshotScanner::new(table),
             uncommitted: UncommittedSql::new(&table.name),
+            withdrawals: WithdrawalSql::new(&table.name),
             watermarks: Watermarks::new(table),
             rows: RowLoader::new(&table.name),
             large_json: large_json.clone(),
@@ -110,6 +113,22 @@ impl Reader {
         order: Order,
         selection: &Selection<'_>,
     ) -> Result<(Fetched, Vec<MessageId>), Failure> {
+        let mut withdrawn = Vec::new();
+        loop {
+            if let Some(found) = self.read_snapshot(session, order, selection, &mut withdrawn).await? {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Reads a page without the `withdrawn` rows. If the page has further such rows, it adds them and returns `None`.
+    async fn read_snapshot(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+        withdrawn: &mut Vec<MessageId>,
+    ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
         let request = selection.read;
         session.require_primary();
 
@@ -122,7 +141,7 @@ impl Reader {
             None
         };
         let Snapshot { mut fetched, deferred, listed } =
-            self.snapshots.read(session, order, selection).await?;
+            self.snapshots.read(session, order, selection, withdrawn).await?;
 
         // The checks that must follow the snapshot share the round trip of its COMMIT.
         let uncommitted = horizon.map(|_| {
@@ -130,11 +149,21 @@ impl Reader {
         });
         let needs_rewind_check = horizon.is_some() || resumes(selection);
         let rewind = if needs_rewind_check { self.watermarks.rewind_check() } else { None };
+        let withdrawals = WithdrawalCheck::of(&fetched.page);
         let mut statements = vec!["COMMIT".to_owned()];
         statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statement));
         statements.extend(rewind.clone());
+        statements.extend(withdrawals.as_ref().map(|check| check.statement(&self.withdrawals)));
         let level = if statements.len() > 1 { Isolation::Uncommitted } else { Isolation::Committed };
         let mut results = session.select(&[(level, &statements.join(";"))]).await?;
+
+        if let Some(check) = withdrawals {
+            let found = check.finish(&results.pop().ok_or_else(missing_result)?)?;
+            if !found.is_empty() {
+                withdrawn.extend(found);
+                return Ok(None);
+            }
+        }
 
         let mut is_valid = true;
         if rewind.is_some() {
@@ -148,7 +177,7 @@ impl Reader {
         if is_valid && let Some(horizon) = horizon {
             self.watermarks.report(horizon, request, &mut fetched);
         }
-        Ok((fetched, deferred))
+        Ok(Some((fetched, deferred)))
     }
 }
 

@@ -10,3 +10,4 @@ mod page_loader;
 pub(super) mod scanner;
 pub(super) mod schedule;
 pub(super) mod uncommitted;
+pub(super) mod withdrawals;

@@ -91,9 +91,10 @@ impl SnapshotScanner {
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
+        withdrawn: &[MessageId],
     ) -> Result<Snapshot, Failure> {
         let mut mismatched_ids = Vec::new();
-        let found = self.read_once(session, order, selection, &mut mismatched_ids).await?;
+        let found = self.read_once(session, order, selection, withdrawn, &mut mismatched_ids).await?;
         if mismatched_ids.is_empty() {
             return Ok(found);
         }
@@ -101,7 +102,7 @@ impl SnapshotScanner {
         session.query("COMMIT").await?;
         let ids = list(mismatched_ids.drain(..).map(uuid));
         session.query(&self.sql.repair_created_ts.bind(&[("ids", ids)])).await?;
-        self.read_once(session, order, selection, &mut mismatched_ids).await
+        self.read_once(session, order, selection, withdrawn, &mut mismatched_ids).await
     }
 
     async fn read_once(
@@ -109,6 +110,7 @@ impl SnapshotScanner {
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
+        withdrawn: &[MessageId],
         mismatched_ids: &mut Vec<Uuid>,
     ) -> Result<Snapshot, Failure> {
         let request = selection.read;
@@ -163,7 +165,9 @@ impl SnapshotScanner {
         for row in loader.load(&due).await?.into_values() {
             // A row in the gap may precede this one.
             quiet.remove(&row.record.lane);
-            loader.page.add_due(row.loaded());
+            if !withdrawn.contains(&row.record.id) {
+                loader.page.add_due(row.loaded());
+            }
         }
 
         quiet.extend(empty);
