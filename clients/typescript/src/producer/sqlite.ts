@@ -15,16 +15,19 @@ const NOW = "round((julianday('now') - 2440587.5) * 86400000)";
 const COLUMNS =
   "event_type, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key, next_attempt_at";
 
+/** For each table, the SQL that enqueues one message. Building it takes a good part of the time of running it. */
+const singleInserts = new WeakMap<Table, Map<string, [message: string, key: string]>>();
+
 export function enqueue(table: Table, message: CheckedMessage, guard: Guard): Write<string> {
   const key = message.idempotencyKey;
-  const due = message.dueAtMs === null ? `${NOW} + ?` : ifFuture("?");
-  const insert = withRows(
-    `INSERT INTO ${table.sql()} (${COLUMNS}) SELECT ?, ?, ?, ?, ?, ?, ?, CAST(${due} AS INTEGER)
-    WHERE ${assertion("sqlite", guard.condition)} ${key === null ? "" : `AND ${isUnused(table, "?")}`} RETURNING id`,
-    [...contentOf(message), message.dueAtMs ?? delayOf(message), ...(key === null ? [] : [key])],
-  );
+  const [messageSql, keySql] = singleInsert(table, guard, key !== null, message.dueAtMs !== null);
+  const insert = withRows(messageSql, [...contentOf(message), message.dueAtMs ?? delayOf(message)]);
 
-  const statements = [insert, ...recordKeys(table, [message], guard)];
+  const statements = [insert];
+  if (key !== null) {
+    insert.values.push(key);
+    statements.push(withRows(keySql, [key]));
+  }
   return {
     statements,
     read(resultOf) {
@@ -33,6 +36,29 @@ export function enqueue(table: Table, message: CheckedMessage, guard: Guard): Wr
       return returnedId(row ? row[0] : null, message);
     },
   };
+}
+
+function singleInsert(
+  table: Table,
+  guard: Guard,
+  hasKey: boolean,
+  hasDueTime: boolean,
+): [message: string, key: string] {
+  const variant = `${hasKey} ${hasDueTime} ${guard.condition}`;
+  const known = singleInserts.get(table)?.get(variant);
+  if (known) return known;
+
+  const due = hasDueTime ? ifFuture("?") : `${NOW} + ?`;
+  const guarded = `CASE WHEN ${assertion("sqlite", guard.condition)} THEN ? END`;
+  const values = `${guarded}, ?, ?, ?, ?, ?, ?, CAST(${due} AS INTEGER)`;
+  // VALUES is faster than SELECT.
+  const row = hasKey ? `SELECT ${values} WHERE ${isUnused(table, "?")}` : `VALUES (${values})`;
+  const built: [string, string] = [
+    `INSERT INTO ${table.sql()} (${COLUMNS}) ${row} RETURNING id`,
+    `INSERT INTO ${table.sql("key")} (idempotency_key) VALUES (${guarded}) ON CONFLICT DO NOTHING RETURNING 1`,
+  ];
+  singleInserts.set(table, new Map(singleInserts.get(table)).set(variant, built));
+  return built;
 }
 
 export function enqueueAll(table: Table, given: CheckedMessage[], guard: Guard): Write<string[]> {
