@@ -151,6 +151,20 @@ def test_a_pydantic_model_is_sent_as_pydantic_serializes_it(connection):
     assert stored(connection, "e", [user]).text() == f"[{user.model_dump_json()}]"
 
 
+def test_a_model_in_a_pydantic_dataclass_has_only_its_declared_fields(connection):
+    class User(pydantic.BaseModel):
+        id: int = 7
+
+    class Login(User):
+        password: str = "secret"
+
+    @pydantic.dataclasses.dataclass
+    class Registered:
+        users: list[User]
+
+    assert stored(connection, "e", Registered([Login()])).text() == '{"users":[{"id":7}]}'
+
+
 def test_a_pydantic_dataclass_loses_only_its_excluded_fields(connection):
     @dataclasses.dataclass
     class Card:

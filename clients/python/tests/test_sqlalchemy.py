@@ -162,6 +162,17 @@ def test_a_new_mapped_dataclass_has_its_id(db):
         ]
 
 
+def test_a_mapped_model_has_its_new_and_expired_columns(db, monkeypatch):
+    # As a model of SQLModel does, it serializes only the attributes that are loaded.
+    monkeypatch.setattr(Order, "model_dump_json", lambda order: str(vars(order).get("id", "null")), raising=False)
+    with Session(db.engine) as session:
+        session.add(order := Order())
+        for payload in [order, order, [order]]:
+            outbox.enqueue(session, "e", payload)
+            session.commit()
+        assert [message.json() for message in outbox.enqueued(session)] == [1, 1, [1]]
+
+
 @pytest.fixture
 def other():
     with new_database("sqlite") as database:

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 from uuid import UUID
 
 from ._errors import InvalidMessage
-from ._models import included_fields, is_pydantic_model, unflushed_columns
+from ._models import contains_model, dump_loaded, included_fields, is_pydantic_model, unloaded_columns
 from ._script import T
 
 _EXACT_TYPES = frozenset({str, int, bool, type(None)})
@@ -34,21 +34,21 @@ class JsonPayload:
     def __init__(self, payload: Any) -> None:
         self._model = payload if type(payload) is not dict and is_pydantic_model(payload) else None
         self._tree = _explained(_simplify, payload) if self._model is None else None
-        self.awaits_flush = self._model is not None and bool(unflushed_columns(payload))
-        """After `serialize`, whether a flush can change its result."""
 
-    def serialize(self) -> str:
+    def before_flush(self) -> str | None:
+        """Returns the text, or `None` if a mapped object still lacks values."""
         if self._model is not None:
-            return str(_explained(type(self._model).model_dump_json, self._model))
-        return _explained(self._encode, self._tree)
-
-    def _encode(self, tree: object) -> str:
+            return None if unloaded_columns(self._model) else self.after_flush()
         try:
-            return ENCODER.encode(tree)
+            return _explained(ENCODER.encode, self._tree)
         except TypeError:
-            # `_simplify` leaves no other unknown type than the readers of unflushed values.
-            self.awaits_flush = True
-            return _READING_ENCODER.encode(tree)
+            # `_simplify` leaves no other unknown type than the functions that read those values.
+            return None
+
+    def after_flush(self) -> str:
+        if self._model is not None:
+            return _explained(dump_loaded, self._model)
+        return _explained(_READING_ENCODER.encode, self._tree)
 
 
 def _explained(convert: Callable[[Any], T], value: object) -> T:
@@ -61,7 +61,7 @@ def _explained(convert: Callable[[Any], T], value: object) -> T:
 
 
 def _simplify(value: Any) -> object:
-    """Converts a value to the types that the encoder writes without loss. An unflushed one becomes a function."""
+    """Converts a value to the types that the encoder writes without loss. An unloaded one becomes a function."""
     if type(value) in _EXACT_TYPES:
         return value
     if isinstance(value, (dict, Mapping)):
@@ -87,19 +87,23 @@ def _simplify(value: Any) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return _simplify_dataclass(value)
     if is_pydantic_model(value):
-        return partial(_dump_model, value) if unflushed_columns(value) else _simplify(_dump_model(value))
+        return partial(_dump_model, value) if unloaded_columns(value) else _simplify(_dump_model(value))
 
     raise ValueError(f"it contains a value of type {type(value).__name__}; convert it first")
 
 
 def _dump_model(model: Any) -> object:
     """Unlike `model_dump`, this follows the model's setting for NaN."""
-    return json.loads(model.model_dump_json())
+    return json.loads(dump_loaded(model))
 
 
-def _simplify_dataclass(instance: object) -> dict[str, object]:
+def _simplify_dataclass(instance: Any) -> object:
+    # Pydantic sends only the fields of a model's declared class, and not those of its subclass.
+    if hasattr(type(instance), "__pydantic_serializer__") and contains_model(instance):
+        return _simplify(json.loads(instance.__pydantic_serializer__.to_json(instance)))
+
     members = {name: _simplify(value) for name, value in included_fields(instance).items()}
-    for name in unflushed_columns(instance):
+    for name in unloaded_columns(instance):
         if name in members:
             members[name] = partial(getattr, instance, name)
     return members

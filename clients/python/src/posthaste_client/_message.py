@@ -41,7 +41,7 @@ class CheckedMessage(NamedTuple):
     due_microseconds: int | None
     """The time since 1970."""
     unflushed: _json.JsonPayload | None
-    """The payload, if it must be serialized again after the flush."""
+    """The payload, if it can be serialized only after the flush."""
 
     @property
     def content(self) -> tuple[str | bytes | None, ...]:
@@ -51,7 +51,7 @@ class CheckedMessage(NamedTuple):
     def flushed(self, max_payload_bytes: int) -> "CheckedMessage":
         if self.unflushed is None:
             return self
-        body = _fields.utf8("payload", self.unflushed.serialize())
+        body = _fields.utf8("payload", self.unflushed.after_flush())
         _check_size(body, max_payload_bytes)
         return self._replace(payload=body)
 
@@ -120,7 +120,7 @@ def _aggregate(aggregate: object) -> tuple[str, str]:
 
 
 def _encode_payload(payload: object) -> tuple[bytes | None, str | None, _json.JsonPayload | None]:
-    """Returns the payload's bytes, its default content type, and the payload if a flush can change it."""
+    """Returns the payload's bytes, its default content type, and the payload if its bytes must wait for a flush."""
     if payload is None:
         return None, None, None
     if isinstance(payload, str):
@@ -129,8 +129,10 @@ def _encode_payload(payload: object) -> tuple[bytes | None, str | None, _json.Js
         return bytes(payload), "application/octet-stream", None
 
     document = _json.JsonPayload(payload)
-    body = _fields.utf8("payload", document.serialize())
-    return body, "application/json", document if document.awaits_flush else None
+    text = document.before_flush()
+    if text is None:
+        return None, "application/json", document
+    return _fields.utf8("payload", text), "application/json", None
 
 
 def _encode_headers(headers: Mapping[str, str] | None) -> str | None:

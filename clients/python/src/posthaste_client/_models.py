@@ -13,6 +13,16 @@ def is_pydantic_model(value: object) -> bool:
     )
 
 
+def contains_model(value: Any) -> bool:
+    if isinstance(value, Mapping):
+        return any(map(contains_model, value.values()))
+    if isinstance(value, (list, tuple)):
+        return any(map(contains_model, value))
+    if dataclasses.is_dataclass(type(value)):
+        return contains_model(included_fields(value))
+    return is_pydantic_model(value)
+
+
 def included_fields(instance: Any) -> dict[str, object]:
     """The fields of a dataclass, without those that Pydantic's `Field` excludes."""
     fields = {}
@@ -39,12 +49,20 @@ def _excludes(settings: Any, value: object) -> bool:
     return getattr(settings, "exclude", None) is True or bool(condition and condition(value))
 
 
-def unflushed_columns(instance: Any) -> list[str]:
-    """The attributes of a new mapped object that its INSERT may set."""
+def unloaded_columns(instance: Any) -> list[str]:
+    """The attributes of a mapped object that have expired, or that its INSERT may still set."""
     if not hasattr(type(instance), "_sa_class_manager"):
         return []
 
     state = instance._sa_instance_state
-    if not state.pending:
-        return []
-    return [column.key for column in state.mapper.column_attrs if state.dict.get(column.key) is None]
+    names = state.mapper.column_attrs.keys()
+    if state.pending:
+        return [name for name in names if state.dict.get(name) is None]
+    return [name for name in names if name in state.expired_attributes and name not in state.dict]
+
+
+def dump_loaded(model: Any) -> str:
+    """Pydantic would leave out the expired attributes of a mapped model."""
+    for name in unloaded_columns(model):
+        getattr(model, name)
+    return str(model.model_dump_json())
