@@ -91,3 +91,18 @@ def test_concurrent_calls_keep_their_order(db, driver):
     db.migrate()
     asyncio.run(serve())
     assert [name for [name] in db.sql("SELECT event_type FROM outbox ORDER BY seq")] == list("abcd")
+
+
+@pytest.mark.parametrize(("db", "driver"), QUEUEING, indirect=["db"])
+def test_calls_before_the_commit_are_committed(db, driver):
+    async def serve():
+        async with connect(db, driver) as (handle, begin, sql):
+            async with begin():
+                await sql("SELECT 1")
+                calls = asyncio.gather(*(outbox.enqueue(handle, "e") for _ in range(5)))
+                await asyncio.sleep(0)
+            await calls
+
+    db.migrate()
+    asyncio.run(serve())
+    assert db.count("outbox") == 5

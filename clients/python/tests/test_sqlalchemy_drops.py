@@ -57,6 +57,15 @@ def test_a_session(db, drops, steps, count):
     assert drops() == count
 
 
+def test_a_session_that_reports_an_earlier_error(db, drops):
+    try:
+        raise LookupError
+    except LookupError:
+        with Session(db.engine) as session:
+            outbox.enqueue(session, "order.paid")
+    assert drops() == 1
+
+
 def test_a_session_that_is_never_closed(db, drops):
     outbox.enqueue(Session(db.engine), "order.paid")
     gc.collect()

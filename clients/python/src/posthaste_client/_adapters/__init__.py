@@ -49,7 +49,14 @@ _WRAPPERS: dict[str, Callable[[Any], object]] = {
 _KNOWN = frozenset({*_ADAPTERS, *_ASYNC_ADAPTERS, *_ASYNC_SQLALCHEMY, *_WRAPPERS})
 
 
-def run(handle: object, operation: Operation[T], *, atomic: bool = False, messages: Sequence[CheckedMessage] = ()) -> T:
+def run(
+    handle: object,
+    operation: Operation[T],
+    *,
+    atomic: bool = False,
+    messages: Sequence[CheckedMessage] = (),
+    before_statement: Callable[[], None] = lambda: None,
+) -> T:
     """Runs an operation. If it is `atomic`, it must commit together with the caller's changes.
 
     `messages` are those that it enqueues.
@@ -62,13 +69,13 @@ def run(handle: object, operation: Operation[T], *, atomic: bool = False, messag
     if atomic:
         adapter.join_transaction()
 
-    outcome = _run_script(adapter, operation(adapter.dialect))
+    outcome = _run_script(adapter, operation(adapter.dialect), before_statement)
     if messages and isinstance(adapter, sqlalchemy.Connection):
         adapter.watch(messages)
     return outcome
 
 
-def _run_script(adapter: Adapter, script: Script[T]) -> T:
+def _run_script(adapter: Adapter, script: Script[T], before_statement: Callable[[], None]) -> T:
     result: Any = None
     while True:
         try:
@@ -76,6 +83,7 @@ def _run_script(adapter: Adapter, script: Script[T]) -> T:
         except StopIteration as end:
             outcome: T = end.value
             return outcome
+        before_statement()
         result = adapter.execute(statement)
 
 
@@ -85,7 +93,10 @@ async def run_async(
     """`run` for asynchronous drivers."""
     kind, connection = _identify(handle)
     if kind in _ASYNC_SQLALCHEMY:
-        return await sqlalchemy_async.run_in_turn(connection, partial(run, atomic=atomic, messages=messages), operation)
+        blocking_run = partial(run, operation=operation, atomic=atomic, messages=messages)
+        return await sqlalchemy_async.run_in_turn(
+            connection, blocking_run, is_single_write=atomic and len(messages) < 2
+        )
     if kind not in _ASYNC_ADAPTERS:
         raise TypeError(f"{kind} is not asynchronous; use Outbox, Inbox or enqueue_task")
 

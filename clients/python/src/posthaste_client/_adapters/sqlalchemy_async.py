@@ -1,40 +1,46 @@
 """Orders the calls of tasks that share an `AsyncSession` or `AsyncConnection`."""
 
 from collections.abc import Callable
+from contextlib import ExitStack
 from typing import Any
 from weakref import WeakValueDictionary
 
-from .._script import Operation, Script, T
+from .._script import T
 from .base import ended_error
 
 # A lock exists only while calls use it, so it is never bound to an earlier event loop.
 _locks: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
 
-async def run_in_turn(handle: Any, run: Callable[[Any, Operation[T]], T], operation: Operation[T]) -> T:
-    """Runs an operation on the blocking form of the handle, after the earlier calls have ended."""
+async def run_in_turn(handle: Any, run: Callable[..., T], *, is_single_write: bool) -> T:
+    """Calls `run` with the blocking form of the handle, after the earlier calls have ended."""
     import asyncio
 
     blocking = handle._proxied
-    at_call = blocking.get_transaction()
-    async with _locks.setdefault(id(blocking), asyncio.Lock()):
-        _check_open(blocking, at_call)
-        outcome: T = await handle.run_sync(run, lambda dialect: _while_open(blocking, at_call, operation(dialect)))
+    transaction = blocking.get_transaction()
+    lock = _locks.setdefault(id(blocking), asyncio.Lock())
+    turn = ExitStack()
+
+    def before_statement() -> None:
+        """Another task can end the transaction during the flush, or during any statement."""
+        nonlocal transaction
+        transaction = transaction or blocking.get_transaction()
+        _check_open(blocking, transaction)
+        # psycopg's own queue keeps the order from here on. In that queue, the later calls still precede a COMMIT.
+        if is_single_write and _uses_psycopg(blocking):
+            turn.close()
+
+    await lock.acquire()
+    turn.callback(lock.release)
+    with turn:
+        _check_open(blocking, transaction)
+        outcome: T = await handle.run_sync(run, before_statement=before_statement)
         return outcome
 
 
-def _while_open(blocking: Any, at_call: Any, script: Script[T]) -> Script[T]:
-    """Another task can end the transaction during the flush, or during any statement."""
-    transaction = at_call or blocking.get_transaction()
-    result: Any = None
-    while True:
-        try:
-            statement = script.send(result)
-        except StopIteration as end:
-            outcome: T = end.value
-            return outcome
-        _check_open(blocking, transaction)
-        result = yield statement
+def _uses_psycopg(blocking: Any) -> bool:
+    bind = getattr(blocking, "bind", blocking)
+    return bind is not None and bind.dialect.driver == "psycopg"
 
 
 def _check_open(blocking: Any, transaction: Any) -> None:

@@ -1,8 +1,8 @@
 """Logs the mistakes with SQLAlchemy that reorder or lose a message without an error."""
 
 import sys
-from collections.abc import Iterator
-from itertools import islice
+from collections.abc import Callable, Iterator
+from itertools import chain, islice
 from types import FrameType
 from typing import Any
 
@@ -46,21 +46,22 @@ class _Uncommitted:
     """The messages of a session that are neither committed nor rolled back."""
 
     def __init__(self, session: Any) -> None:
-        from sqlalchemy import event
-
         # For each transaction or savepoint of the session, the type of its first message.
         self._event_types: dict[Any, str] = {}
         self._database_transaction: Any = None
         self._task: Any = None
-        event.listen(session, "after_commit", self._committed)
-        event.listen(session, "after_rollback", self._rolled_back)
-        event.listen(session, "after_transaction_end", self._ended)
+        # A message can report an error, which then does not explain why it is dropped.
+        self._earlier_error: BaseException | None = None
+        _listen(session, "after_commit", self._committed)
+        _listen(session, "after_rollback", self._rolled_back)
+        _listen(session, "after_transaction_end", self._ended)
 
     def add(self, session: Any, connection: Any, event_type: str) -> None:
         self._event_types.setdefault(_innermost(session), event_type)
         self._database_transaction = _innermost(connection)
         if connection.dialect.is_async:
             self._task = sys.modules["asyncio"].current_task()
+        self._earlier_error = _current_error(self._task)
 
     def _committed(self, session: Any) -> None:
         if not session.in_nested_transaction():
@@ -77,13 +78,26 @@ class _Uncommitted:
             return
 
         # A session that has joined its connection's transaction leaves that open.
-        if event_type is not None and not self._database_transaction.is_active and not _is_handling_error(self._task):
+        if event_type is not None and not self._database_transaction.is_active and not self._has_failed():
             _warn_about_drop(event_type)
-        self._database_transaction = self._task = None
+        self._database_transaction = self._task = self._earlier_error = None
+
+    def _has_failed(self) -> bool:
+        """Whether an exception closes the session. An `AsyncSession` often closes in a further task."""
+        values: list[object] = [_current_error(self._task)]
+        for frame in chain(_callers(), _awaiting(self._task)):
+            if frame.f_code.co_name in _CLEANUP_FUNCTIONS:
+                values += frame.f_locals.values()
+        return any(isinstance(value, BaseException) and value is not self._earlier_error for value in values)
 
     def __del__(self) -> None:
         for event_type in self._event_types.values():
             _warn_about_drop(event_type)
+
+
+def _listen(session: Any, event: str, listener: Callable[..., None]) -> None:
+    """`event.listen` also prepares the listener's removal, which would make a short transaction a quarter slower."""
+    getattr(session.dispatch, event).for_modify(session.dispatch).listeners.append(listener)
 
 
 def _warn_about_drop(event_type: str) -> None:
@@ -95,19 +109,23 @@ def _innermost(owner: Any) -> Any:
     return owner.get_nested_transaction() or owner.get_transaction()
 
 
-def _is_handling_error(task: Any) -> bool:
-    """Whether an exception closes the session. An `AsyncSession` closes in a greenlet, and often in a further task."""
-    from sqlalchemy.util.concurrency import await_only, in_greenlet
+def _current_error(task: Any) -> BaseException | None:
+    """The exception that is being handled. SQLAlchemy's greenlet does not see that of its task."""
+    error = sys.exc_info()[1]
+    if error is not None or task is None:
+        return error
 
-    if sys.exc_info()[1] is not None or (task is not None and in_greenlet() and await_only(_task_has_error())):
-        return True
+    from sqlalchemy.exc import MissingGreenlet
+    from sqlalchemy.util import await_only
 
-    cleanups = (frame for frame in [*_callers(), *_awaiting(task)] if frame.f_code.co_name in _CLEANUP_FUNCTIONS)
-    return any(isinstance(value, BaseException) for frame in cleanups for value in frame.f_locals.values())
+    try:
+        return await_only(_error_of_task())
+    except MissingGreenlet:
+        return None
 
 
-async def _task_has_error() -> bool:
-    return sys.exc_info()[1] is not None
+async def _error_of_task() -> BaseException | None:
+    return sys.exc_info()[1]
 
 
 def _callers() -> Iterator[FrameType]:
