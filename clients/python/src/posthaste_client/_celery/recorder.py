@@ -50,7 +50,8 @@ def record(
         recorder.bind(registered).apply_async(args, kwargs, **merged)
 
     if len(recorder.publications) != 1:
-        raise InvalidMessage(f"apply_async of {signature.task} sent {len(recorder.publications)} messages, not one")
+        count = len(recorder.publications)
+        raise InvalidMessage(f"send_task or apply_async of {signature.task} sent {count} messages, not one")
     return recorder.publications[0]
 
 
