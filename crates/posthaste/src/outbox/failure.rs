@@ -4,6 +4,11 @@ use std::borrow::Cow;
 
 use crate::error::{BoxError, Error, ErrorKind};
 
+/// The operation and the grants that the errors of a withdrawal name.
+pub(super) const WITHDRAWING: &str = "withdrawing a message";
+pub(super) const WITHDRAWER: &str =
+    "the grants that `posthaste migrate --print --grant withdrawer=NAME` prints";
+
 /// The replacement for a server message that must not be shown.
 pub(super) const WITHHELD: &str = "the server's message is omitted, because it can quote a row";
 

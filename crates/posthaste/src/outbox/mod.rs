@@ -41,9 +41,6 @@ use crate::message::Message;
 use crate::validate::Rules;
 use crate::wake::{Receipt, Waker};
 
-const WITHDRAWING: &str = "withdrawing a message";
-const WITHDRAWER: &str = "the grants that `posthaste migrate --print --grant withdrawer=NAME` prints";
-
 /// Writes messages in the caller's transaction, so that they exist if and only if it commits. It has no connection of its own
 /// and is cheap to clone.
 ///

@@ -14,10 +14,9 @@ use super::batch::{
     headers_json, size,
 };
 use super::due::{MYSQL_LATEST, due_micros};
-use super::failure::DriverError;
+use super::failure::{DriverError, WITHDRAWER, WITHDRAWING};
 use super::script::{Answer, Call, Step, Value};
 use super::trace::TraceContext;
-use super::{WITHDRAWER, WITHDRAWING};
 use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
 use crate::message::Message;

@@ -15,10 +15,9 @@ use super::batch::{
     headers_json,
 };
 use super::due::{POSTGRES_LATEST, due_micros};
-use super::failure::DriverError;
+use super::failure::{DriverError, WITHDRAWER, WITHDRAWING};
 use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
-use super::{WITHDRAWER, WITHDRAWING};
 use crate::error::Error;
 use crate::id::MessageId;
 use crate::message::Message;

@@ -11,9 +11,8 @@ pub use error::{sqlite_code, sqlite_error};
 pub use table::SqliteTable;
 
 use self::error::{is_version_mismatch, may_be_schema_error};
-use super::WITHDRAWING;
 use super::batch::{at, check_duplicates, duplicate_id, duplicate_key, headers_json};
-use super::failure::DriverError;
+use super::failure::{DriverError, WITHDRAWING};
 use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
