@@ -109,6 +109,7 @@ impl<Conn> RunQueryDsl<Conn> for StepQuery {}
 /// The integer columns of a result row.
 pub struct Columns(Vec<(&'static str, Option<i64>)>);
 
+/// Every name that a step can request. Any other column would be read as NULL.
 const COLUMNS: [&str; 6] = ["messages", "keys", "first_time", "version", "found", "most"];
 
 impl<DB> QueryableByName<DB> for Columns

@@ -78,7 +78,9 @@ where
             .into()
             .map(|receipts| receipts.len())
             .map_err(|error| error.kind()),
-        Op::Withdraw(id) => database.outbox.withdraw(tx, *id).map(usize::from).map_err(|error| error.kind()),
+        Op::Withdraw(id) => {
+            database.outbox.withdraw(tx, *id).into().map(usize::from).map_err(|error| error.kind())
+        }
         Op::FirstTime(id) => database
             .inbox
             .first_time(tx, "consumer", id)

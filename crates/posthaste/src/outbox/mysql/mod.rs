@@ -146,12 +146,12 @@ impl<'a> Call<'a, Sql> {
     pub(super) async fn withdraw(&self, id: MessageId) -> Result<bool, Error> {
         // Under REPEATABLE READ, a row stays locked even if it does not match, and the relay may have to settle it.
         // A row that the snapshot lacks may have been committed since.
-        let seen = self.withdrawal_step(&self.sql.is_withdrawable, id, &["withdrawable"]).await?;
+        let seen = self.withdrawal_step(&self.sql.is_withdrawable, id, &["found"]).await?;
         if seen.row.is_some() && seen.integer(0) == 0 {
             return Ok(false);
         }
 
-        let locked = self.withdrawal_step(&self.sql.lock_withdrawable, id, &["withdrawable"]).await?;
+        let locked = self.withdrawal_step(&self.sql.lock_withdrawable, id, &["found"]).await?;
         if locked.integer(0) == 0 {
             return Ok(false);
         }

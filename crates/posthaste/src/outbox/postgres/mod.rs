@@ -137,7 +137,7 @@ impl<'a> Call<'a, Sql> {
     }
 
     pub(super) async fn withdraw(&self, id: MessageId) -> Result<bool, Error> {
-        let step = Step::new(&self.sql.withdraw, vec![Value::text(id.to_string())], &["withdrawn"]);
+        let step = Step::new(&self.sql.withdraw, vec![Value::text(id.to_string())], &["found"]);
         let answer = self.io.run(step).await;
         Ok(answer.map_err(|error| postgres_error(WITHDRAWING, WITHDRAWER, error))?.row.is_some())
     }

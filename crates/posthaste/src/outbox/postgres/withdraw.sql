@@ -3,4 +3,4 @@
 DELETE FROM {outbox}
 WHERE id = $1::text::uuid
   AND (status = 0 AND attempts = 0 AND last_error IS NULL AND next_attempt_at > clock_timestamp()) IS TRUE
-RETURNING 1::bigint AS withdrawn
+RETURNING 1::bigint AS found

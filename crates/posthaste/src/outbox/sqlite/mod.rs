@@ -115,7 +115,7 @@ impl<'a> Call<'a, Sql> {
 
     pub(super) async fn withdraw(&self, id: MessageId, now: SystemTime) -> Result<bool, Error> {
         let values = vec![Value::text(id.to_string()), Value::Integer(Some(millis(now)))];
-        match self.io.run(Step::new(&self.sql.withdraw, values, &["withdrawn"])).await {
+        match self.io.run(Step::new(&self.sql.withdraw, values, &["found"])).await {
             Ok(answer) => Ok(answer.row.is_some()),
             Err(error) => Err(self.explain(WITHDRAWING, error).await),
         }
