@@ -69,6 +69,7 @@ def measure(url: str) -> None:
             return session.scalar(text(named), {"payload": json.dumps(PAYLOAD), "id": "7"})
 
         compare(f"SQLAlchemy with {engine.driver}", session, through_session)
+        session.rollback()
 
     with closing(engine.raw_connection()) as pooled:
         placeholder = "?" if engine.name == "sqlite" else "%s"
