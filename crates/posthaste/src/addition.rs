@@ -35,7 +35,7 @@ impl Addition {
     /// adds it if it gets the lock at once.
     pub const RELAY_HEALTH: &'static str = "relay-health";
 
-    /// The name of the column that keeps each message's last ten failed attempts and repairs. `posthaste show` and the
+    /// The name of the column that keeps ten of each message's failed attempts and repairs. `posthaste show` and the
     /// dashboard list them.
     pub const HISTORY: &'static str = "history";
 

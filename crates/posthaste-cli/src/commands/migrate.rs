@@ -73,7 +73,7 @@ pub(crate) struct Args {
 
     /// Also add an optional index, column or routine.
     ///
-    /// `history` keeps each message's last ten failed attempts and repairs.
+    /// `history` keeps ten of each message's failed attempts and repairs.
     /// Indexes are built without blocking producers, except on SQLite. Adding `sequence` blocks producers. Older
     /// versions of Posthaste keep working with these additions.
     #[arg(long, value_name = "NAME", value_parser = ADDITIONS, value_delimiter = ',', conflicts_with = "inbox_only")]

@@ -1,16 +1,16 @@
 //! Reads and writes the column of the addition `history`.
 
-use posthaste::internal::history::{FailedAttempt, HistoryEntry, MAX_ENTRIES, decode};
+use posthaste::internal::history::{ATTEMPT_MARKER, FailedAttempt, HistoryEntry, decode};
 use posthaste::ops::CANCELLED;
 use posthaste::{Error, MessageId};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, Session, get};
 use crate::error::{DEADLOCK, Failure, WITHOUT_CHECKS};
-use crate::table::value::{Literal, bytes, created_ts, int, lossy, primary_keys, uuid};
+use crate::table::value::{Literal, bytes, created_ts, lossy, primary_keys, uuid};
 use crate::table::{MAX_ARMS, Table, statements};
 
-statements! { struct Sql { has_column, load, prepend, record_attempts, record_repair } }
+statements! { struct Sql { has_column, load, older_entries, prepend, record_attempts, record_repair } }
 
 const READING: &str = "reading the history";
 const RECORDING: &str = "recording failed attempts";
@@ -97,7 +97,8 @@ fn attempt_row(attempt: &FailedAttempt) -> String {
 
 /// `user` is an SQL expression.
 fn prepend(sql: &Sql, user: &str, event: Literal) -> Literal {
-    let values = [("user", Literal::raw(user)), ("event", event), ("entries", int(MAX_ENTRIES))];
+    let older = sql.older_entries.bind(&[("marker", bytes(ATTEMPT_MARKER.as_bytes()))]);
+    let values = [("user", Literal::raw(user)), ("event", event), ("older", Literal::raw(older))];
     Literal::raw(sql.prepend.bind(&values))
 }
 

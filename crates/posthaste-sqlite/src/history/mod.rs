@@ -1,6 +1,6 @@
 //! Reads and writes the column of the addition `history`.
 
-use posthaste::internal::history::{FailedAttempt, HistoryEntry, MAX_ENTRIES, decode, encode};
+use posthaste::internal::history::{FailedAttempt, HistoryEntry, decode, encode, prepend};
 use posthaste::ops::CANCELLED;
 use posthaste::{Error, MessageId};
 
@@ -55,9 +55,7 @@ impl<'a> Histories<'a> {
 
     fn prepend(&self, row: &Row, event: &str) -> rusqlite::Result<()> {
         let entry = encode(self.tx.now.millis.saturating_mul(1_000), row.error.as_deref(), event);
-        let lines: Vec<_> =
-            [entry.as_str()].into_iter().chain(row.history.lines()).take(MAX_ENTRIES.into()).collect();
-        self.store(row.seq, &lines.join("\n"))
+        self.store(row.seq, &prepend(&entry, &row.history))
     }
 
     fn store(&self, seq: i64, history: &str) -> rusqlite::Result<()> {

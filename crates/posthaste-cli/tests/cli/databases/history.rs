@@ -49,8 +49,56 @@ fn attempts_and_repairs_are_listed(db: &Fixture) {
         fixture.ok(&["cancel", &id, "--yes"]);
         fixture.ok(&["redrive", &id]);
     }
-    let expected = [vec!["redriven", "replayed"], ["cancelled", "redriven"].repeat(4)].concat();
+    let expected = [vec!["failed", "replayed"], ["cancelled", "redriven"].repeat(4)].concat();
     assert_eq!(events(&fixture.show(&id)), expected);
+}
+
+#[matrix(sqlite, postgres, extended(mysql, mariadb))]
+fn the_first_failure_and_recent_repairs_outlast_further_failures(db: &Fixture) {
+    db.ok(&["migrate", "--add", "history"]);
+    let id = db.enqueue_one(&["--event-type", "a", "--payload", "1", "--delay", "1h"]);
+    let receiver = Receiver::new();
+    let fail = |status, attempts| {
+        receiver.refuse("/", status, None);
+        let url = receiver.url("/");
+        let relay = db.start(&[
+            "relay",
+            "--to",
+            &url,
+            "--max-attempts",
+            attempts,
+            "--retry-base=1ms",
+            "--retry-cap=1ms",
+        ]);
+        db.wait_for_status("the dead letter", |status| status["dead"] == 1);
+        relay.signal("TERM");
+        relay.end();
+    };
+    let assert_history = |expected: &[&[&str]]| {
+        let message = db.show(&id);
+        assert_eq!(events(&message), expected.concat());
+        let first =
+            message["history"].as_array().unwrap().iter().find(|entry| entry["event"] == "failed").unwrap();
+        assert_eq!((&first["attempt"], &first["error"]), (&1.into(), &"HTTP 409 Conflict".into()));
+    };
+
+    db.ok(&["retry", &id]);
+    fail(409, "3");
+    db.ok(&["redrive", &id]);
+    fail(422, "15");
+    assert_history(&[&["retried", "failed", "redriven"], &["failed"; 6], &["dead_lettered"]]);
+
+    for _ in 0..5 {
+        db.ok(&["redrive", &id]);
+        db.ok(&["cancel", &id]);
+    }
+    db.ok(&["redrive", &id]);
+    fail(422, "6");
+    assert_history(&[
+        &["failed"],
+        &["cancelled", "redriven"].repeat(3),
+        &["failed", "failed", "dead_lettered"],
+    ]);
 }
 
 #[matrix(sqlite, postgres, extended(mysql, mariadb))]

@@ -1,4 +1,4 @@
-//! The addition `history`: a message's last failed attempts and repairs. `docs/adr/history.md` explains the design.
+//! The addition `history`: a message's failed attempts and repairs. `docs/adr/history.md` explains the design.
 
 mod entry;
 mod presence;
@@ -12,7 +12,11 @@ use crate::store::RecordRef;
 /// The column of the message table.
 pub const COLUMN: &str = "posthaste_history";
 /// How many entries a message keeps.
-pub const MAX_ENTRIES: u8 = 10;
+const MAX_ENTRIES: usize = 10;
+/// This many of the newest entries are always kept.
+const NEWEST_KEPT: usize = 3;
+/// Only the entry of an attempt has this text. Within a string, its quotes would be escaped.
+pub const ATTEMPT_MARKER: &str = r#""relay":"#;
 
 tokio::task_local! {
     // `Admin::repair_messages` has no parameter for this, and the call may pass through a user's wrapper.
@@ -27,6 +31,23 @@ pub struct FailedAttempt {
     pub attempts: u32,
     /// An encoded [`Event`].
     pub event: String,
+}
+
+/// Adds an entry to a stored history. `prepend.sql` of the other stores follows the same rule.
+///
+/// A full history keeps its first failure and its newest entries. Of the others, it drops the oldest attempt, or else
+/// the oldest repair.
+pub fn prepend(entry: &str, stored: &str) -> String {
+    let mut lines: Vec<_> = [entry].into_iter().chain(stored.lines().take(MAX_ENTRIES)).collect();
+    if lines.len() > MAX_ENTRIES {
+        let is_attempt = |index: &usize| lines[*index].contains(ATTEMPT_MARKER);
+        let first_failure = (0..lines.len()).rfind(is_attempt);
+        let others = (NEWEST_KEPT..lines.len()).filter(|index| Some(*index) != first_failure);
+        if let Some(dropped) = others.max_by_key(|index| (is_attempt(index), *index)) {
+            lines.remove(dropped);
+        }
+    }
+    lines.join("\n")
 }
 
 /// Attributes the repairs of `work` to an author.
