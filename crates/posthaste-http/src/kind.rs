@@ -27,6 +27,7 @@ const SETTINGS: &[Setting] = &[
     ("literal_headers", Type::List),
     ("unavailable_statuses", Type::List),
     ("keep_error_body", Type::Bool),
+    ("isolate_event_types", Type::Bool),
     ("max_message_bytes", Type::Integer),
     ("batch_bytes", Type::Integer),
     ("connect_timeout", Type::Duration),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BatchOutcome, Batching, Clock, Error, Finding, MAX_DELAY, PublishError, Publisher, Record, SystemClock,
-    TraceAddress, async_trait,
+    BatchOutcome, Batching, Clock, Error, Finding, MAX_DELAY, PublishError, Publisher, PublisherLimits,
+    Record, SystemClock, TraceAddress, async_trait,
 };
 use posthaste_connect::{Proxy, TlsOptions, invalid};
 use reqwest::header::AUTHORIZATION;
@@ -108,6 +108,11 @@ impl HttpPublisher {
             tokens.cache.get().await?;
         }
         self.0.transport.probe().await
+    }
+
+    /// Whether each event type is a target. A batch has only one target, so that would split the batches.
+    fn isolates_event_types(&self) -> bool {
+        self.0.options.isolate_event_types && self.0.target.is_fixed() && self.batching().is_none()
     }
 
     async fn post_payload(&self, record: Arc<Record>) -> Result<(), PublishError> {
@@ -248,7 +253,14 @@ impl Publisher for HttpPublisher {
     }
 
     fn target(&self, record: &Record) -> Option<String> {
+        if self.isolates_event_types() {
+            return Some(record.event_type.clone());
+        }
         self.0.target.names.target(record)
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
+        Ok(PublisherLimits::default().with_one_endpoint(self.isolates_event_types()))
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use crate::id::MessageId;
+use crate::refusals::{Fault, Peer, Refusals};
+use crate::route_summary::RouteSummary;
 
 /// The destination name used by a relay that has a single publisher and no routes.
 pub const DEFAULT_DESTINATION: &str = "default";
@@ -20,6 +22,8 @@ pub struct RelayReport {
     pub retention: Option<Duration>,
     /// Whether this is a branch's report from a relay with routes. Released relays do not say.
     pub(crate) has_routes: bool,
+    /// How the relay routes the messages of this outbox. `None` if it does not say.
+    pub(crate) routing: Option<RouteSummary>,
 }
 
 /// One destination, as one relay sees it.
@@ -53,6 +57,37 @@ pub struct DestinationReport {
     /// Whether it is `stdout` or `null`, where no receiver gets the messages. `None` if the relay does not say.
     #[doc(hidden)]
     pub is_sink: Option<bool>,
+    /// What has failed recently. `None` if the relay does not say.
+    pub(crate) refusals: Option<Refusals>,
+}
+
+/// What explains the failures of each relay of a destination.
+///
+/// A relay that reports no refusals does not compare them either. All relays must agree on their shares, so no failure
+/// is excused beside such a relay.
+pub(crate) fn faults(reports: &[&DestinationReport]) -> Vec<Fault> {
+    let fault_of = |index: usize| {
+        let own = reports[index].refusals.as_ref().filter(|_| reports[index].has_failures())?;
+        let others = reports[..index].iter().chain(&reports[index + 1..]);
+        let peers = others.map(|it| Some(Peer::new(it.refusals.as_ref()?, it.reach == Reach::Reachable)));
+        Some(own.fault(&peers.collect::<Option<Vec<_>>>()?))
+    };
+    (0..reports.len()).map(|index| fault_of(index).unwrap_or(Fault::Relay)).collect()
+}
+
+impl DestinationReport {
+    fn has_failures(&self) -> bool {
+        self.reach != Reach::Reachable || self.outage.is_some()
+    }
+
+    /// The reach that counts for the relay's share.
+    fn reach_given(&self, fault: Fault) -> Reach {
+        match (fault, self.reach) {
+            (Fault::Messages, _) => Reach::Reachable,
+            (Fault::Shared, Reach::Unreachable) => Reach::Failing,
+            (_, reach) => reach,
+        }
+    }
 }
 
 /// A failing part of a destination.
@@ -89,7 +124,7 @@ pub enum Reach {
     Reachable,
     /// Nothing has been accepted since its publishes began to fail.
     Failing,
-    /// The failures have persisted, so it releases its lanes to any relay that can deliver.
+    /// The failures have persisted, so it releases its lanes to any relay that may deliver its messages.
     Unreachable,
 }
 
@@ -147,7 +182,8 @@ impl RelayReport {
     ///
     /// `others` has the destinations and the stored report of every other live relay. Relays that find the destination
     /// [unreachable](Reach::Unreachable) get no lanes while another can reach it. That requires all relays that compete
-    /// for the lanes to report on it, because the rest would not take more than an equal share.
+    /// for the lanes to report on it, because the rest would not take more than an equal share. A relay keeps its
+    /// share if the others fail the same messages.
     pub fn share<'a>(
         &self,
         destination: &str,
@@ -157,15 +193,20 @@ impl RelayReport {
         let competes = |served: &String| {
             served == destination || [served.as_str(), destination].contains(&DEFAULT_DESTINATION)
         };
-        let reach = |report: &Self| Some(report.destination(destination)?.reach);
         let others = others.into_iter().filter(|(served, _)| served.iter().any(competes));
-        let all: Vec<_> = others.map(|(_, report)| reach(report?)).chain([reach(self)]).collect();
-        if all.contains(&None) || !all.contains(&Some(Reach::Reachable)) {
-            lanes.div_ceil(all.len())
-        } else if reach(self) == Some(Reach::Unreachable) {
+        let mut all = vec![self.destination(destination)];
+        all.extend(others.map(|(_, report)| report?.destination(destination)));
+        let equal_share = lanes.div_ceil(all.len());
+        let Some(reports) = all.into_iter().collect::<Option<Vec<_>>>() else { return equal_share };
+
+        let reaches: Vec<_> =
+            reports.iter().zip(faults(&reports)).map(|(report, fault)| report.reach_given(fault)).collect();
+        if !reaches.contains(&Reach::Reachable) {
+            equal_share
+        } else if reaches[0] == Reach::Unreachable {
             0
         } else {
-            lanes.div_ceil(all.iter().filter(|reach| **reach != Some(Reach::Unreachable)).count())
+            lanes.div_ceil(reaches.iter().filter(|reach| **reach != Reach::Unreachable).count())
         }
     }
 }

@@ -46,6 +46,10 @@ const DESTINATION: &str = "\
 # The name lets you add a second destination later, and roll that back. Do not change it.
 [destinations.main]";
 
+const ISOLATION: &str = "\
+# While the receiver fails one event type, the other types are delivered without delay.
+isolate_event_types = true";
+
 /// The variables that would override the file's URLs, or conflict with them.
 const URL_VARIABLES: [&str; 4] =
     ["POSTHASTE_DATABASE_URL", "POSTHASTE_DATABASE_URL_FILE", "POSTHASTE_TO", "POSTHASTE_TO_FILE"];
@@ -146,6 +150,10 @@ fn destination_section(
             "# Requests are signed with this secret, so that the receiver can reject forged ones.".to_owned(),
         );
         lines.push(path_setting("secret_file", path)?);
+        let has_placeholders = url.contains('{');
+        if !has_placeholders {
+            lines.push(ISOLATION.to_owned());
+        }
     }
     Ok(lines.join("\n"))
 }

@@ -6,7 +6,7 @@
 use uuid::Uuid;
 
 use crate::admin::RelayInfo;
-use crate::outbox::name::fnv1a;
+use crate::hash::fnv1a;
 use crate::store::RelayId;
 
 const ZERO_BITS: u32 = 32;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::outbox::name::fnv1a;
+use crate::hash::fnv1a;
 
 /// The destination under which relays move messages into branches. No user can choose this name.
 pub const COPIER: &str = "(fan-out)";

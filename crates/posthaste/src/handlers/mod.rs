@@ -132,7 +132,11 @@ impl<S: Clone + Send + Sync + 'static> Publisher for Handlers<S> {
 
     fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
         self.0.check()?;
-        Ok(PublisherLimits { max_in_flight: Some(MAX_IN_FLIGHT), publish_timeout: Some(TIMEOUT) })
+        Ok(PublisherLimits {
+            max_in_flight: Some(MAX_IN_FLIGHT),
+            publish_timeout: Some(TIMEOUT),
+            has_one_endpoint: false,
+        })
     }
 
     fn instance(&self) -> usize {

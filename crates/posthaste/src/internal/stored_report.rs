@@ -5,6 +5,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::health::{
@@ -58,6 +59,7 @@ impl LiveRelay {
                 .collect::<Option<_>>()?,
             unsettled: list(&json["unsettled"]).filter_map(read_unsettled).collect(),
             has_routes: json["routes"] == true,
+            routing: Deserialize::deserialize(&json["routing"]).ok().flatten(),
             retention: json["retention_ms"].as_u64().map(|millis| match millis {
                 u64::MAX => Duration::MAX,
                 _ => Duration::from_millis(millis),
@@ -109,6 +111,7 @@ impl Encoder {
         json!({
             "lease_ms": to_millis(lease),
             "routes": report.has_routes,
+            "routing": report.routing,
             "retention_ms": report.retention.map(to_millis),
             "destinations": report.destinations.iter().map(|it| self.destination(it)).collect::<Value>(),
             "unsettled": unsettled.map(|it| json!({ "id": it.id.to_string(), "reason": self.text(&it.reason) })).collect::<Value>(),
@@ -136,6 +139,7 @@ impl Encoder {
             "failed": destination.failed,
             "dead": destination.dead,
             "sink": destination.is_sink,
+            "refusals": destination.refusals.as_ref().filter(|_| self.listed > 0),
         })
     }
 
@@ -197,6 +201,7 @@ fn read_destination(json: &Value) -> Option<DestinationReport> {
         failed: number("failed"),
         dead: number("dead"),
         is_sink: json["sink"].as_bool(),
+        refusals: Deserialize::deserialize(&json["refusals"]).ok().flatten(),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Parsing, quoting and shortening of table names, and their substitution into SQL.
 
 use crate::error::Error;
+use crate::hash::fnv1a;
 
 /// The identifier rules of a database that supports qualified table names.
 pub(super) struct NameRules {
@@ -79,11 +80,6 @@ impl NameRules {
             self.qualifier
         ))
     }
-}
-
-/// The 32-bit FNV-1a hash.
-pub(crate) fn fnv1a(text: &str) -> u32 {
-    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
 /// Replaces each placeholder from `open` to the next `}`. `replace` receives the text between the two. Replacements are

@@ -10,4 +10,14 @@ use std::time::Duration;
 pub struct PublisherLimits {
     pub(crate) max_in_flight: Option<usize>,
     pub(crate) publish_timeout: Option<Duration>,
+    pub(crate) has_one_endpoint: bool,
+}
+
+impl PublisherLimits {
+    /// Says whether the publisher's targets are kinds of message for one endpoint, whose capacity they share.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_one_endpoint(self, has_one_endpoint: bool) -> Self {
+        Self { has_one_endpoint, ..self }
+    }
 }

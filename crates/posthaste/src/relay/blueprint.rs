@@ -19,6 +19,7 @@ use crate::fan_out::{COPIER, Directory};
 use crate::record::Origin;
 use crate::retry::RetryPolicy;
 use crate::route::Route;
+use crate::route_summary::RouteSummary;
 use crate::store::Store;
 
 /// One transaction runs while the next batch waits for the connection.
@@ -154,8 +155,15 @@ impl Blueprint {
         let outbox = has_origin.then(|| Arc::new(Origin { shared_destination, ..self.origin.clone() }));
         let (destinations, publishers) =
             destinations.into_iter().filter_map(|one| one.resolve(&settings)).unzip();
-        let config =
-            Config { settings, destinations, routing, outbox, member: Member::new(self.group.clone()) };
+        let route_summary = RouteSummary::new(&self.routes);
+        let config = Config {
+            settings,
+            destinations,
+            routing,
+            route_summary,
+            outbox,
+            member: Member::new(self.group.clone()),
+        };
         Arc::new(Shared::new(config, store, publishers, self.hooks.clone(), role))
     }
 }

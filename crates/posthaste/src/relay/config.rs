@@ -8,6 +8,7 @@ use super::routing::Routing;
 use super::settings::Settings;
 use crate::record::{Origin, Record};
 use crate::retry::RetryPolicy;
+use crate::route_summary::RouteSummary;
 
 #[derive(Debug)]
 pub(crate) struct Config {
@@ -15,6 +16,8 @@ pub(crate) struct Config {
     /// The destinations that the relay serves; never empty. Everything else refers to them by index.
     pub(super) destinations: Vec<DestinationConfig>,
     pub(super) routing: Routing,
+    /// The routes of the whole relay, of which this may be one part.
+    pub(super) route_summary: RouteSummary,
     /// What records say about their outbox and branch, if anything.
     pub(super) outbox: Option<Arc<Origin>>,
     pub(super) member: Member,
@@ -35,6 +38,7 @@ impl Config {
             settings,
             destinations: vec![destination],
             routing: Routing::default(),
+            route_summary: RouteSummary::new(&[]),
             outbox: None,
             member: Member::default(),
         }

@@ -178,6 +178,7 @@ impl Destination {
             name: self.name,
             max_in_flight: max_in_flight.unwrap_or(settings.max_in_flight),
             has_own_limit: asked.max_in_flight.is_some(),
+            has_one_endpoint: asked.has_one_endpoint,
             rate_limit: self.rate_limit,
             retries: settings.retries.with(self.retry, self.retry_for),
             publish_timeout,
@@ -205,6 +206,8 @@ pub(super) struct DestinationConfig {
     pub(super) max_in_flight: usize,
     /// Whether the publisher asks for a concurrency limit, as typed handlers do.
     pub(super) has_own_limit: bool,
+    /// Whether its targets share the capacity of one endpoint.
+    pub(super) has_one_endpoint: bool,
     pub(super) rate_limit: Option<RateLimit>,
     pub(super) retries: RetryPolicies,
     pub(super) publish_timeout: Duration,

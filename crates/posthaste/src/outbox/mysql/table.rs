@@ -1,9 +1,10 @@
 //! The name of a MySQL outbox table, the names derived from it, and their substitution into SQL.
 
 use crate::error::Error;
+use crate::hash::fnv1a;
 use crate::internal::sql::without_comments;
 use crate::internal::truncate::truncate_chars;
-use crate::outbox::name::{NameRules, fnv1a, substitute};
+use crate::outbox::name::{NameRules, substitute};
 
 /// MySQL limits identifiers to 64 characters.
 const RULES: NameRules = NameRules {

@@ -1,8 +1,9 @@
 //! The name of a PostgreSQL outbox table, the names derived from it, and their substitution into SQL.
 
 use crate::error::Error;
+use crate::hash::fnv1a;
 use crate::internal::sql::without_comments;
-use crate::outbox::name::{NameRules, fnv1a, substitute};
+use crate::outbox::name::{NameRules, substitute};
 
 /// PostgreSQL silently truncates identifiers to 63 bytes.
 const RULES: NameRules = NameRules {

@@ -266,6 +266,8 @@ impl Shared {
         };
 
         report.has_routes = self.role.is_branch() && self.role.premise.mode().is_none();
+        // A relay without routes has a made-up route while it publishes through a branch.
+        report.routing = self.role.premise.mode().is_none().then(|| self.config.route_summary.clone());
         report.retention = Some(self.config.settings.retain.posthaste_period());
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {

@@ -135,7 +135,7 @@ impl Engine {
                 }
             }
             Input::AblePeer(dest, exists) => self.dispatcher.health_mut(dest).has_able_peer = exists,
-            Input::Reconfigured(dest) => self.dispatcher.health_mut(dest).end_pauses(now),
+            Input::Reconfigured(dest) => self.dispatcher.health_mut(dest).reconfigured(now),
             Input::Notified => self.fetcher.notify(now),
             Input::Drain if matches!(self.lifecycle, Lifecycle::Running) => {
                 self.lifecycle = Lifecycle::Draining(Box::default());
@@ -319,7 +319,7 @@ impl Engine {
             self.actions.extend(health.take_notices().map(Action::Report));
 
             // The renewal reports the change to the other relays.
-            if health.reach() != reach {
+            if health.take_announcement(now) || health.reach() != reach {
                 self.actions.push(Action::RenewLease);
             }
         }
@@ -372,6 +372,11 @@ impl Engine {
             self.fetcher.poll_soon(now);
         }
 
+        for (dest, share) in self.destinations().zip(&leases.shares) {
+            if *share > 0 {
+                self.dispatcher.health_mut(dest).granted_share();
+            }
+        }
         for lane in self.ownership.rebalance(&leases.shares) {
             self.reset_lane(lane);
         }
@@ -624,7 +629,7 @@ impl Engine {
     }
 
     fn on_published(&mut self, attempt: &Attempt, now: Instant) {
-        self.dispatcher.health_mut(attempt.dest).published(attempt.ticket.id);
+        self.dispatcher.health_mut(attempt.dest).published(&attempt.record);
         self.settle(attempt, Outcome::Processed, false, now);
         self.buffer.resume_key(attempt.ticket.id);
     }

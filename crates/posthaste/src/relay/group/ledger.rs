@@ -79,12 +79,14 @@ impl Ledger {
         f(self.targets().evidence(target, now))
     }
 
-    /// Whether every target that was tried fails, or none has accepted anything for long since a failure.
-    pub(crate) fn is_down(&self, since: Instant, now: Instant) -> bool {
+    /// Whether every target that was tried fails, or none has accepted anything for long since a failure. The
+    /// evidence of `ignored` does not count.
+    pub(crate) fn is_down(&self, ignored: Option<u64>, since: Instant, now: Instant) -> bool {
         let targets = self.targets();
         let is_silent = targets.accepted_at <= Some(since) && now >= since + IDLE_TRUST;
         let works = |evidence: &Evidence| evidence.has_accepted() && evidence.failing_since(now).is_none();
-        is_silent || !targets.evidence.values().any(works)
+        is_silent
+            || !targets.evidence.iter().any(|(target, evidence)| Some(*target) != ignored && works(evidence))
     }
 
     /// Ends a pause that was requested before an attempt `began`.

@@ -229,7 +229,7 @@ impl Dispatcher {
             && let Some(pick) = health.permit(Group::default(), buffer, now)
         {
             while let Some((id, group)) = buffer.next_ready(dest, pick) {
-                if health.permit(group, buffer, now) == Some(pick) {
+                if !health.yields(group) && health.permit(group, buffer, now) == Some(pick) {
                     ready = Some(id);
                     break;
                 }
@@ -240,12 +240,21 @@ impl Dispatcher {
             }
         }
 
-        let held =
-            buffer.held(dest).filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
+        let held = |yields: bool| {
+            let groups = buffer.held(dest).filter(move |(group, _)| health.yields(*group) == yields);
+            groups.filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
                 Pick::Oldest => queue.front().copied(),
                 Pick::Newest => queue.iter().copied().max_by_key(|id| buffer.position(*id)),
-            });
-        held.chain(ready).reduce(|first, second| buffer.earlier(first, second))
+            })
+        };
+        let better = |first, second| {
+            if health.tests_endpoint(buffer, now) {
+                std::cmp::max_by_key(first, second, |id| buffer.position(*id))
+            } else {
+                buffer.earlier(first, second)
+            }
+        };
+        held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))
     }
 
     /// Records a request that succeeded. Returns whether rows that wait for a sweep can now be delivered.

@@ -15,6 +15,8 @@ pub(super) struct Circuit {
     newest_accepted: u64,
     /// The timeouts since it accepted a record that was not chosen for being the newest.
     pub(super) timeouts: usize,
+    /// The failures of any kind since it accepted a record. Only the targets of a shared endpoint count them.
+    pub(super) failures: usize,
     /// The target that it is a part of, if only one key uses it.
     pub(super) parent: Option<TargetId>,
     /// Set during an outage.
@@ -30,6 +32,7 @@ impl Circuit {
             concurrency,
             newest_accepted: 0,
             timeouts: 0,
+            failures: 0,
             parent: None,
             breaker: None,
             has_swept_rows: false,
@@ -77,6 +80,7 @@ impl Circuit {
     /// Records a success. Returns the breaker of the outage that it ends.
     pub(super) fn accepted(&mut self, attempt: &Attempt, bounds: Bounds, now: Instant) -> Option<Breaker> {
         self.newest_accepted = self.newest_accepted.max(attempt.start.number);
+        self.failures = 0;
         if !self.probes_newest() && !self.concurrency.is_extra(attempt.start) {
             self.timeouts = 0;
         }

@@ -8,7 +8,9 @@ use super::decision::{
     Charge, Decision, FAILURES_FOR_OUTAGE, MessageFacts, Policy, RetryDelay, Scope, TargetFacts, decide,
     may_be_busy,
 };
+use super::endpoint::concerns_endpoint;
 use super::history::History;
+use super::refusals::Occurrence;
 use super::shedding::Hint;
 use crate::publisher::{FailureClass, FailureHint, FailureScope, PublishError};
 use crate::relay::engine::protocol::{Attempt, TargetId};
@@ -56,8 +58,11 @@ impl HealthTracker {
         (now, random): (Instant, &mut fastrand::Rng),
     ) -> Verdict {
         self.events = self.ledger.next_event();
-        let target = name.as_deref().map_or(TargetId::NONE, TargetId::of);
-        attempt.group.target = self.group(target, &attempt.record).target;
+        let mut target = name.as_deref().map_or(TargetId::NONE, TargetId::of);
+        if self.endpoint.is_some() {
+            target = self.charge_at_endpoint(target, attempt, error, now);
+        }
+        attempt.group.target = self.group_within(target, &attempt.record, false).target;
         if error.key_target().is_some() && error.scope().is_some() && target != TargetId::NONE {
             attempt.group.target = target.of_key(&attempt.record);
             self.circuit_mut(attempt.group.target, now).parent = Some(target);
@@ -85,6 +90,12 @@ impl HealthTracker {
             let charge = if is_batch { Charge::Target } else { decision.charge };
             let history = History { target: attempt.group.target, failures, latest, charge };
             self.messages.insert(attempt.record.id, history);
+        }
+
+        if is_scoped && !is_batch {
+            let accepted = self.evidence.newest_accepted();
+            let occurrence = Occurrence { number: self.events, accepted, is_first: failures == 1, at: now };
+            self.refusals.failed(&attempt.record, error, occurrence);
         }
 
         if may_be_busy(error, policy) {
@@ -116,6 +127,30 @@ impl HealthTracker {
             RetryDelay::Policy => (retry.delay(attempt.record.attempt(), random), false),
         };
         Verdict::Reschedule { after: after.max(requested.unwrap_or_default()), is_awaited }
+    }
+
+    /// Counts the failure of a target that shares an endpoint. Returns which of the two it is charged to.
+    fn charge_at_endpoint(
+        &mut self,
+        target: TargetId,
+        attempt: &Attempt,
+        error: &PublishError,
+        now: Instant,
+    ) -> TargetId {
+        let circuit = self.circuit_mut(target, now);
+        circuit.failures = circuit.failures.saturating_add(1);
+
+        let fails_alone = circuit.failures >= FAILURES_FOR_OUTAGE && !self.is_blocking_all(TargetId::NONE);
+        if concerns_endpoint(error, fails_alone) {
+            return TargetId::NONE;
+        }
+
+        // An ordinary error shows that the endpoint takes requests again.
+        if error.class() == FailureClass::Failed {
+            let closed = self.whole.close(attempt.start.number, self.bounds);
+            self.report_closed(TargetId::NONE, closed);
+        }
+        target
     }
 
     /// Adds a failure to the evidence. `in_batch` is the start of an earlier batch that failed with this record in it.
@@ -167,7 +202,7 @@ impl HealthTracker {
         (message, facts, [by_whole, blame].map(failure))
     }
 
-    fn is_unreachable(&self) -> bool {
+    pub(super) fn is_unreachable(&self) -> bool {
         self.whole.breaker.as_ref().is_some_and(|breaker| breaker.basis() == Basis::Destination)
     }
 

@@ -11,8 +11,10 @@ mod breaker;
 mod circuit;
 mod concurrency;
 mod decision;
+mod endpoint;
 mod failure;
 mod history;
+mod refusals;
 mod shedding;
 mod standby;
 mod targets;
@@ -26,8 +28,10 @@ use self::breaker::{Basis, Breaker};
 use self::circuit::Circuit;
 use self::concurrency::Bounds;
 use self::decision::FAILURES_FOR_OUTAGE;
+use self::endpoint::{Endpoint, has_spare_slot};
 pub(super) use self::failure::Verdict;
 use self::history::Histories;
+use self::refusals::RefusalLog;
 use self::shedding::Shedding;
 use self::standby::Standby;
 use self::targets::Targets;
@@ -36,11 +40,12 @@ use super::protocol::{Attempt, Group, Notice, Start, TargetId};
 use crate::health::{DestinationReport, Outage, Reach};
 use crate::id::MessageId;
 use crate::record::Record;
+use crate::refusals::Refusals;
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
 use crate::relay::group::{Evidence, Ledger};
 
-/// The first concurrency of an adaptive target. A destination with targets starts with twice as much, so that one target
+/// The first concurrency of an adaptive target. A destination with several endpoints starts with twice as much, so that one
 /// that hangs leaves slots for the others.
 const INITIAL_CONCURRENCY: usize = 8;
 /// A target that recovers ends the pauses of this many others.
@@ -56,7 +61,10 @@ pub(super) struct HealthTracker {
     grace_period: Duration,
     whole: Circuit,
     targets: Targets,
+    /// Set if the targets share one endpoint.
+    endpoint: Option<Endpoint>,
     messages: Histories,
+    refusals: RefusalLog,
     /// What all targets together have accepted from this relay.
     evidence: Evidence,
     batches: Batches,
@@ -95,7 +103,9 @@ impl HealthTracker {
             grace_period: config.grace_period,
             whole: Circuit::new(bounds, now),
             targets: Targets::new(bounds),
+            endpoint: config.has_one_endpoint.then(Endpoint::default),
             messages: Histories::default(),
+            refusals: RefusalLog::default(),
             evidence: Evidence::default(),
             batches: Batches::new(relay.settings.window_rows),
             publish_timeout: config.publish_timeout,
@@ -120,7 +130,16 @@ impl HealthTracker {
 
     /// The group of a record of a target. It waits apart from the target's other keys while its own part of it fails.
     pub(super) fn group(&self, target: TargetId, record: &Record) -> Group {
-        let is_repeat = self.messages.get(record.id).is_some();
+        let history = self.messages.get(record.id);
+        let is_repeat = history.is_some();
+        // A failure that was charged to a shared endpoint is repeated at that endpoint's pace.
+        if self.endpoint.is_some() && history.is_some_and(|history| history.target == TargetId::NONE) {
+            return Group { target: TargetId::NONE, is_repeat };
+        }
+        self.group_within(target, record, is_repeat)
+    }
+
+    fn group_within(&self, target: TargetId, record: &Record, is_repeat: bool) -> Group {
         if target != TargetId::NONE && self.targets.failing() > 0 {
             let part = target.of_key(record);
             if self.targets.is_failing(part) {
@@ -169,7 +188,13 @@ impl HealthTracker {
 
     /// Whether only the newest records of a group may succeed.
     pub(super) fn needs_newest(&self, group: Group) -> bool {
-        !group.is_repeat && self.circuit(group.target).is_some_and(Circuit::needs_newest)
+        let at_endpoint = self.endpoint.is_some() && self.whole.needs_newest();
+        !group.is_repeat && (at_endpoint || self.circuit(group.target).is_some_and(Circuit::needs_newest))
+    }
+
+    /// Whether a shared endpoint is to be tested with the newest record of all its targets.
+    pub(super) fn tests_endpoint(&self, buffer: &Buffer, now: Instant) -> bool {
+        self.endpoint.is_some() && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
     }
 
     /// Whether an outage makes a group wait.
@@ -183,6 +208,18 @@ impl HealthTracker {
             .into_iter()
             .filter_map(|group| self.blocker(group))
             .any(Breaker::is_refusing)
+    }
+
+    /// Whether a group starts only if no healthy record can.
+    pub(super) fn yields(&self, group: Group) -> bool {
+        self.endpoint.as_ref().is_some_and(Endpoint::prefers_healthy) && self.keeps_failing(group)
+    }
+
+    fn keeps_failing(&self, group: Group) -> bool {
+        match self.targets.get(group.target) {
+            Some(circuit) => circuit.failures >= FAILURES_FOR_OUTAGE,
+            None => group.is_repeat && self.is_blocking_all(group.target),
+        }
     }
 
     /// Which record of a group may start now, if any.
@@ -199,6 +236,10 @@ impl HealthTracker {
         }
 
         let in_flight = buffer.in_flight_to(dest);
+        if has_target && self.yields(group) && !has_spare_slot(in_flight, self.whole.concurrency.limit()) {
+            return None;
+        }
+
         let is_repeat = group.is_repeat;
         let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
         let mut own = Pick::Oldest;
@@ -268,9 +309,14 @@ impl HealthTracker {
         // The first record with a target doubles the destination's initial concurrency. See `INITIAL_CONCURRENCY`.
         let may_double =
             self.bounds.initial == self.targets.bounds().initial && self.bounds.initial < self.bounds.max;
-        if has_target && may_double {
+        if has_target && may_double && self.endpoint.is_none() {
             self.bounds.initial = (self.bounds.initial * 2).min(self.bounds.max);
             self.whole.concurrency.restart(self.bounds.initial.max(self.whole.concurrency.limit()));
+        }
+
+        let is_failing = self.endpoint.is_some() && self.keeps_failing(attempt.group);
+        if let Some(endpoint) = &mut self.endpoint {
+            endpoint.started(is_failing);
         }
 
         self.whole.started(attempt, is_repeat && !has_target, buffer.in_flight_to(dest));
@@ -298,9 +344,10 @@ impl HealthTracker {
     }
 
     /// Forgets the failures of a message.
-    pub(super) fn published(&mut self, id: MessageId) {
-        self.messages.accepted(id);
-        self.batches.remove(id);
+    pub(super) fn published(&mut self, record: &Record) {
+        self.messages.accepted(record.id);
+        self.batches.remove(record.id);
+        self.refusals.accepted(record);
     }
 
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
@@ -312,6 +359,9 @@ impl HealthTracker {
         let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
 
         self.ledger.add_acceptance(parent.get(), (began, ended), now);
+        if self.endpoint.is_some() {
+            self.ledger.add_acceptance(TargetId::NONE.get(), (began, ended), now);
+        }
         self.ledger.lift(target.get(), began, now);
         if target != TargetId::NONE && self.whole.breaker.is_some() {
             self.ledger.lift(TargetId::NONE.get(), began, now);
@@ -320,7 +370,7 @@ impl HealthTracker {
         self.evidence.accepted(began, ended);
         self.batches.accepted(parent, attempt);
         self.shedding.accepted(attempt);
-        self.standby.accepted();
+        self.standby.reset_trials();
         self.last_accepted = Some((target, now));
         self.newly_failing = 0;
 
@@ -376,6 +426,12 @@ impl HealthTracker {
     /// Allows every breaker to probe now, at an operator's request.
     pub(super) fn end_pauses(&mut self, now: Instant) {
         self.end_pauses_if(|_, _| true, now);
+    }
+
+    /// Applies new settings of the publisher, under which the earlier failures may not recur.
+    pub(super) fn reconfigured(&mut self, now: Instant) {
+        self.refusals = RefusalLog::default();
+        self.end_pauses(now);
     }
 
     fn end_pauses_if(&mut self, has_ended: impl Fn(TargetId, &Breaker) -> bool, now: Instant) {
@@ -440,6 +496,18 @@ impl HealthTracker {
         }
     }
 
+    /// Notes that the relay is entitled to lanes, so its failures are not held against it.
+    pub(super) fn granted_share(&mut self) {
+        if self.standby.is_active() {
+            self.standby.reset_trials();
+        }
+    }
+
+    /// Whether the other relays should learn of a new kind of failure now.
+    pub(super) fn take_announcement(&mut self, now: Instant) -> bool {
+        self.refusals.take_announcement(now)
+    }
+
     pub(super) fn succeeded_at(&self) -> Option<Instant> {
         self.last_accepted.map(|(_, at)| at)
     }
@@ -454,13 +522,21 @@ impl HealthTracker {
         let targets = self.targets.report(outage);
         let confirmed = self.whole.breaker.as_ref().filter(|breaker| breaker.is_confirmed());
         let whole = confirmed.map(|breaker| outage(TargetId::NONE, breaker));
+        let endpoint = self.endpoint.as_ref().map(|_| TargetId::NONE.get());
         let of_targets = || -> Option<Outage> {
             let outage = &targets.first()?.outage;
             let are_several_down = targets.len() > 1 && self.are_targets_down();
             let is_down = are_several_down
                 || (self.targets.is_confirmed()
-                    && self.ledger.is_down(now.checked_sub(outage.duration)?, now));
+                    && self.ledger.is_down(endpoint, now.checked_sub(outage.duration)?, now));
             is_down.then(|| outage.clone())
+        };
+
+        // Without a connection, the relay fails whatever it sends.
+        let refusals = if self.is_unreachable() {
+            Refusals::default()
+        } else {
+            self.refusals.report(self.evidence.newest_accepted(), now)
         };
 
         DestinationReport {
@@ -470,6 +546,7 @@ impl HealthTracker {
             is_standby: self.standby.is_active(),
             concurrency: self.whole.concurrency.limit(),
             targets,
+            refusals: Some(refusals),
             ..DestinationReport::default()
         }
     }

@@ -59,7 +59,7 @@ impl Standby {
         }
     }
 
-    pub(super) fn accepted(&mut self) {
+    pub(super) fn reset_trials(&mut self) {
         self.trials = 0;
     }
 
