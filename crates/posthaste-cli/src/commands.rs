@@ -9,6 +9,7 @@ pub(crate) mod demo;
 pub(crate) mod doctor;
 pub(crate) mod enqueue;
 pub(crate) mod explain;
+mod failures;
 mod filter;
 pub(crate) mod init;
 pub(crate) mod list;

@@ -14,6 +14,12 @@ pub(crate) use self::secret_warnings::with_secret_warnings;
 pub(crate) use self::stdout::{KIND as STDOUT, TERMINATION as STDOUT_TERMINATION};
 use crate::failure::Failure;
 
+/// What `doctor` says about a destination that has passed its checks.
+pub(crate) const AVAILABLE: &str = "is available";
+/// The same for a webhook, which could be tested further only by sending it an event.
+pub(crate) const CONNECTED: &str =
+    "accepts connections; no event was sent, so its path and credentials are not checked";
+
 macro_rules! optional_kinds {
     ($($feature:literal, $scheme:literal => $kind:path;)*) => {
         const KINDS: &[Kind] = &[$(#[cfg(feature = $feature)] $kind,)* STDOUT, null::KIND];

@@ -131,6 +131,10 @@ impl Sampler {
         self.snapshot.borrow().latest.as_ref().map(|(_, reading)| reading.stats.dead).unwrap_or_default()
     }
 
+    pub(crate) fn has_failed_messages(&self) -> bool {
+        !self.snapshot.borrow().health.failures.groups.is_empty()
+    }
+
     /// The outages, failing targets and refused updates of the last successful reading.
     pub(crate) fn failures(&self) -> Vec<Finding> {
         let mut findings = self.snapshot.borrow().health.findings();

@@ -3,6 +3,7 @@
 pub(crate) mod chart;
 pub(crate) mod charts;
 pub(crate) mod destinations;
+pub(crate) mod failures;
 pub(crate) mod filters;
 pub(crate) mod format;
 pub(crate) mod history;

@@ -5,14 +5,17 @@ use std::io;
 use std::num::NonZeroUsize;
 
 use posthaste::Key;
+use posthaste::internal::error_body;
 use posthaste::internal::escape::printable;
 use posthaste::internal::ops::state_word;
 use posthaste::ops::{
-    BlockingKey, Cause, Entry, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
+    BlockingKey, Cause, Entry, Explanation, Failures, Filter, Finding, Operations, Ranking, Search,
+    format_aggregate,
 };
 use serde_json::{Value, json};
 
 use super::CommandFuture;
+use super::failures::GroupJson;
 use super::filter::{self, FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::advice;
@@ -25,7 +28,7 @@ use crate::output::{Output, Style, Table, messages};
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Maximum number of keys, or of messages that are not given by id
+    /// Maximum number of keys, of groups, or of messages that are not given by id
     #[arg(long, value_name = "N", default_value = "10", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     limit: NonZeroUsize,
@@ -47,13 +50,15 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 The command prints each cause and the commands that resolve it. With only --aggregate, it explains that key. \
-Without a filter, it lists pauses, outages and missing routes, and the keys with the most blocked messages.
+Without a filter, it lists the failed messages by event type and error, the keys with the most blocked messages, \
+and pauses, outages and missing routes.
 
 If there are several destinations, pass the relay's --config, because the database does not store routes.
 
 With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
 key has: aggregate, blocked, cause, findings[], blocker. A pause, outage or missing route follows the keys, \
-with the same fields and a null aggregate and blocker. With fan-out, destinations[] has the message at each one.
+with the same fields and a null aggregate and blocker. So does a group of failed messages, which also has `group`. \
+With fan-out, destinations[] has the message at each one.
 
 With many outboxes it covers those that have something to explain, and --limit applies to each. With --json, \
 every object then has `outbox`.
@@ -72,18 +77,22 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let operations = |outbox: &Outbox, database| {
             args.timeout.operations(&database).with_routes(config.routing.relay_routes(&outbox.name))
         };
-        let mut printer = Printer { output: Output::new(), json: args.json, has_printed: false };
+        let mut printer = Printer { output: Output::new(), json: args.json, has_printed: false, hint: None };
         if filter.is_empty() {
             let work = async |outbox: &Outbox, database| {
                 let operations = operations(outbox, database);
                 let keys = operations.blocking_keys(limit).await?;
                 keys.timed_out.then(|| warn_incomplete(None));
                 note_omitted(keys.items.len(), keys.total, "keys");
-                Ok((keys, operations.explain_outbox().await?))
+
+                let mut failures = operations.failure_summary().await?;
+                note_omitted(limit, failures.groups.len(), "groups of failed messages");
+                failures.groups.truncate(limit);
+                Ok((keys, failures, operations.explain_outbox().await?))
             };
             let (results, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
-            for (outbox, (keys, findings)) in results {
-                printer.overview(outbox.as_deref(), keys, findings)?;
+            for (outbox, (keys, failures, findings)) in results {
+                printer.overview(outbox.as_deref(), keys, &failures, findings)?;
             }
             printer.finish((outboxes.is_many() && checked.is_ok()).then_some(NOTHING_BLOCKED))?;
             return checked;
@@ -152,6 +161,8 @@ struct Printer {
     output: Output,
     json: bool,
     has_printed: bool,
+    /// The advice that follows all findings.
+    hint: Option<&'static str>,
 }
 
 impl Printer {
@@ -162,6 +173,7 @@ impl Printer {
 
     fn findings(&mut self, findings: &[Finding]) -> io::Result<()> {
         self.has_printed = true;
+        self.hint = self.hint.or(error_body::advice(findings.iter().map(|finding| &finding.summary)));
         self.output.table(&findings_table(findings))
     }
 
@@ -207,13 +219,21 @@ impl Printer {
         &mut self,
         outbox: Option<&str>,
         mut keys: Ranking<BlockingKey>,
+        failures: &Failures,
         mut others: Vec<Finding>,
     ) -> io::Result<()> {
+        let mut failed: Vec<_> = failures.groups.iter().map(|group| failures.finding(group)).collect();
         keys.items
             .iter_mut()
             .map(|key| &mut key.finding)
             .chain(&mut others)
+            .chain(&mut failed)
             .for_each(|it| complete_commands(outbox, it));
+
+        if !self.json && !failed.is_empty() {
+            self.title(outbox, "failed messages; fix the cause, and then retry them:")?;
+            self.findings(&failed)?;
+        }
         for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
             let aggregate = format_aggregate(key);
             if self.json {
@@ -230,11 +250,17 @@ impl Printer {
             // Programs treat every line as a stuck message, which these two causes do not imply.
             let mut stuck =
                 others.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause));
-            return stuck
-                .try_for_each(|finding| self.output.json_of(outbox, &blocking_json(None, 0, finding, None)));
+            stuck.try_for_each(|finding| {
+                self.output.json_of(outbox, &blocking_json(None, 0, finding, None))
+            })?;
+            return failures.groups.iter().zip(&failed).try_for_each(|(group, finding)| {
+                let mut fields = blocking_json(None, 0, finding, None);
+                fields["group"] = json!(GroupJson::new(group, failures.is_partial));
+                self.output.json_of(outbox, &fields)
+            });
         }
         self.has_printed |= keys.timed_out;
-        if keys.items.is_empty() && !keys.timed_out && outbox.is_none() {
+        if keys.items.is_empty() && failed.is_empty() && !keys.timed_out && outbox.is_none() {
             self.output.line(NOTHING_BLOCKED)?;
         }
         if !others.is_empty() {
@@ -248,6 +274,9 @@ impl Printer {
     fn finish(mut self, nothing: Option<&str>) -> io::Result<()> {
         if let Some(text) = nothing.filter(|_| !self.json && !self.has_printed) {
             self.title(None, text)?;
+        }
+        if let Some(hint) = self.hint {
+            self.output.line(format_args!("hint: {hint}"))?;
         }
         self.output.finish()
     }

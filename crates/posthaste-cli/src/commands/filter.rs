@@ -46,7 +46,7 @@ struct Conditions {
     /// The message's state.
     ///
     /// `pending` means ready or waiting. `waiting` includes blocked messages, and `dead` includes cancelled ones.
-    /// `published` and `processed` mean the same.
+    /// `failed` means pending after a failed attempt. `published` and `processed` mean the same.
     #[arg(long, value_name = "STATE", value_parser = state(), ignore_case = true)]
     state: Option<StateFilter>,
 
@@ -151,7 +151,7 @@ fn message_id(text: &str) -> Result<MessageId, &'static str> {
 
 fn state() -> impl TypedValueParser<Value = StateFilter> {
     let names =
-        StateFilter::ALL.map(StateFilter::as_str).into_iter().chain(["published"]).map(PossibleValue::new);
+        StateFilter::posthaste_values().map(StateFilter::as_str).chain(["published"]).map(PossibleValue::new);
     let names = names.chain([PossibleValue::new("canceled").hide(true)]);
     PossibleValuesParser::new(names).try_map(|name| name.parse::<StateFilter>())
 }

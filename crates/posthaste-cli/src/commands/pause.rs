@@ -51,7 +51,7 @@ Examples:
 pub(crate) const RESUME_HELP: &str = "\
 Relays continue within a second, in order per key. They also try failing destinations and targets \
 again at once, even after a Retry-After, and whether or not the destination was paused. A message that waits for its own \
-retry keeps waiting. Use `posthaste retry` to make it due.
+retry keeps waiting. Use `posthaste retry --state failed` to retry the failed ones.
 
 Examples:
   posthaste resume rabbit";
@@ -157,7 +157,7 @@ impl PauseCommand<'_> {
             if admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
                 diagnostic(
                     "note",
-                    "some messages wait for a delay or retry time of their own; see `posthaste list --state waiting`",
+                    "some messages wait for a delay or retry time of their own; to retry the failed ones, run `posthaste retry --state failed`",
                 );
             }
         }

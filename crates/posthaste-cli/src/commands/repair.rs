@@ -76,7 +76,10 @@ pub(crate) fn run<'a>(
     Box::pin(async move {
         let mut repair = Repair::new(action, Filter::from(args.filter));
         if repair.filter.is_empty() && !args.all {
-            let hint = "give ids, a filter such as --aggregate or --event-type, or --all";
+            let hint = match action {
+                Action::Retry => "give ids, a filter such as --state failed, or --all",
+                _ => "give ids, a filter such as --aggregate or --event-type, or --all",
+            };
             return Err(Failure::bad_input("no messages are selected").hint(hint));
         }
         repair.limit = args.limit.map(NonZeroUsize::get);

@@ -15,6 +15,7 @@ use self::found::Message;
 use self::history::EntryJson;
 use self::lookup::Lookup;
 use super::CommandFuture;
+use super::failures::suggest_error_body;
 use super::filter::{self, FilterArgs, Timeout};
 use super::message::{InfoJson, key_text, remark, state_style};
 use crate::config::Configuration;
@@ -52,7 +53,7 @@ the payload as `payload` (its text) or `payload_base64` (where it is not UTF-8).
 has neither. With fan-out, destinations[] has the fields of `list --json` for each destination. The other fields describe one \
 copy, chosen by its state in this order: dead, waiting, ready, published.
 
-If the addition `history` is installed, the last ten failed attempts and repairs are listed, the oldest first. With \
+If the addition `history` is installed, up to ten failed attempts and repairs are listed, the oldest first. With \
 --json, they are in history[], also for each of destinations[]. Each has the fields at, event, error, attempt, \
 duration_seconds, relay, destination, by and database_user.
 
@@ -73,7 +74,12 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             print(&mut output, outbox.as_deref(), &message)?;
             message.histories.iter().try_for_each(|history| history.print(&mut output))?;
         }
-        Ok(output.finish()?)
+        output.finish()?;
+        if !args.json {
+            let copies = message.copies.iter().map(|copy| &copy.info).chain([&message.details.info]);
+            suggest_error_body(copies.filter_map(|info| info.last_error.as_ref()));
+        }
+        Ok(())
     })
 }
 

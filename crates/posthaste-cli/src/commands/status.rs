@@ -6,14 +6,15 @@ mod snapshot;
 
 use std::cell::RefCell;
 
-use posthaste::RelayInfo;
 use posthaste::dialect::checks::to_warning;
 use posthaste::fan_out::COPIER;
+use posthaste::internal::error_body;
 use posthaste::internal::waiting::is_waiting;
-use posthaste::ops::{Health, Problem, ProblemKind};
+use posthaste::ops::{Cause, Failures, Health, Problem, ProblemKind};
+use posthaste::{Count, RelayInfo};
 use posthaste_connect::redact;
 
-use self::snapshot::{Snapshot, Status, count, lag, unrouted};
+use self::snapshot::{MAX_GROUPS, Snapshot, Status, count, lag, unrouted};
 use super::CommandFuture;
 use crate::advice;
 use crate::config::Configuration;
@@ -39,6 +40,7 @@ const EXAMPLES: &str = "\
 States:
   ready    due, but not yet delivered; its destination may be down, paused or without a relay
   waiting  delayed, in backoff, or blocked by an earlier message of its key; see `posthaste explain`
+  failed   ready or waiting after a failed attempt; see `posthaste list --state failed`
   dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
 A count that ends in + is a lower bound. Counts stop at 10000. With more than 100000 pending messages, \
@@ -47,6 +49,9 @@ smaller counts and the lag can be lower bounds too. A lag is `unknown` if its lo
 With --json:
   ready, waiting, blocked, dead
       Message counts. The waiting messages include the blocked ones.
+  failed, failed_capped, failed_groups[]
+      The pending messages that have failed, whether that count is a lower bound, and the five largest groups. \
+      Each has event_type, error, other_errors and count.
   capped[], cap
       The names of the counts that are lower bounds, and the limit at which counting stops.
   oldest_ready_age_seconds
@@ -142,6 +147,11 @@ fn print(
         _ => format!("{} of them blocked by an earlier message; see: {explain}", count(stats.blocked)),
     };
     row("waiting", count(stats.waiting), Style::Plain, blocked);
+    let failed = Count { count: health.failures.total(), capped: health.failures.is_partial };
+    if failed.count > 0 {
+        let remark = format!("among the ready and waiting; see: {}", advice::command(Failures::LIST, None));
+        row("failed", count(failed), Style::Warning, remark);
+    }
     if health.lag.capped {
         let remark = format!("a lower bound; see: {}", advice::command("posthaste status --exact", None));
         row("lag", lag(health.lag), Style::Warning, remark);
@@ -177,7 +187,7 @@ fn print(
         row("unrouted", unrouted.to_string(), Style::Warning, remark.into());
     }
     output.table(&table)?;
-    if [stats.ready, stats.waiting, stats.dead, published.unwrap_or_default()]
+    if [stats.ready, stats.waiting, stats.dead, failed, published.unwrap_or_default()]
         .iter()
         .any(|count| count.capped)
     {
@@ -191,7 +201,11 @@ fn print(
 
 /// Prints what hinders delivery, such as an outage, a high lag or a destination without a relay.
 fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) -> std::io::Result<()> {
-    let findings = health.findings();
+    let failures = &health.failures;
+    let mut findings = health.findings();
+    findings.extend(failures.groups.iter().take(MAX_GROUPS).map(|group| failures.finding(group)));
+    let hint = error_body::advice(findings.iter().map(|finding| &finding.summary));
+
     // The other kinds of problem already appear in the findings or in the tables.
     let others: Vec<_> = problems
         .iter()
@@ -204,12 +218,18 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     }
     let mut table = Table::new();
     for finding in findings {
-        let command = finding
-            .commands
-            .first()
-            .map(|it| format!("; run: {}", advice::command(it, None)))
-            .unwrap_or_default();
-        table.row(vec![(redact(&finding.summary) + &command, Style::Warning)]);
+        let summary = redact(&finding.summary);
+        match finding.commands.first().map(|command| advice::command(command, None)) {
+            Some(command) if finding.cause == Cause::FailedMessages => {
+                table.row(vec![(summary, Style::Warning)]);
+                table.row(vec![(format!("  once that is fixed, run: {command}"), Style::Plain)]);
+            }
+            Some(command) => table.row(vec![(format!("{summary}; run: {command}"), Style::Warning)]),
+            None => table.row(vec![(summary, Style::Warning)]),
+        }
+    }
+    if let Some(hint) = hint {
+        table.row(vec![(format!("hint: {hint}"), Style::Faint)]);
     }
     for warning in relay_warnings(problems) {
         table.row(vec![(format!("warning: {warning}"), Style::Warning)]);
@@ -223,8 +243,10 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
 
 /// Describes the relays that need another configuration.
 fn relay_warnings(problems: &[Problem]) -> impl Iterator<Item = String> {
-    let is_about_relay =
-        |problem: &&Problem| [ProblemKind::WaitingRelay, ProblemKind::LeftoverRelay].contains(&problem.kind);
+    let is_about_relay = |problem: &&Problem| {
+        [ProblemKind::WaitingRelay, ProblemKind::LeftoverRelay, ProblemKind::DifferentRoutes]
+            .contains(&problem.kind)
+    };
     problems.iter().filter(is_about_relay).map(|problem| to_warning(problem.finding.clone()))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::internal::backend::{Backend, Listing, downcast};
+use posthaste::internal::backend::{Backend, FailedIds, Listing, downcast};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
@@ -58,6 +58,10 @@ impl Backend for MySqlStore {
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
         stats::overdue(&self.0.table, &self.0.order, rows, has_blocked).await
+    }
+
+    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error> {
+        stats::failed_ids(&self.0.table, rows).await
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

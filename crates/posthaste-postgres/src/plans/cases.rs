@@ -70,6 +70,7 @@ pub(super) async fn check_all(fixture: &Fixture, state: &str, relay: Uuid, after
         ("purge_processed", &[&vec![id; 10], &WEEK_MICROS], FEW_PAGES),
         ("stats", &[&10_001_i64, &no_ids], 500_000),
         ("overdue", &[&10_000_i64, &true], 500_000),
+        ("failed_ids", &[&10_000_i64], 500_000),
         ("dead_page", &[&i64::MIN, &100_i64, &no_ids, &None::<i64>], 500),
         ("show", &[&nil], 10),
         ("is_pending", &[&nil], 10),
@@ -139,9 +140,12 @@ async fn check_scans(fixture: &Fixture, state: &str) {
     let (text, time) = (NO_TEXT, None::<SystemTime>);
     let filter: Values<'_> = &[&text, &text, &text, &text, &time, &time, &false, &false, &1_i64];
     let (ids, positions): (Values<'_>, Values<'_>) = (&[&Uuid::nil(), &Uuid::nil()], &[&0_i64, &100_i64]);
-    for (source, range, max_buffers) in
-        [("all", ids, 1_500), ("dead", positions, 500), ("pending", positions, 1_500_000)]
-    {
+    for (source, range, max_buffers) in [
+        ("all", ids, 1_500),
+        ("dead", positions, 500),
+        ("pending", positions, 1_500_000),
+        ("failed", positions, 1_500_000),
+    ] {
         fixture.check(state, &format!("edge_{source}"), &[range[0], &100_i64, &false], max_buffers).await;
         fixture.check(state, &format!("scan_{source}"), &[range, filter].concat(), max_buffers).await;
     }

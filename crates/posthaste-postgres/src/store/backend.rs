@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::internal::backend::{Backend, Listing};
+use posthaste::internal::backend::{Backend, FailedIds, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
@@ -57,6 +57,10 @@ impl Backend for PostgresStore {
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
         stats::overdue(self.table().await?, rows, has_blocked).await
+    }
+
+    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error> {
+        stats::failed_ids(self.table().await?, rows).await
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

@@ -57,6 +57,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("ops/dead_letters/discard", &[BY_SEQ]),
     ("ops/stats/oldest_unscheduled", &[READY]),
     ("ops/stats/unscheduled_rows", &[READY]),
+    ("ops/stats/failed_ids", &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"]),
     ("ops/stats/scheduled_rows", &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"]),
     ("ops/repair/cancel", &[BY_SEQ]),
     ("ops/repair/retry", &[BY_SEQ]),
@@ -157,7 +158,9 @@ fn misleading_statistics_do_not_change_plans() {
 fn pending_rows_are_listed_from_both_their_indexes() {
     let connection = migrated();
     connection.execute_batch(FILL).unwrap();
-    let [edge, _] = search::queries(&search::Sql::new(&table()), &Source::Pending, true);
+    let mut request = posthaste::ops::store::ScanRequest::default();
+    (request.source, request.descending) = (Source::Pending, true);
+    let [edge, _] = search::queries(&search::Sql::new(&table()), &request);
     let plan = explain(&connection, &edge).join("\n");
     assert!(plan.contains("outbox_ready (status=? AND rowid>? AND rowid<?)"), "{plan}");
     assert!(plan.contains("outbox_waiting"), "{plan}");

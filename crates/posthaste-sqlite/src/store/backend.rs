@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::fan_out::destinations_of;
-use posthaste::internal::backend::{Backend, Listing};
+use posthaste::internal::backend::{Backend, FailedIds, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
@@ -47,6 +47,10 @@ impl Backend for SqliteStore {
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
         self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked)).await
+    }
+
+    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error> {
+        self.run(move |jobs, session| jobs.statistics.failed_ids(session, rows)).await
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

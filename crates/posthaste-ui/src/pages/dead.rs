@@ -8,7 +8,9 @@ use posthaste::ops::ErrorGroup;
 use crate::context::Context;
 use crate::query::Query;
 use crate::view::layout::Page;
-use crate::view::{Tone, action, actions_heading, command, empty, filters, format, messages, notice, time};
+use crate::view::{
+    Tone, action, actions_heading, command, empty, failures, filters, format, messages, notice, time,
+};
 
 const MAX_GROUPS: usize = 100;
 
@@ -42,6 +44,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
                 small.padded { "Showing the " (groups.items.len()) " most frequent of " (groups.total) " errors." }
             }
         }
+        (failures::error_body_advice(groups.items.iter().map(|group| &group.error)))
         (command(cx, &(filter.command("list") + " --group-by error")))
     };
     let toolbar = html! {

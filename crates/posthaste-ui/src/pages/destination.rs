@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::segment::segment;
 use crate::view::destinations::Destination;
 use crate::view::layout::Page;
-use crate::view::{card, charts, routes};
+use crate::view::{card, charts, failures, routes};
 
 pub(super) async fn show(cx: Context) -> Response {
     let snapshot = cx.app.sampler.snapshot().await;
@@ -28,8 +28,15 @@ pub(super) async fn show(cx: Context) -> Response {
 
     let destination = Destination::new(name, reading, &snapshot.health);
     let history = snapshot.destination_histories.get(name).cloned().unwrap_or_default();
+
+    // The outbox's own table does not record where its messages go.
+    let is_only = reading.listed().count() == 1;
+    let mut failed = snapshot.health.failures.clone();
+    failed.groups.retain(|group| group.destination.as_ref().map_or(is_only, |branch| branch == name));
+
     let page = sampled_page(&cx, &snapshot, |_| {
         html! {
+            div.stack { (failures::table(&cx, &failed)) }
             div.columns {
                 (card("Delivery", delivery(&cx, &destination)))
                 (card("Configuration", configuration(&cx, name, &snapshot.health)))

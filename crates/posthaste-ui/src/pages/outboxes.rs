@@ -162,6 +162,8 @@ fn problem_badge(problem: Problem) -> Markup {
         Problem::NotMigrated => (Tone::Bad, "not migrated"),
         Problem::Found(ProblemKind::WaitingRelay) => (Tone::Bad, "waiting relay"),
         Problem::Found(ProblemKind::LeftoverRelay) => (Tone::Warn, "leftover relay"),
+        Problem::Found(ProblemKind::DifferentRoutes) => (Tone::Warn, "different routes"),
+        Problem::Found(ProblemKind::FailedMessages) => (Tone::Warn, "failed messages"),
         Problem::Found(ProblemKind::NoRelay) => (Tone::Bad, "no relay"),
         Problem::Found(ProblemKind::Unavailable) => (Tone::Bad, "destination unavailable"),
         Problem::Found(ProblemKind::Unsettled) => (Tone::Bad, "updates refused"),

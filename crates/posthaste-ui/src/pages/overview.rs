@@ -1,4 +1,4 @@
-//! The overview: destinations, counts, charts and blocked keys.
+//! The overview: failed messages, destinations, counts, charts and blocked keys.
 
 use axum::response::Response;
 use maud::{Markup, html};
@@ -8,12 +8,15 @@ use posthaste::{Count, Stats};
 use super::relays::sampled_page;
 use crate::context::Context;
 use crate::view::layout::Page;
-use crate::view::{READY_MEANING, Tone, badge, card, charts, destinations, empty, format, messages};
+use crate::view::{
+    READY_MEANING, Tone, badge, card, charts, destinations, empty, failures, format, messages,
+};
 
 pub(super) async fn show(cx: Context) -> Response {
     let snapshot = cx.app.sampler.snapshot().await;
     let page = sampled_page(&cx, &snapshot, |reading| {
         html! {
+            div.stack { (failures::table(&cx, &snapshot.health.failures)) }
             (destinations::table(&cx, reading, &snapshot.health))
             (tiles(&cx, &reading.stats))
             (charts::all(&cx, &snapshot.history))

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use posthaste::dialect::checks::to_warning;
 use posthaste::fan_out::COPIER;
 use posthaste::internal::waiting::is_waiting;
-use posthaste::ops::{Cause, Health, ProblemKind, Reading, problems, start_relay};
+use posthaste::ops::{Cause, DestinationHealth, Health, ProblemKind, Reading, problems, start_relay};
 use posthaste::{RelayInfo, Stats};
 
 use crate::context::Context;
@@ -59,7 +59,7 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
                 ProblemKind::NoRelay => (notice(Tone::Warn, html! {
                     strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command(&format!("posthaste {}", start_relay(stats)))) } "."
                 })),
-                ProblemKind::WaitingRelay | ProblemKind::LeftoverRelay => (notice(Tone::Warn, format!("Warning: {}.", to_warning(problem.finding)))),
+                ProblemKind::WaitingRelay | ProblemKind::LeftoverRelay | ProblemKind::DifferentRoutes => (notice(Tone::Warn, format!("Warning: {}.", to_warning(problem.finding)))),
                 ProblemKind::Unrouted => (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." })),
                 ProblemKind::Lag | ProblemKind::UnknownLag | ProblemKind::Unserved => (notice(Tone::Warn, format!("Warning: {}.", problem.finding.message))),
                 // The banner, the counts and the table of destinations show the other kinds.
@@ -91,7 +91,7 @@ fn relays(stats: &Stats, health: &Health) -> Markup {
                     tr {
                         td { strong { (relay.name) } small { code { (relay.id) } } }
                         @if let Some(left) = relay.lease_left {
-                            td { (state(health, &relay.id)) }
+                            td { (state(health, relay)) }
                             td data-label="Lease left" { (format::duration(left)) }
                         } @else {
                             td { @if is_waiting(relay) { (badge(Tone::Warn, "waiting")) } @else { (badge(Tone::Bad, "lease expired")) } }
@@ -114,10 +114,14 @@ fn served(relay: &RelayInfo) -> String {
 }
 
 /// The state of a live relay.
-fn state(health: &Health, relay: &str) -> Markup {
-    let reports = health.reports.iter().filter(|stored| stored.relay == relay);
+fn state(health: &Health, relay: &RelayInfo) -> Markup {
+    let reports = health.reports.iter().filter(|stored| stored.relay == relay.id);
     let destinations = reports.flat_map(|stored| &stored.report.destinations);
-    let (failing, working): (Vec<_>, Vec<_>) = destinations.partition(|it| it.outage.is_some());
+    let is_at_fault = |destination: &DestinationHealth| {
+        destination.outage.is_some() || destination.failing_relays.iter().any(|(name, _)| *name == relay.name)
+    };
+    let (failing, working): (Vec<_>, Vec<_>) = destinations
+        .partition(|it| it.outage.is_some() && health.destination(&it.name).is_none_or(is_at_fault));
 
     if failing.is_empty() {
         badge(Tone::Good, "running")

@@ -8,7 +8,7 @@ use posthaste::ops::{Filter, Search, StateFilter, parse_aggregate};
 use crate::context::Context;
 use crate::query::{Query, parse_id};
 use crate::view::layout::Page;
-use crate::view::{action, card, command, empty, filters, messages};
+use crate::view::{action, card, command, empty, failures, filters, messages};
 
 pub(super) async fn show(cx: Context) -> Response {
     filters::page(&cx, "messages", "Messages", results(&cx).await).await.respond(&cx)
@@ -30,7 +30,9 @@ async fn results(cx: &Context) -> Result<Page, Error> {
         None => &[],
         Some(StateFilter::Dead | StateFilter::Cancelled) => &[("redrive", "Redrive"), ("discard", "Discard")],
         Some(StateFilter::Processed) => &[("replay", "Replay")],
-        Some(StateFilter::Waiting | StateFilter::Pending) => &[("retry", "Retry"), ("cancel", "Cancel")],
+        Some(StateFilter::Waiting | StateFilter::Pending | StateFilter::Failed) => {
+            &[("retry", "Retry"), ("cancel", "Cancel")]
+        }
         Some(_) => &[("cancel", "Cancel")],
     };
     let toolbar = html! { @for (verb, label) in actions { (action(cx, verb, &format!("{label} all matching"), &cx.query)) } };
@@ -53,6 +55,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
                 }
             }
         }
+        (failures::error_body_advice(page.messages.iter().filter_map(|entry| entry.info.last_error.as_ref())))
         @if !sent.is_empty() { (card("Sent with this ID", messages::table(cx, &sent))) }
         (messages::pagination(cx, "messages", &page))
         (command(cx, &(listed.command("list") + if search.newest_first { " --newest-first" } else { "" })))

@@ -7,6 +7,7 @@ use posthaste::internal::text::months_warning;
 use posthaste::ops::{Cause, parse_time};
 use posthaste::{Error, ErrorKind};
 
+use super::failures::error_body_advice;
 use super::{Tone, badge, format, notice};
 use crate::context::{Context, Settings};
 
@@ -102,7 +103,7 @@ impl Page {
                     p.notice.bad id="offline" role="alert" { "Cannot reach the dashboard server. Retrying…" }
                     main id="main" data-refresh=[self.live.then_some(settings.refresh.as_millis())] {
                         div.row.spread {
-                            div.row { h1 { (self.title) } @if self.live { span.badge.good.live {} } }
+                            div.row { h1 { (self.title) } @if self.live { span.badge.neutral.live {} } }
                             div.row { (self.toolbar) }
                         }
                         (frame.banners)
@@ -139,6 +140,7 @@ fn failures(cx: &Context) -> Markup {
         @if !findings.is_empty() {
             section.notice.(if is_severe { Tone::Bad } else { Tone::Warn }) aria-label="Delivery problems" {
                 @for finding in &findings { p { (finding.summary) } }
+                @if !cx.app.sampler.has_failed_messages() { (error_body_advice(findings.iter().map(|it| &it.summary))) }
             }
         }
     }

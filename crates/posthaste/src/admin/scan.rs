@@ -55,6 +55,9 @@ pub struct ScanRequest {
     pub only_processed: bool,
     /// Hint: only rows with an error are wanted.
     pub only_failed: bool,
+    /// Hint: only pending rows with an error and a retry time are wanted, so no other row counts toward the edge.
+    #[doc(hidden)]
+    pub only_retries: bool,
     /// Hint: the key.
     pub aggregate: Option<Key>,
     /// Hint: the idempotency key.

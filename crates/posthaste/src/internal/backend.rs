@@ -26,6 +26,23 @@ use crate::support::FanOutSupport;
 /// and a table as `(schema, Some(table))`.
 pub type Listing = (String, Vec<(String, Option<String>)>);
 
+/// The failed messages among the scheduled ones that a bounded search has examined.
+#[derive(Debug, Default)]
+pub struct FailedIds {
+    pub ids: Vec<MessageId>,
+    pub examined: u64,
+    /// Whether some scheduled messages were not examined.
+    pub is_partial: bool,
+}
+
+impl FailedIds {
+    /// Adds the rows that were examined in one lane, in which the search stopped at `limit`.
+    pub fn add_examined(&mut self, examined: u64, limit: u64) {
+        self.examined += examined;
+        self.is_partial |= examined >= limit;
+    }
+}
+
 /// One of Posthaste's own stores. Each call covers one table, without its branches, unless it says otherwise.
 ///
 /// The defaults suit a store that lacks the feature.
@@ -70,6 +87,9 @@ pub trait Backend: Branching + Any {
     /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
     /// set, it may leave out the unscheduled messages.
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error>;
+
+    /// Finds the pending messages that have failed. It examines about `rows` scheduled messages: those that are due soonest.
+    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error>;
 
     /// The revision of each lane, in the order of the lanes. Each repair of a lane increases it.
     async fn revisions(&self) -> Result<Vec<i64>, Error>;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use super::MemoryStore;
 use crate::admin::{Admin, Overdue};
 use crate::error::Error;
-use crate::internal::backend::Backend;
+use crate::internal::backend::{Backend, FailedIds};
 
 #[async_trait]
 impl Backend for MemoryStore {
@@ -18,6 +18,12 @@ impl Backend for MemoryStore {
 
     async fn overdue(&self, rows: u32, _has_blocked: bool) -> Result<Overdue, Error> {
         Ok(Overdue { age: self.oldest_overdue_age(rows).await?, ..Overdue::default() })
+    }
+
+    async fn failed_ids(&self, _rows: u32) -> Result<FailedIds, Error> {
+        let ids =
+            self.table().rows.values().filter(|row| row.has_failed()).map(|row| row.record.id).collect();
+        Ok(FailedIds { ids, ..FailedIds::default() })
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

@@ -56,7 +56,7 @@ pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: Syst
             }
             table.increment_revision(row_key.0);
         }
-        (Action::Retry, Status::Pending) if is_delayed => {
+        (Action::Retry, Status::Pending) if is_delayed || row.has_failed() => {
             row.next_attempt_at = Some(now);
             table.increment_revision(row_key.0);
         }

@@ -45,6 +45,11 @@ impl Row {
         self.status == Status::Pending && self.next_attempt_at.is_none()
     }
 
+    /// Whether it waits for a retry, which may be due.
+    pub(super) fn has_failed(&self) -> bool {
+        self.status == Status::Pending && self.next_attempt_at.is_some() && self.last_error.is_some()
+    }
+
     /// Pending, scheduled and due. It may still be blocked by an earlier row.
     pub(super) fn is_due(&self, now: SystemTime) -> bool {
         self.status == Status::Pending && self.next_attempt_at.is_some_and(|at| at <= now)

@@ -163,10 +163,12 @@ pub enum StateFilter {
     /// Published and retained.
     #[doc(alias = "Published")]
     Processed,
+    /// Pending after a failed attempt, whether or not its retry is due.
+    Failed,
 }
 
 impl StateFilter {
-    /// Every value.
+    /// Every value except [`Failed`](Self::Failed).
     pub const ALL: [Self; 7] = [
         Self::Ready,
         Self::Waiting,
@@ -176,6 +178,12 @@ impl StateFilter {
         Self::Cancelled,
         Self::Processed,
     ];
+
+    /// Every value. The length of [`ALL`](Self::ALL) is part of its type, so that cannot grow.
+    #[doc(hidden)]
+    pub fn posthaste_values() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::Failed])
+    }
 
     /// The name on the command line.
     pub fn as_str(self) -> &'static str {
@@ -187,13 +195,14 @@ impl StateFilter {
             Self::Dead => "dead",
             Self::Cancelled => "cancelled",
             Self::Processed => "processed",
+            Self::Failed => "failed",
         }
     }
 
     /// The stored status that includes this state: pending, dead or processed.
     pub(super) fn status(self) -> Self {
         match self {
-            Self::Ready | Self::Waiting | Self::Blocked | Self::Pending => Self::Pending,
+            Self::Ready | Self::Waiting | Self::Blocked | Self::Pending | Self::Failed => Self::Pending,
             Self::Dead | Self::Cancelled => Self::Dead,
             Self::Processed => Self::Processed,
         }
@@ -203,6 +212,7 @@ impl StateFilter {
         match self {
             Self::Blocked => entry.blocked_by.is_some(),
             Self::Pending => entry.is_pending(),
+            Self::Failed => entry.has_failed(),
             Self::Cancelled => entry.is_cancelled(),
             _ => self == entry.info.state.into(),
         }
@@ -233,8 +243,8 @@ impl FromStr for StateFilter {
         match text.trim().to_ascii_lowercase().as_str() {
             "published" => Ok(Self::Processed),
             "canceled" => Ok(Self::Cancelled),
-            name => Self::ALL.into_iter().find(|state| state.as_str() == name).ok_or_else(|| {
-                let names = Self::ALL.map(Self::as_str).join(", ");
+            name => Self::posthaste_values().find(|state| state.as_str() == name).ok_or_else(|| {
+                let names = Self::posthaste_values().map(Self::as_str).collect::<Vec<_>>().join(", ");
                 Error::invalid_input(format!("unknown state {text:?}; expected one of: {names}, published"))
             }),
         }

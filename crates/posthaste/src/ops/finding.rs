@@ -42,6 +42,8 @@ pub enum Cause {
     Unsettled,
     /// A relay does not report the state of its destinations.
     Unreported,
+    /// Messages of one event type have failed, and wait for a retry.
+    FailedMessages,
 }
 
 impl Cause {
@@ -67,6 +69,7 @@ impl Cause {
             Self::FailingRelay => "failing_relay",
             Self::Unsettled => "unsettled",
             Self::Unreported => "unreported",
+            Self::FailedMessages => "failed_messages",
         }
     }
 }

@@ -4,12 +4,15 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use super::command::shell_quote;
+use super::failures::Failures;
 use super::finding::{Cause, Finding};
 use super::lag::{Lag, lag};
 use super::reading::Reading;
 use super::{leftover, merge};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
+use crate::health::faults;
 use crate::internal::text::{clamp_time, counted};
+use crate::refusals::Fault;
 use crate::{
     Admin, Clock, DEFAULT_DESTINATION, DestinationInfo, DestinationReport, Error, Outage, RelayInfo,
     RelayReport, Stats, StoredReport, SystemClock, UnsettledMessage,
@@ -31,6 +34,8 @@ pub struct Health {
     pub is_complete: bool,
     /// How long the oldest undelivered message has been overdue. See [`lag`].
     pub lag: Lag,
+    /// The pending messages that have failed. [`Health::of`] sets it.
+    pub failures: Failures,
     /// See [`Admin::uncommitted_backlog`].
     pub uncommitted: Option<u64>,
     /// Why the reports could not be read.
@@ -163,9 +168,11 @@ impl Health {
         Self { unneeded: unneeded(stats, &tables), ..health }
     }
 
-    /// As [`load`](Self::load), but it reads no message again.
+    /// As [`load`](Self::load), but it takes the lag from the reading, and adds the failed messages.
     pub async fn of(reading: &Reading) -> Self {
         let Reading { stats, tables, .. } = reading;
+        let failures = Box::pin(reading.failures()).await;
+
         let mut table_reports = Vec::new();
         let reports = async {
             let mut reports = Vec::new();
@@ -179,7 +186,7 @@ impl Health {
         let health = Self::with_reports(&*tables[0].0.admin, stats, reports.await).await;
         let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
         let leftover_relays = leftover::find(tables, &table_reports);
-        Self { unneeded, leftover_relays, table_reports, lag: reading.lag, ..health }
+        Self { unneeded, leftover_relays, table_reports, failures, lag: reading.lag, ..health }
     }
 
     async fn with_reports(
@@ -205,6 +212,7 @@ impl Health {
             reports,
             table_reports: Vec::new(),
             lag: Lag::of_ready(stats),
+            failures: Failures::default(),
             error: None,
             uncommitted: None,
             unneeded: Vec::new(),
@@ -279,34 +287,62 @@ pub(super) fn resume(destination: &str) -> String {
     format!("resume {}{}", if destination.starts_with('-') { "-- " } else { "" }, shell_quote(destination))
 }
 
+/// A relay, the age of its report, and what that says about one destination.
+type AgedReport<'a> = (&'a RelayInfo, Duration, &'a DestinationReport);
+
+/// The outage of a destination with this many relays, or else the indexes of the relays that fail alone.
+fn attribute_outages(
+    reports: &[AgedReport<'_>],
+    relays: usize,
+    now: SystemTime,
+) -> (Option<Incident>, Vec<usize>) {
+    let faults = faults(&reports.iter().map(|(.., report)| *report).collect::<Vec<_>>());
+    let fails_alone = |index: &usize| {
+        reports[*index]
+            .2
+            .outage
+            .as_ref()
+            .is_some_and(|outage| outage.throttled || faults[*index] == Fault::Relay)
+    };
+    let blamed: Vec<_> = (0..reports.len()).filter(fails_alone).collect();
+
+    // A relay without an outage may just have had nothing to send.
+    let is_delivered = reports
+        .iter()
+        .any(|(relay, _, report)| report.outage.is_none() && relay.lanes > 0 && report.published > 0);
+    let with_outage = || reports.iter().filter(|(.., report)| report.outage.is_some());
+    let is_taken_over = with_outage().all(|(relay, ..)| relay.lanes == 0) && with_outage().count() < relays;
+    // The relay that has the lanes may also report an outage, if it has only bad messages to send.
+    let has_left_lanes = |index: &usize| reports[*index].2.is_standby;
+    let is_partly_taken_over = faults.contains(&Fault::Messages) && blamed.iter().any(has_left_lanes);
+    if is_delivered || is_taken_over || is_partly_taken_over {
+        return (None, blamed);
+    }
+
+    let incidents =
+        reports.iter().filter_map(|(_, age, report)| Some(Incident::new(report.outage.as_ref()?, *age, now)));
+    (incidents.min_by_key(|incident| incident.since), Vec::new())
+}
+
 impl DestinationHealth {
     fn new(info: &DestinationInfo, relays: &[(&RelayInfo, Option<&StoredReport>)], now: SystemTime) -> Self {
         let serving = || relays.iter().filter(|(relay, _)| relay.destinations.contains(&info.name));
-        let reports: Vec<(&RelayInfo, Duration, &DestinationReport)> = serving()
+        let reports: Vec<AgedReport<'_>> = serving()
             .filter_map(|&(relay, stored)| {
                 Some((relay, stored?.age, stored?.report.destination(&info.name)?))
             })
             .collect();
-        let mut failing_relays: Vec<_> = reports
-            .iter()
-            .filter_map(|(relay, age, report)| {
-                Some((relay.name.clone(), Incident::new(report.outage.as_ref()?, *age, now)))
-            })
-            .collect();
+        let (outage, blamed) = attribute_outages(&reports, serving().count(), now);
+        let incident_of = |index: &usize| {
+            let (relay, age, report) = reports[*index];
+            Some((relay.name.clone(), Incident::new(report.outage.as_ref()?, age, now)))
+        };
+        let mut failing_relays: Vec<_> = blamed.iter().filter_map(incident_of).collect();
         failing_relays.sort_by_key(|(_, incident)| incident.since);
-        // A relay without an outage may just have had nothing to send.
-        let is_delivered = reports
-            .iter()
-            .any(|(relay, _, report)| report.outage.is_none() && relay.lanes > 0 && report.published > 0);
-        let has_failing_lanes =
-            reports.iter().any(|(relay, _, report)| report.outage.is_some() && relay.lanes > 0);
-        let is_taken_over = !has_failing_lanes && failing_relays.len() < serving().count();
-        let outage =
-            if is_delivered || is_taken_over { None } else { failing_relays.drain(..).next().map(|it| it.1) };
 
         // If a relay delivers nothing while another does, its failing targets are not evidence against those targets.
         let with_targets =
-            || reports.iter().filter(|(.., report)| outage.is_some() || report.outage.is_none());
+            || (0..reports.len()).filter(|index| !blamed.contains(index)).map(|index| &reports[index]);
         let mut targets = Vec::new();
         for (_, age, report) in with_targets() {
             targets.extend(
@@ -325,7 +361,9 @@ impl DestinationHealth {
             _ if info.relays == 0 => DeliveryState::NoRelay,
             Some(incident) if incident.outage.throttled => DeliveryState::Throttled,
             Some(_) => DeliveryState::Unavailable,
-            None if failing_targets + failing_relays.len() > 0 => DeliveryState::Degraded,
+            None if failing_targets > 0 || reports.iter().any(|(.., report)| report.outage.is_some()) => {
+                DeliveryState::Degraded
+            }
             None if reports.len() < serving().count() => DeliveryState::Unknown,
             None => DeliveryState::Running,
         };

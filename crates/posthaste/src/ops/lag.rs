@@ -9,7 +9,7 @@ use crate::{Admin, Count, Error, Stats};
 /// The threshold of the alert `PosthasteLag`.
 pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
 /// The first query examines about this many messages, which is usually enough to determine the lag.
-const FIRST_ROWS: u32 = 10_000;
+pub(super) const FIRST_ROWS: u32 = 10_000;
 /// No query examines many more messages than this, so that the cost does not grow with the backlog.
 const MAX_ROWS: u32 = 200_000;
 
@@ -83,6 +83,13 @@ fn pending(stats: &Stats) -> u64 {
     stats.ready.count + stats.waiting.count
 }
 
+/// The limit for repeating a partial search, unless that has examined enough. A store divides the rows among its lanes, so
+/// it examines far fewer if a few lanes hold the messages.
+pub(super) fn widen(rows: u32, examined: u64) -> Option<u32> {
+    let factor = u64::from(MAX_ROWS).checked_div(examined)?;
+    (factor >= 2 && rows < u32::MAX).then(|| (u64::from(rows) * factor).try_into().unwrap_or(u32::MAX))
+}
+
 /// Examines `rows` messages, and more if they do not determine the lag.
 async fn search(backend: &dyn Backend, stats: &Stats, mut rows: u32) -> Result<Lag, Error> {
     if pending(stats) == 0 {
@@ -91,10 +98,10 @@ async fn search(backend: &dyn Backend, stats: &Stats, mut rows: u32) -> Result<L
 
     let has_blocked = stats.blocked != Count::default();
     let mut overdue = backend.overdue(rows, has_blocked).await?;
-    // A store divides the rows among its lanes, so it examines far fewer if a few lanes hold the messages.
-    while overdue.is_partial && rows < u32::MAX {
-        let Some(factor @ 2..) = u64::from(MAX_ROWS).checked_div(overdue.examined) else { break };
-        rows = (u64::from(rows) * factor).try_into().unwrap_or(u32::MAX);
+    while overdue.is_partial
+        && let Some(more) = widen(rows, overdue.examined)
+    {
+        rows = more;
         match backend.overdue(rows, has_blocked).await {
             Ok(wider) => overdue = wider,
             Err(error) => {

@@ -32,6 +32,7 @@ mod context;
 mod counter;
 mod counts;
 mod explain;
+mod failures;
 mod filter;
 mod finding;
 mod health;
@@ -45,6 +46,7 @@ mod problems;
 mod ranking;
 mod reading;
 mod repair;
+mod route_mismatch;
 mod scanner;
 mod search;
 mod selected;
@@ -59,6 +61,8 @@ pub use self::counter::EnqueueCounter;
 #[doc(hidden)]
 pub use self::counts::CountLimit;
 pub use self::explain::Explanation;
+#[doc(hidden)]
+pub use self::failures::{FailureGroup, Failures};
 pub use self::filter::{Filter, StateFilter};
 pub use self::finding::{Cause, Finding};
 #[doc(hidden)]

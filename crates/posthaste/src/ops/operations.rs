@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::context::Context;
 use super::counter::EnqueueCounter;
 use super::explain::{self, Explanation};
+use super::failures::{Effort, Failures};
 use super::filter::Filter;
 use super::finding::Finding;
 use super::plan::Plan;
@@ -84,6 +85,18 @@ impl Operations {
             rankings.push(ranking::dead_letters(Reader::of(&table, self.limits), filter, limit).await?);
         }
         Ok(Ranking::merge(rankings, limit, |group| group.count))
+    }
+
+    /// Groups the matching messages that are pending after a failure, by event type and error.
+    #[doc(hidden)]
+    pub async fn failure_groups(&self, filter: &Filter) -> Result<Failures, Error> {
+        Failures::find(&self.tables(filter).await?, filter, Effort::Scan(self.limits)).await
+    }
+
+    /// The groups of failed messages that `status` shows. The cost does not grow with the table.
+    #[doc(hidden)]
+    pub async fn failure_summary(&self) -> Result<Failures, Error> {
+        Failures::summarize(&self.tables(&Filter::default()).await?, Effort::Bounded).await
     }
 
     /// Returns the `limit` keys that have the most blocked messages.

@@ -52,6 +52,8 @@ pub struct Plan {
     skipped: Vec<Skipped>,
     in_flight: u64,
     still_blocked: u64,
+    scheduled: u64,
+    is_by_id: bool,
     /// For each table, the keys that a redrive would publish out of order.
     overtaken: Vec<Overtaken>,
     /// The tables that the repair leaves out although they have matching messages.
@@ -124,6 +126,8 @@ impl Plan {
             skipped: Vec::new(),
             in_flight: 0,
             still_blocked: 0,
+            scheduled: 0,
+            is_by_id: !repair.filter.ids.is_empty(),
             overtaken: tables.iter().map(|_| Overtaken::default()).collect(),
             omitted: Vec::new(),
             suggested_index: None,
@@ -177,7 +181,8 @@ impl Plan {
         }
         self.targets.push(Selected::new(self.action, &entry));
         self.dead += usize::from(entry.info.state == State::Dead);
-        self.in_flight += u64::from(entry.info.state == State::Ready);
+        self.in_flight += u64::from(self.action == Action::Cancel && entry.info.state == State::Ready);
+        self.scheduled += u64::from(self.action == Action::Retry && !entry.has_failed());
         if let Some(blocker) = entry.blocked_by.filter(|_| self.action == Action::Retry || !entry.is_delayed)
         {
             *blocked.entry(blocker).or_default() += 1;
@@ -250,6 +255,11 @@ impl Plan {
         self.in_flight
     }
 
+    /// How many messages to retry have not failed, but were scheduled for later.
+    pub fn scheduled(&self) -> u64 {
+        self.scheduled
+    }
+
     /// After a slow scan, the [`Addition`](crate::Addition) that would find the messages faster.
     pub fn suggested_index(&self) -> Option<&'static str> {
         self.suggested_index
@@ -262,6 +272,13 @@ impl Plan {
         if self.in_flight > 0 {
             let count = messages(self.in_flight);
             warnings.push(format!("{count} may already be in flight and could still be delivered"));
+        }
+        if self.scheduled > 0 && !self.is_by_id {
+            let scheduled = counted(self.scheduled, "scheduled message");
+            let failed = counted(self.total() - self.scheduled, "failed message");
+            warnings.push(format!(
+                "this sends {scheduled} early, and retries {failed}; to retry only failed messages, select them with --state failed"
+            ));
         }
         if self.still_blocked > 0 {
             let count = messages(self.still_blocked);

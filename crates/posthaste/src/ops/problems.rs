@@ -6,6 +6,7 @@ use super::finding::Cause;
 use super::health::{DeliveryState, Health, diagnosis, resume, unsettled};
 use super::lag::MAX_LAG;
 use super::leftover::display_name;
+use super::route_mismatch;
 use crate::fan_out::COPIER;
 use crate::internal::waiting::is_waiting;
 use crate::{Count, DEFAULT_DESTINATION, Finding, Stats};
@@ -31,8 +32,10 @@ pub enum ProblemKind {
     NoRelay,
     WaitingRelay,
     LeftoverRelay,
+    DifferentRoutes,
     Unavailable,
     Unsettled,
+    FailedMessages,
     Degraded,
     Unserved,
     Dead,
@@ -102,6 +105,9 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
     }
     for message in &health.unsettled {
         add(Kind::Unsettled, "unsettled messages", diagnosis(unsettled(message)));
+    }
+    if let Some(finding) = health.failures.diagnosis() {
+        add(Kind::FailedMessages, "failed messages", finding);
     }
     let total = |Count { count, capped }| format!("{count}{}", if capped { "+" } else { "" });
     if stats.dead.count > 0 {
@@ -185,5 +191,8 @@ fn relay_problems(stats: &Stats, health: &Health) -> Vec<(ProblemKind, &'static 
             "stop it, or restart it with the same routes",
         );
     }
+
+    let mismatch = route_mismatch::find(stats, &health.reports, &health.leftover_relays);
+    problems.extend(mismatch.map(|finding| (ProblemKind::DifferentRoutes, "different routes", finding)));
     problems
 }

@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::counts::CountLimit;
+use super::failures::{Effort, Failures};
 use super::lag::{self, Lag};
 use super::merge;
+use super::scanner::Limits;
 use crate::fan_out::{COPIER, Table, Tables, has_relay};
 use crate::{Count, DEFAULT_DESTINATION, DestinationInfo, Error, Stats};
 
@@ -35,6 +37,8 @@ pub struct Reading {
     pub(super) tables: Vec<(Table, Stats)>,
     /// The names that the outbox only remembers.
     pub(super) unused: Vec<String>,
+    /// Whether every message was examined.
+    is_exact: bool,
 }
 
 /// The move of messages into the branches, while it is behind or paused.
@@ -107,12 +111,34 @@ impl Reading {
             limit.clamp(&mut stats);
         }
         let lag = undelivered.iter().map(|it| it.lag).fold(Lag::default(), Lag::max);
-        let mut reading =
-            Self { stats, lag, lag_error, destinations: BTreeMap::new(), tables, unused: Vec::new() };
+        let mut reading = Self {
+            stats,
+            lag,
+            lag_error,
+            destinations: BTreeMap::new(),
+            tables,
+            unused: Vec::new(),
+            is_exact: limit.is_none(),
+        };
         reading.list_destinations(&undelivered, defined);
         reading.assign_own_table(undelivered[0]);
         reading.find_unused(defined);
         Ok(reading)
+    }
+
+    /// Reads the failed messages. After an error, the result is empty and partial.
+    pub(super) async fn failures(&self) -> Failures {
+        // A failed message is overdue, so an outbox without lag needs no search.
+        if self.lag.age.is_zero() {
+            return Failures { groups: Vec::new(), is_partial: self.lag.capped };
+        }
+
+        let tables: Vec<_> = self.tables.iter().map(|(table, _)| table.clone()).collect();
+        let effort = if self.is_exact { Effort::Scan(Limits::UNTIMED) } else { Effort::Bounded };
+        Failures::summarize(&tables, effort).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot count the failed messages");
+            Failures { groups: Vec::new(), is_partial: true }
+        })
     }
 
     /// Decides which names are no longer used. It changes no count. `defined` is as for [`load`](Self::load).

@@ -63,6 +63,13 @@ impl Repair {
     }
 
     pub(super) fn applies_to(&self, entry: &Entry) -> bool {
+        // A failed message that is due may be waiting for its target, whose pause a retry also ends.
+        if self.action == Action::Retry
+            && self.filter.state == Some(StateFilter::Failed)
+            && entry.has_failed()
+        {
+            return true;
+        }
         self.eligible().any(|state| state.matches(entry))
             && (self.action != Action::Retry || entry.is_delayed)
     }

@@ -45,6 +45,7 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) const UNTIMED: Self = Self { time: Duration::MAX, rows: 32_000 };
+    pub(super) const ONE_STEP: Self = Self { time: Duration::ZERO, ..Self::UNTIMED };
 }
 
 /// The store and the time budget of one operation.
@@ -296,6 +297,7 @@ fn scan_request(filter: &Filter, rows: usize) -> ScanRequest {
     let is_exact = |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);
     let parts = filter.event_type.iter().flat_map(|glob| glob.as_str().split(['*', '?', LOSSY]));
     let longest_part = parts.filter(|part| !part.is_empty()).max_by_key(|part| part.len());
+    let only_retries = filter.state == Some(StateFilter::Failed);
     ScanRequest {
         source: match filter.state.map(StateFilter::status) {
             Some(StateFilter::Pending) => Source::Pending,
@@ -304,7 +306,9 @@ fn scan_request(filter: &Filter, rows: usize) -> ScanRequest {
         },
         rows,
         only_processed: filter.state == Some(StateFilter::Processed),
-        only_failed: filter.error.is_some()
+        only_retries,
+        only_failed: only_retries
+            || filter.error.is_some()
             || filter.exact_error.as_ref().is_some_and(|text| !text.is_empty()),
         aggregate: filter.aggregate.clone().filter(is_exact),
         idempotency_key: filter.idempotency_key.clone(),

@@ -5,9 +5,10 @@ use posthaste_connect::redact;
 use serde_json::{Value, json};
 
 use crate::advice;
+use crate::destinations::{AVAILABLE, CONNECTED};
 use crate::output::{Style, Table, counted};
 
-/// Downgrades the finding "is available" for a destination that accepts connections while relays report failures.
+/// Downgrades the finding for a destination that accepts connections while relays report failures.
 pub(super) fn reconcile<'a>(
     mut destinations: Vec<Finding>,
     database: impl IntoIterator<Item = &'a Finding>,
@@ -17,8 +18,10 @@ pub(super) fn reconcile<'a>(
     for finding in destinations.iter_mut().filter(|it| it.severity == Severity::Ok) {
         if finding.destination.as_ref().is_some_and(|name| failing.contains(&name)) {
             finding.severity = Severity::Info;
-            finding.message =
-                finding.message.replace("is available", "accepts connections, but relays report failures");
+            for passed in [AVAILABLE, CONNECTED] {
+                finding.message =
+                    finding.message.replace(passed, "accepts connections, but relays report failures");
+            }
         }
     }
     destinations

@@ -12,6 +12,7 @@ use posthaste_runtime::internal::Opened;
 use super::args::RelayArgs;
 use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
 use crate::database::Database;
+use crate::destinations::{AVAILABLE, CONNECTED};
 use crate::destinations::{Config, Kind, Null, STDOUT_TERMINATION, is_sink, is_stdout};
 use crate::failure::Failure;
 use crate::outboxes::Outboxes;
@@ -363,9 +364,9 @@ impl Planned {
         let result = tokio::time::timeout(self.relay_timeout, config.diagnose()).await;
         match result.unwrap_or_else(|_| Err(PublishError::unavailable("timed out").with_timeout())) {
             Ok(findings) => {
-                let available =
-                    Finding::ok(check, format!("{} ({}) is available", self.name, self.kind.name))
-                        .about(&self.name);
+                let passed = if self.kind.schemes.contains(&"http") { CONNECTED } else { AVAILABLE };
+                let available = Finding::ok(check, format!("{} ({}) {passed}", self.name, self.kind.name))
+                    .about(&self.name);
                 std::iter::once(available)
                     .chain(findings.into_iter().map(|found| self.label(found)))
                     .collect()

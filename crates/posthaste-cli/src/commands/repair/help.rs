@@ -22,9 +22,11 @@ pub(crate) const CANCEL: &str = help!(
 
 pub(crate) const RETRY: &str = help!(
     "Ends a delay or a backoff. The message keeps its attempt count and never overtakes an earlier message of its \
-     key. Relays also try failing destinations and targets again at once, even if no message is selected. For dead messages, use `posthaste redrive`.",
-    "retry --aggregate order/7",
-    "retry --error timeout --yes"
+     key. Relays also try failing destinations and targets again at once, even if no message is selected. For dead messages, use `posthaste redrive`.\n\n\
+     Without --state failed, this also sends the matching messages that were scheduled for later.",
+    "retry --state failed --dry-run",
+    "retry --state failed --event-type order.paid --yes",
+    "retry 01890a5d-ac96-774b-bcce-b302099a8057"
 );
 
 pub(crate) const REPLAY: &str = help!(

@@ -24,6 +24,7 @@ pub(super) struct Report<'a> {
     matched: Option<Tally>,
     changed: Tally,
     may_be_in_flight: u64,
+    scheduled: u64,
     pub(super) sample: Vec<Entry>,
     pub(super) skipped: Vec<Skipped>,
     warnings: Vec<String>,
@@ -61,6 +62,7 @@ impl<'a> Report<'a> {
             matched: None,
             changed: Tally::default(),
             may_be_in_flight: 0,
+            scheduled: 0,
             sample: Vec::new(),
             skipped: Vec::new(),
             warnings: Vec::new(),
@@ -74,6 +76,7 @@ impl<'a> Report<'a> {
         Self {
             matched: Some(Tally { total: plan.total(), dead: plan.dead() }),
             may_be_in_flight: plan.may_be_in_flight(),
+            scheduled: plan.scheduled(),
             sample: plan.sample().to_vec(),
             skipped: plan.skipped().to_vec(),
             warnings: plan.warnings(),
@@ -95,6 +98,7 @@ impl<'a> Report<'a> {
             matched.dead += own.dead;
             sum.add(report.changed.total, report.changed.dead);
             sum.may_be_in_flight += report.may_be_in_flight;
+            sum.scheduled += report.scheduled;
             sum.skipped.extend_from_slice(&report.skipped);
             let new: Vec<_> =
                 report.warnings.iter().filter(|it| !sum.warnings.contains(it)).cloned().collect();
@@ -137,7 +141,7 @@ impl<'a> Report<'a> {
         let skipped = self.skipped.iter().map(|Skipped { id, state, reason, .. }| {
             json!({ "id": id.to_string(), "state": state.map(State::as_str), "reason": reason })
         });
-        json!({
+        let mut fields = json!({
             "action": self.action().as_str(),
             "dry_run": options.dry_run,
             "matched": self.matched(),
@@ -149,7 +153,11 @@ impl<'a> Report<'a> {
             "locked": self.locked,
             "limit_reached": self.is_limit_reached(),
             "complete": self.complete && self.locked == 0,
-        })
+        });
+        if self.action() == Action::Retry {
+            fields["scheduled"] = json!(self.scheduled);
+        }
+        fields
     }
 
     fn lines(&self, options: &Options) -> Vec<String> {

@@ -10,11 +10,14 @@ use posthaste::{Count, DestinationInfo, RelayInfo, Route, Stats};
 use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
 use serde::Serialize;
 
+use crate::commands::failures::GroupJson;
 use crate::database::Target;
 use crate::durations::human;
 use crate::failure::{Failure, warn};
 
 const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 100_000 };
+/// The most groups of failed messages that are shown.
+pub(super) const MAX_GROUPS: usize = 5;
 
 /// The state of one outbox.
 pub(super) struct Snapshot {
@@ -73,6 +76,9 @@ pub(super) struct Status<'a> {
     /// Not part of `capped`, which programs interpret as a backlog.
     published_capped: bool,
     unsettled: Vec<UnsettledJson>,
+    failed: u64,
+    failed_capped: bool,
+    failed_groups: Vec<GroupJson<'a>>,
 }
 
 #[derive(Serialize)]
@@ -123,6 +129,7 @@ struct Relay<'a> {
 impl<'a> Status<'a> {
     pub(super) fn new(&Snapshot { ref reading, published, ref health, cap, .. }: &'a Snapshot) -> Self {
         let Reading { stats, destinations, .. } = reading;
+        let failures = &health.failures;
         let counts = [
             ("ready", stats.ready),
             ("waiting", stats.waiting),
@@ -151,6 +158,14 @@ impl<'a> Status<'a> {
             published: published.map(|published| published.count),
             published_capped: published.is_some_and(|published| published.capped),
             unsettled: health.unsettled.iter().map(UnsettledJson::new).collect(),
+            failed: failures.total(),
+            failed_capped: failures.is_partial,
+            failed_groups: failures
+                .groups
+                .iter()
+                .take(MAX_GROUPS)
+                .map(|group| GroupJson::new(group, failures.is_partial))
+                .collect(),
             relays: stats.relays.iter().map(Relay::new).collect(),
         }
     }

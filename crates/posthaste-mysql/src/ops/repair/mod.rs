@@ -134,7 +134,10 @@ impl Repairer {
             Change::Redrive => ("t.status = -1", &self.sql.redrive),
             Change::Discard | Change::Purge => ("t.status = -1", &self.sql.discard),
             Change::Cancel => ("t.status = 0", &self.sql.cancel),
-            Change::Retry => ("t.status = 0 AND t.next_attempt_at > NOW(6)", &self.sql.retry),
+            Change::Retry => (
+                "t.status = 0 AND t.next_attempt_at IS NOT NULL AND (t.next_attempt_at > NOW(6) OR t.last_error IS NOT NULL)",
+                &self.sql.retry,
+            ),
             Change::Replay => ("t.status = 1", &self.sql.replay),
             Change::DeleteProcessed => ("t.status = 1", &self.sql.delete_processed),
         };

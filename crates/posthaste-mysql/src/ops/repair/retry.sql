@@ -1,4 +1,4 @@
--- Makes locked delayed rows due. They stay scheduled, and so keep blocking their keys.
+-- Makes locked delayed or failed rows due. They stay scheduled, and so keep blocking their keys.
 UPDATE {outbox} FORCE INDEX (PRIMARY)
 SET next_attempt_at = NOW(6)
 WHERE (id, created_ts) IN (:rows)

@@ -1,9 +1,12 @@
 //! Counts of messages, and the state of relays and destinations.
 
+use std::collections::HashMap;
+
 use mysql_async::Row;
+use posthaste::internal::backend::FailedIds;
 use posthaste::internal::ops::{Overdue, message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
-use posthaste::{Count, Error, RelayInfo, Stats};
+use posthaste::{Count, Error, MessageId, RelayInfo, Stats};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, first, get, get_uuid};
@@ -19,7 +22,7 @@ const MIN_LANE_ROWS: usize = 100;
 const COUNT_LAG_MILLIS: i64 = 1_000;
 
 statements! {
-    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, overdue, count_processed, count_enqueued }
+    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, overdue, failed_ids, count_processed, count_enqueued }
 }
 
 pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
@@ -89,6 +92,33 @@ pub(crate) async fn overdue(
         }
     }
     Ok(total)
+}
+
+pub(crate) async fn failed_ids(table: &Table, rows: u32) -> Result<FailedIds, Error> {
+    let sql = Sql::new(&table.name);
+    let error = |failure| table.error(OPERATION, failure);
+    let lanes = query(table, &sql.lanes.text()).await?;
+    let share = (rows as usize / lanes.len().max(1)).max(MIN_LANE_ROWS);
+    let arm = |lane: &Row| {
+        Ok(sql.failed_ids.bind(&[("lane", int(get::<i64>(lane, "lane")?)), ("limit", limit(share))]))
+    };
+    let arms: Vec<_> = lanes.iter().map(arm).collect::<Result<_, _>>().map_err(error)?;
+
+    let mut found = FailedIds::default();
+    let mut examined = HashMap::<i64, u64>::new();
+    let mut add = |row: &Row| {
+        *examined.entry(get(row, "lane")?).or_default() += get::<u64>(row, "examined")?;
+        if get::<Option<Vec<u8>>>(row, "failed_id")?.is_some() {
+            found.ids.push(MessageId::from_stored(get_uuid(row, "failed_id")?));
+        }
+        Ok(())
+    };
+    for arms in arms.chunks(MAX_ARMS) {
+        query(table, &arms.join(" UNION ALL ")).await?.iter().try_for_each(&mut add).map_err(error)?;
+    }
+
+    examined.into_values().for_each(|rows| found.add_examined(rows, share as u64));
+    Ok(found)
 }
 
 pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Count, Error> {

@@ -10,7 +10,8 @@ WITH lane AS MATERIALIZED (
     FROM {outbox} t
     WHERE t.id = ANY ($1) AND (SELECT count(*) FROM lane) >= 0
       AND (CASE $3 WHEN 'cancel' THEN t.status = 0 WHEN 'replay' THEN t.status = 1
-           ELSE t.status = 0 AND t.next_attempt_at > now() END) IS TRUE
+           ELSE t.status = 0 AND t.next_attempt_at IS NOT NULL
+                AND (t.next_attempt_at > now() OR t.last_error IS NOT NULL) END) IS TRUE
     ORDER BY t.id FOR UPDATE OF t
 ), changed AS (
     UPDATE {outbox} t SET

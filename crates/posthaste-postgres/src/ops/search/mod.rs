@@ -17,8 +17,8 @@ use crate::table::value::{idempotency_key, lane, limit, micros};
 use crate::table::{Table, Timestamp, statements};
 
 statements! {
-    edge_all, edge_aggregate, edge_dead, edge_pending, bitmap_pending, has_key,
-    scan_all, scan_aggregate, scan_dead, scan_pending, scan_ids, scan_idempotency_key, scan_time;
+    edge_all, edge_aggregate, edge_dead, edge_failed, edge_pending, bitmap_pending, has_key,
+    scan_all, scan_aggregate, scan_dead, scan_failed, scan_pending, scan_ids, scan_idempotency_key, scan_time;
     fragments: entry_columns, scan_filter
 }
 
@@ -38,6 +38,10 @@ pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPag
     let aggregate_id = aggregate.map(Key::aggregate_id);
     let scan = Scan { table, sql, request, aggregate_type, aggregate_id };
     match &request.source {
+        Source::Pending if request.only_retries => {
+            let edge = scan.edge(&sql.edge_failed, request.start_sequence(), Type::INT8).await?;
+            scan.by_sequence(edge, &sql.scan_failed).await
+        }
         Source::Pending => scan.pending().await,
         Source::Dead => {
             let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;

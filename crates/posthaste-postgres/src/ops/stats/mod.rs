@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use posthaste::internal::backend::FailedIds;
 use posthaste::internal::ops::{Overdue, message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
-use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
+use posthaste::{Count, DestinationInfo, Error, MessageId, RelayInfo, Stats};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -16,7 +17,7 @@ use crate::schema::{RowSecurity, Sequence};
 use crate::table::value::{count, duration, time};
 use crate::table::{Table, statements};
 
-statements! { stats, overdue, bitmap_ready, relays, destinations, count_processed, newest_sequence }
+statements! { stats, overdue, failed_ids, bitmap_ready, relays, destinations, count_processed, newest_sequence }
 
 const OPERATION: &str = "counting";
 
@@ -65,6 +66,16 @@ pub(crate) async fn overdue(table: &Table, rows: u32, has_blocked: bool) -> Resu
         Overdue::of_rows(row.get("are_scheduled"), age_of_oldest(row), examined, share)
     };
     Ok(rows.iter().map(decode).fold(Overdue::default(), Overdue::merge))
+}
+
+pub(crate) async fn failed_ids(table: &Table, rows: u32) -> Result<FailedIds, Error> {
+    let mut found = FailedIds::default();
+    for lane in query(table, &Sql::new(table.name()).failed_ids, &[(&i64::from(rows), Type::INT8)]).await? {
+        let ids: Option<Vec<Uuid>> = lane.get("ids");
+        found.ids.extend(ids.into_iter().flatten().map(MessageId::from_stored));
+        found.add_examined(count(lane.get("examined")) as u64, count(lane.get("share")) as u64);
+    }
+    Ok(found)
 }
 
 pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Option<Count>, Error> {

@@ -11,7 +11,7 @@ use crate::table::{Table, Transaction, statements};
 
 statements! {
     scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, scan_time_forward, scan_time_backward, filter,
-    has_key,
+    scan_failed, has_key,
 }
 
 pub(crate) fn is_key_used(table: &Table, session: &mut Session, key: &str) -> Result<bool, Error> {
@@ -51,7 +51,7 @@ fn find_matches(
     request: &ScanRequest,
     cutoff: Option<i64>,
 ) -> rusqlite::Result<(Vec<i64>, Option<i64>)> {
-    let [find_edge, find_matches] = queries(&Sql::new(table.name()), &request.source, request.descending);
+    let [find_edge, find_matches] = queries(&Sql::new(table.name()), request);
     let aggregate = request.aggregate.as_ref();
     let key = &request.idempotency_key;
     let kind = aggregate.map(Key::aggregate_type);
@@ -104,7 +104,7 @@ fn scan_by_time(
         return Ok(ScanPage::by_key(request, Vec::new(), edge));
     }
 
-    let [_, find_matches] = queries(&sql, &Source::All, false);
+    let [_, find_matches] = queries(&sql, &ScanRequest::default());
     let mut find_matches = tx.prepare(&find_matches)?;
     let mut loader = inspector.loader(tx)?;
     let mut entries = Vec::new();
@@ -126,15 +126,16 @@ fn sequence(time_key: Position) -> i64 {
 }
 
 /// The queries that find the edge and the matches. SQLite flattens their subqueries.
-pub(crate) fn queries(sql: &Sql, source: &Source, descending: bool) -> [String; 2] {
-    let rows = match source {
+pub(crate) fn queries(sql: &Sql, request: &ScanRequest) -> [String; 2] {
+    let rows = match request.source {
+        Source::Pending if request.only_retries => &sql.scan_failed,
         Source::Pending => &sql.scan_pending,
         Source::Dead => &sql.scan_dead,
         Source::AggregateIndex => &sql.scan_aggregate,
         Source::IdempotencyKeyIndex => &sql.scan_idempotency_key,
         _ => &sql.scan_all,
     };
-    let direction = if descending { "DESC" } else { "ASC" };
+    let direction = if request.descending { "DESC" } else { "ASC" };
     [
         format!("SELECT seq FROM ({rows}) ORDER BY seq {direction} LIMIT 1 OFFSET ?6"),
         format!("SELECT seq FROM ({rows}) WHERE {}", sql.filter),

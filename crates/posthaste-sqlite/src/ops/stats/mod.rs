@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use posthaste::internal::backend::FailedIds;
 use posthaste::internal::ops::{Overdue, capped, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
@@ -11,14 +12,14 @@ use rusqlite::types::ValueRef;
 
 use super::inspect::Inspector;
 use crate::connection::{Session, Statement};
-use crate::table::value::integer;
+use crate::table::value::{integer, message_id};
 use crate::table::{Table, Transaction, statements};
 
 const OPERATION: &str = "counting messages";
 
 statements! {
     count_unscheduled, oldest_unscheduled, unscheduled_rows, scheduled_rows, count_dead, count_processed, last_sequence,
-    overdue, relays, destinations,
+    overdue, failed_ids, relays, destinations,
 }
 
 pub(crate) struct Statistics {
@@ -85,6 +86,19 @@ impl Statistics {
             };
             let scheduled = examine(true)?;
             Ok(if has_blocked { scheduled.merge(examine(false)?) } else { scheduled })
+        })
+    }
+
+    pub(crate) fn failed_ids(&self, session: &mut Session, rows: u32) -> Result<FailedIds, Error> {
+        self.table.read(session, OPERATION, |tx| {
+            let decode =
+                |row: &Row<'_>| Ok(Some(row.get_ref(0)?).filter(|id| *id != ValueRef::Null).map(message_id));
+            let scheduled = tx.all(&self.sql.failed_ids, [rows], decode)?;
+
+            let mut found = FailedIds::default();
+            found.add_examined(scheduled.len() as u64, rows.into());
+            found.ids.extend(scheduled.into_iter().flatten());
+            Ok(found)
         })
     }
 

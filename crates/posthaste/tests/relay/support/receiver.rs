@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use posthaste::{
-    FailureClass, FailureHint, FailureScope, MessageId, PublishError, Publisher, Record, async_trait,
+    FailureClass, FailureHint, FailureScope, MessageId, PublishError, Publisher, PublisherLimits, Record,
+    async_trait,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -17,6 +18,8 @@ pub(crate) enum Reply {
     Status(u16),
     /// A status with `Retry-After` in seconds.
     RetryAfter(u16, u64),
+    /// A status after this many milliseconds.
+    Late(u16, u64),
     /// Success after this many seconds.
     Slow(u64),
     /// The connection is refused.
@@ -50,6 +53,8 @@ pub(crate) struct Receiver {
     path: fn(&Record) -> Option<String>,
     /// Whether the URL also has the key, as with `/{event_type}/{aggregate_id}`.
     has_key: bool,
+    /// Whether all targets have the same URL.
+    is_one_url: bool,
 }
 
 impl Receiver {
@@ -65,7 +70,7 @@ impl Receiver {
             delivered_at,
             is_refusing: false,
         };
-        Self { state: Arc::new(Mutex::new(state)), path: |_| None, has_key: false }
+        Self { state: Arc::new(Mutex::new(state)), path: |_| None, has_key: false, is_one_url: false }
     }
 
     /// Answers messages of the event type `bad` with `reply`.
@@ -81,6 +86,11 @@ impl Receiver {
         Self { path: |record| Some(record.event_type.clone()), ..self }
     }
 
+    /// One URL with a target for each event type, as with `isolate_event_types`.
+    pub(crate) fn isolating_types(self) -> Self {
+        Self { is_one_url: true, ..self.by_event_type() }
+    }
+
     pub(crate) fn by_key(self) -> Self {
         Self { path: |record| Some(record.aggregate.aggregate_id().to_owned()), ..self }
     }
@@ -90,9 +100,16 @@ impl Receiver {
         Self { has_key: true, ..self }
     }
 
-    /// The same receiver with one URL, one for each event type, one for each key, and one for each of both.
-    pub(crate) fn layouts(make: impl Fn() -> Self) -> [Self; 4] {
-        [make(), make().by_event_type(), make().by_key(), make().by_event_type().with_key()]
+    /// The same receiver with one URL, one for each event type, one for each key, one for each of both, and one URL
+    /// with isolated event types.
+    pub(crate) fn layouts(make: impl Fn() -> Self) -> [Self; 5] {
+        [
+            make(),
+            make().by_event_type(),
+            make().by_key(),
+            make().by_event_type().with_key(),
+            make().isolating_types(),
+        ]
     }
 
     /// Requests queue for a worker, and are handled even if the relay has timed out.
@@ -160,6 +177,7 @@ impl Receiver {
         let failure = |status| match status {
             429 => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
             503 => PublishError::throttled(None, "HTTP 503").with_scope(FailureScope::Unknown),
+            422 => PublishError::failed("HTTP 422"),
             401 | 404 => PublishError::failed(format!("HTTP {status}"))
                 .with_scope(FailureScope::Unknown)
                 .with_hint(FailureHint::Denied),
@@ -169,6 +187,10 @@ impl Receiver {
             OK => {}
             Reply::Slow(seconds) => sleep(secs(seconds)).await,
             Reply::Status(status) => return Err(failure(status)),
+            Reply::Late(status, delay) => {
+                sleep(millis(delay)).await;
+                return Err(failure(status));
+            }
             Reply::RetryAfter(status, seconds) => return Err(failure(status).with_retry_after(secs(seconds))),
             Reply::Refused => return Err(PublishError::unavailable("connection refused")),
             Reply::Nack => {
@@ -199,6 +221,10 @@ impl Publisher for Receiver {
 
     fn target(&self, record: &Record) -> Option<String> {
         (self.path)(record)
+    }
+
+    fn posthaste_limits(&self) -> Result<PublisherLimits, posthaste::Error> {
+        Ok(PublisherLimits::default().with_one_endpoint(self.is_one_url))
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -1,0 +1,222 @@
+//! The pending messages that have failed, by event type and error.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::time::SystemTime;
+
+use super::filter::{Filter, StateFilter};
+use super::finding::{Cause, Finding};
+use super::lag::{FIRST_ROWS, widen};
+use super::scanner::{Limits, Reader};
+use crate::admin::Entry;
+use crate::fan_out::Table;
+use crate::internal::backend::FailedIds;
+use crate::{Error, Glob, MessageId};
+
+/// A bounded search reads at most this many failed messages of a table.
+const MAX_READ: usize = 10_000;
+/// A summary merges the groups of an event type that has more errors, as when each error quotes its message.
+const MAX_ERRORS_PER_TYPE: usize = 3;
+
+/// The pending messages that have failed.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Failures {
+    /// The largest group comes first.
+    pub groups: Vec<FailureGroup>,
+    /// Whether the counts are lower bounds, because not every message was examined.
+    pub is_partial: bool,
+}
+
+/// The failed messages with one event type and error. Both are untrusted text.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct FailureGroup {
+    /// The destination in whose branch they are.
+    pub destination: Option<String>,
+    /// Their event type.
+    pub event_type: String,
+    /// Their last error. If the group has several, this is the most frequent.
+    pub error: String,
+    /// The number of further errors, if a summary has merged the groups of the event type.
+    pub other_errors: usize,
+    /// The number of messages.
+    pub count: u64,
+    /// When the oldest was enqueued.
+    pub first_at: SystemTime,
+    /// When the newest was enqueued.
+    pub last_at: SystemTime,
+    /// The oldest of them.
+    pub example: MessageId,
+}
+
+/// How far a search goes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Effort {
+    /// It examines as many messages as the search for the lag.
+    Bounded,
+    /// It then scans the remaining messages, within these limits.
+    Scan(Limits),
+}
+
+impl Failures {
+    /// The command that lists all groups.
+    pub const LIST: &str = "posthaste list --state failed --group-by error";
+
+    /// Groups the failed messages that match a filter.
+    pub(super) async fn find(tables: &[Table], filter: &Filter, effort: Effort) -> Result<Self, Error> {
+        let matches = filter.matcher();
+        let mut groups = BTreeMap::<_, FailureGroup>::new();
+        let mut add = |entry: Entry| {
+            let is_named = filter.ids.is_empty() || filter.ids.contains(&entry.info.id);
+            if is_named && entry.has_failed() && matches(&entry) {
+                let new = FailureGroup::of(entry);
+                let key = (new.destination.clone(), new.event_type.clone(), new.error.clone());
+                groups.entry(key).and_modify(|group| group.absorb(&new)).or_insert(new);
+            }
+        };
+
+        let mut is_partial = false;
+        for table in tables {
+            is_partial |= visit(table, filter, effort, &mut add).await?;
+        }
+        Ok(Self::sorted(groups.into_values().collect(), is_partial))
+    }
+
+    /// Groups all failed messages for an overview, in which an event type has only a few groups.
+    pub(super) async fn summarize(tables: &[Table], effort: Effort) -> Result<Self, Error> {
+        let Self { groups, is_partial } = Self::find(tables, &Filter::default(), effort).await?;
+        let mut by_type = BTreeMap::<_, Vec<_>>::new();
+        for group in groups {
+            by_type.entry((group.destination.clone(), group.event_type.clone())).or_default().push(group);
+        }
+
+        for groups in by_type.values_mut().filter(|groups| groups.len() > MAX_ERRORS_PER_TYPE) {
+            for other in groups.split_off(1) {
+                groups[0].absorb(&other);
+                groups[0].other_errors += 1;
+            }
+        }
+        Ok(Self::sorted(by_type.into_values().flatten().collect(), is_partial))
+    }
+
+    fn sorted(mut groups: Vec<FailureGroup>, is_partial: bool) -> Self {
+        groups.sort_by_key(|group| Reverse(group.count));
+        Self { groups, is_partial }
+    }
+
+    /// The number of messages in all groups.
+    pub fn total(&self) -> u64 {
+        self.groups.iter().map(|group| group.count).sum()
+    }
+
+    /// Describes one of its groups, with the command that retries it.
+    pub fn finding(&self, group: &FailureGroup) -> Finding {
+        let FailureGroup { event_type, error, count, .. } = group;
+        let bound = if self.is_partial { "at least " } else { "" };
+        let subject = if *count == 1 { "message has" } else { "messages have" };
+        let place = group.destination.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
+        let variety = match group.other_errors {
+            0 => String::new(),
+            others => format!(" with {} different errors, such as", others + 1),
+        };
+
+        let summary =
+            format!("{bound}{count} pending {event_type} {subject} failed{place}{variety}: {error}");
+        Finding { cause: Cause::FailedMessages, summary, commands: vec![group.filter().command("retry")] }
+    }
+
+    /// The warning about the largest group, in the format of `doctor`.
+    pub(super) fn diagnosis(&self) -> Option<crate::Finding> {
+        let message = self.finding(self.groups.first()?).summary;
+        let fix = format!("see `{}`, fix the cause, and run `posthaste retry --state failed`", Self::LIST);
+        Some(crate::Finding::warning("failed_messages", message, fix))
+    }
+}
+
+impl FailureGroup {
+    fn of(Entry { info, destination, .. }: Entry) -> Self {
+        Self {
+            destination,
+            event_type: info.event_type,
+            error: info.last_error.unwrap_or_default(),
+            other_errors: 0,
+            count: 1,
+            first_at: info.enqueued_at,
+            last_at: info.enqueued_at,
+            example: info.id,
+        }
+    }
+
+    fn absorb(&mut self, other: &Self) {
+        self.count += other.count;
+        (self.first_at, self.example) = (self.first_at, self.example).min((other.first_at, other.example));
+        self.last_at = self.last_at.max(other.last_at);
+    }
+
+    /// The filter that selects its messages.
+    pub fn filter(&self) -> Filter {
+        // A pattern cannot escape a wildcard, and the dashboard trims it. `?` is the narrowest replacement.
+        let mut pattern = self.event_type.replace('*', "?");
+        if pattern.trim() != pattern {
+            pattern = pattern.replace(char::is_whitespace, "?");
+        }
+
+        Filter {
+            state: Some(StateFilter::Failed),
+            event_type: Some(Glob::new(pattern)),
+            exact_error: (self.other_errors == 0).then(|| self.error.clone()),
+            destination: self.destination.clone(),
+            ..Filter::default()
+        }
+    }
+}
+
+/// Visits the failed messages of a table, each once. Returns whether some may be missing.
+///
+/// It begins with the messages that are due soonest. Retries are usually among those, however many messages are scheduled.
+async fn visit(
+    table: &Table,
+    filter: &Filter,
+    effort: Effort,
+    mut add: impl FnMut(Entry) + Send,
+) -> Result<bool, Error> {
+    let limits = match effort {
+        Effort::Scan(limits) => limits,
+        Effort::Bounded => Limits::ONE_STEP,
+    };
+    let reader = Reader::of(table, limits);
+
+    let mut seen = HashSet::new();
+    if let Some(FailedIds { mut ids, is_partial, .. }) = table.named(due_soonest(table).await)? {
+        let is_partial = is_partial || ids.len() > MAX_READ;
+        ids.truncate(MAX_READ);
+        reader.lookup(&ids, None).await?.into_iter().for_each(&mut add);
+        if !is_partial || matches!(effort, Effort::Bounded) {
+            return Ok(is_partial);
+        }
+        seen.extend(ids);
+    }
+
+    let add_unseen = |entry: Entry| {
+        if !seen.contains(&entry.info.id) {
+            add(entry);
+        }
+    };
+    reader.visit(&Filter { state: Some(StateFilter::Failed), ..filter.clone() }, add_unseen).await
+}
+
+/// Returns `None` for another author's store, which can only be scanned.
+async fn due_soonest(table: &Table) -> Result<Option<FailedIds>, Error> {
+    let Some(backend) = table.backend() else { return Ok(None) };
+    let mut rows = FIRST_ROWS;
+    let mut found = backend.failed_ids(rows).await?;
+    while found.is_partial
+        && found.ids.len() < MAX_READ
+        && let Some(more) = widen(rows, found.examined)
+    {
+        rows = more;
+        found = backend.failed_ids(rows).await?;
+    }
+    Ok(Some(found))
+}
