@@ -565,3 +565,33 @@ tests:
         eval_time: 70m
         exp_samples:
           - {labels: '{alertname="PosthasteSettlesRefused", severity="critical"}', value: 1}
+
+  - name: one event type fails beside little other traffic, and exactly one alert pages throughout
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="url", destination="main"}', values: 0+60x60 0x10}
+      - {series: 'posthaste_destination_outage_seconds{job="url", destination="main"}', values: 1+60x9 0x9 1+60x9 0 1+60x2 0x36}
+      - {series: 'posthaste_destination_lag_seconds{job="types", destination="main"}', values: 0+60x60 0x10}
+      - {series: 'posthaste_destination_outage_seconds{job="types", destination="main"}', values: 1+60x9 0x9 1+60x9 0 1+60x2 0x36}
+      - {series: 'posthaste_destination_failing_targets{job="types", destination="main"}', values: 1x60 0x10}
+    promql_expr_test:
+      - expr: count_over_time((count by (job) (ALERTS{job=~".+", alertstate="firing", severity="critical"}) == 1)[54m30s:1m])
+        eval_time: 60m
+        exp_samples: [{labels: '{job="url"}', value: 55}, {labels: '{job="types"}', value: 55}]
+      - expr: count by (job) (ALERTS{alertname="PosthasteStillOverdue", alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: '{job="url"}', value: 1}]
+      - expr: ALERTS{job=~".+", alertstate="firing"}
+        eval_time: 61m
+        exp_samples: []
+
+  - name: a backlog that drains after an outage does not page again
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", destination="main"}', values: 0+60x20 1200-300x4 0x45}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", destination="main"}', values: 1+60x20 0x50}
+    promql_expr_test:
+      - expr: *ever_fired
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="PosthasteDestinationUnavailable", destination="main", severity="critical"}', value: 1}

@@ -58,6 +58,12 @@ groups:
             posthaste_destination_outage_seconds{destination="(fan-out)"}
             and on (job, outbox) ALERTS{alertname="PosthasteDatabaseFailures", alertstate="firing", severity="critical"}
           )
+          # One success ends an outage. While messages are overdue, the alert waits to see whether the others follow.
+          or (
+            max by (job, outbox, destination) (max_over_time(posthaste_destination_outage_seconds[90s])) > 0
+            and on (job, outbox, destination) posthaste_destination_lag_seconds > 60
+            and on (job, outbox, destination) ALERTS{alertname="PosthasteDestinationUnavailable", alertstate="firing"}
+          )
         for: 4m
         labels: {severity: critical}
         annotations:
@@ -69,15 +75,20 @@ groups:
         expr: |
           max by (job, outbox, destination) (
             posthaste_destination_failing_targets unless posthaste_destination_outage_seconds > 0
+            # Once it fires, it outlasts a brief recovery, and an outage that has no alert yet.
+            or (
+              max_over_time(posthaste_destination_failing_targets[90s])
+              and on (job, outbox, destination) ALERTS{alertname="PosthasteTargetsFailing", alertstate="firing"}
+            )
           ) > 0
           unless max by (job, outbox, destination) (posthaste_destination_lag_seconds) <= 60
           unless on (job, outbox, destination) ALERTS{alertname="PosthasteDestinationUnavailable", alertstate="firing"}
         for: 4m
         labels: {severity: critical}
         annotations:
-          summary: "{{ or $labels.outbox $labels.job }}: Some paths, topics or queues of {{ $labels.destination }} fail"
+          summary: "{{ or $labels.outbox $labels.job }}: Some event types, paths, topics or queues of {{ $labels.destination }} fail"
           description: Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` to list them. Other messages are delivered.
-          runbook_url: docs/runbook.md#a-destination-is-unavailable
+          runbook_url: docs/runbook.md#one-event-type-fails
 
       - alert: PosthasteDestinationPaused
         expr: |
@@ -122,11 +133,36 @@ groups:
           description: Their keys wait. Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` for their ids and the error.
           runbook_url: docs/runbook.md#a-key-is-stuck
 
+      - alert: PosthasteStillOverdue
+        # It follows an outage's alert at once if the oldest message is still stuck, because PosthasteLag would wait again.
+        expr: |
+          max by (job, outbox, destination) (posthaste_destination_lag_seconds) > 60
+          and on (job, outbox, destination) (
+            ALERTS{alertname="PosthasteStillOverdue", alertstate="firing"}
+            or (
+              last_over_time(ALERTS{alertname=~"Posthaste(DestinationUnavailable|TargetsFailing)", alertstate="firing"}[90s])
+              unless on (job, outbox, destination) posthaste_destination_lag_seconds < posthaste_destination_lag_seconds offset 1m
+            )
+          )
+          unless on (job, outbox, destination) ALERTS{
+            alertname=~"Posthaste(DestinationUnavailable|TargetsFailing|DestinationPaused|NoRelay|Stranded)", alertstate="firing"
+          }
+          # A shared lag may come from the outage of another destination.
+          unless on (job, outbox, destination) (
+            posthaste_destination_lag_shared == 1
+            and on (job, outbox) ALERTS{alertname=~"Posthaste(DestinationUnavailable|TargetsFailing)", alertstate="firing"}
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.outbox $labels.job }}: The outage of {{ $labels.destination }} has ended, but messages stay overdue"
+          description: Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` for the event types that still fail.
+          runbook_url: docs/runbook.md#one-event-type-fails
+
       # The alerts above that are firing.
       - record: posthaste:causes
         expr: |
           max by (job, outbox, destination, alertname) (
-            ALERTS{alertname=~"Posthaste(NoRelay|DestinationUnavailable|TargetsFailing|Stranded|Unrouted|SettlesRefused)", alertstate="firing"}
+            ALERTS{alertname=~"Posthaste(NoRelay|DestinationUnavailable|TargetsFailing|Stranded|Unrouted|SettlesRefused|StillOverdue)", alertstate="firing"}
             or ALERTS{alertname=~"Posthaste(DatabaseFailures|DestinationPaused)", alertstate="firing", severity="critical"}
           )
 
@@ -265,8 +301,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: More than 10% of publishes to {{ $labels.destination }} fail"
-          description: See the errors in `posthaste list --state waiting`.
-          runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
+          description: See the errors in `posthaste list --state failed`.
+          runbook_url: docs/runbook.md#one-event-type-fails
 
       - alert: PosthasteBlockedMessages
         expr: |

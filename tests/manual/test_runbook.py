@@ -232,6 +232,20 @@ def deployment(db, layout, fan_out, webhook, tmp_path):
     return deployment
 
 
+@setups("plain", "fan-out", "named", "pattern-fan-out")
+def test_a_failing_event_type_is_named_and_retried(deployment):
+    deployment.enqueue("order.paid")
+    deployment.enqueue("order.reminder", order=8, delayed=True)
+    deployment.drain(*RETRY_IN_AN_HOUR, status=422)
+    assert "1 pending order.paid message has failed" in deployment.run_alert("PosthasteStillOverdue")
+
+    with Operator(deployment, "One event type fails") as operator:
+        assert re.search(r"order\.paid .* HTTP 422", operator.run("list .*"))
+        assert f"would retry {len(deployment.destinations)} message" in operator.run("retry .* --dry-run")
+        operator.run("retry --state failed")
+        assert deployment.drain() == deployment.only_at_the_alert("order.paid")
+
+
 @setups("plain", "fan-out", "named", "named-fan-out")
 def test_a_stuck_key_continues(deployment):
     def block_two_keys(first_order, delayed=False):
@@ -276,7 +290,6 @@ def test_dead_letters_are_redriven_and_then_replayed(deployment):
     assert dead in deployment.run_alert("PosthasteDeadMessages")
 
     with Operator(deployment, "Dead letters or failing publishes") as operator:
-        assert waiting in operator.run("list --state waiting")
         assert "HTTP 500" in operator.run("list --state dead.*")
         deployment.cli("cancel", waiting, "--all-outboxes")
         assert "discarded 1 message" in operator.run("discard .*")
