@@ -301,7 +301,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: More than 10% of publishes to {{ $labels.destination }} fail"
-          description: See the errors in `posthaste list --state failed`.
+          description: See the errors in `posthaste list --state failed --group-by error`.
           runbook_url: docs/runbook.md#one-event-type-fails
 
       - alert: PosthasteBlockedMessages

@@ -263,7 +263,7 @@ def test_a_stuck_key_continues(deployment):
         retried, cancelled = block_two_keys(7)
         deployment.drain(*RETRY_IN_AN_HOUR, status=500)
         assert retried in deployment.run_alert("PosthasteBlockedMessages")
-        assert retried in deployment.run_alert("PosthasteFailures")
+        assert re.search(r"order\.blocker .* HTTP 500", deployment.run_alert("PosthasteFailures"))
         assert retried in operator.run("explain .*")
         assert "HTTP 500" in operator.run("show .*", retried)
         operator.run("retry .*", retried)

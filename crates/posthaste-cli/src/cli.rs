@@ -217,7 +217,7 @@ pub(crate) enum Command {
     /// Resume a paused destination
     #[command(after_help = pause::RESUME_HELP)]
     Resume(pause::Args),
-    /// Search for messages, or group dead letters by error
+    /// Search for messages, or group them by error
     List(list::Args),
     /// Print messages as they commit, without taking them
     Tail(tail::Args),

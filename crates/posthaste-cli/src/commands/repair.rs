@@ -10,7 +10,7 @@ use std::num::NonZeroUsize;
 
 use indicatif::ProgressBar;
 use posthaste::Purge;
-use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped};
+use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped, StateFilter};
 
 use self::by_age::ByAge;
 pub(super) use self::options::Options;
@@ -22,7 +22,7 @@ use super::message;
 use crate::config::Configuration;
 use crate::confirm;
 use crate::database::Database;
-use crate::failure::{Failure, note, warn};
+use crate::failure::{Failure, diagnostic, note, warn};
 use crate::numbers::at_least_one;
 use crate::outboxes::batch::Batch;
 use crate::outboxes::{Outbox, Outboxes};
@@ -144,12 +144,30 @@ async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) 
     plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
     plan.warnings().iter().for_each(|warning| warn(warning));
     filter::suggest_index(plan.suggested_index());
+    if plan.total() == plan.scheduled() {
+        suggest_failed(&database, repair).await;
+    }
     Ok(Job {
         report: Report::planned(repair, &plan),
         work: Box::new(plan),
         admin: database.admin,
         failure: None,
     })
+}
+
+/// Points to the failed messages, after a redrive or retry has found no failure to repair.
+async fn suggest_failed(database: &Database, Repair { action, filter, .. }: &Repair) {
+    let is_broad = filter.ids.is_empty() && filter.state != Some(StateFilter::Failed);
+    if is_broad
+        && matches!(action, Action::Redrive | Action::Retry)
+        && let Ok(failures) = Operations::new(database.admin.clone()).failure_summary().await
+        && !failures.groups.is_empty()
+    {
+        diagnostic(
+            "hint",
+            "some pending messages have failed; `posthaste retry --state failed` selects them",
+        );
+    }
 }
 
 fn note_skipped(skipped: &Skipped) {

@@ -40,7 +40,7 @@ const ACTIONS: [(&str, Option<Action>, &str); 7] = [
     (
         "Retry",
         Some(Action::Retry),
-        "Delayed and backing-off messages become due now. The order within each key is kept. Relays also try \
+        "The selected messages become due now. The order within each key is kept. Relays also try \
          failing destinations and targets at once.",
     ),
     (

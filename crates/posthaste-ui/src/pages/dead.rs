@@ -26,7 +26,13 @@ async fn results(cx: &Context) -> Result<Page, Error> {
     if groups.items.is_empty() && !groups.timed_out {
         let title =
             if cx.query.filter(cx.now)?.is_empty() { "No dead letters" } else { "No dead letters match" };
-        let body = html! { div.card { (empty(title, "Messages that are rejected, run out of attempts or are cancelled appear here.")) } };
+        let detail = html! {
+            "Messages that are rejected, run out of attempts or are cancelled appear here."
+            @if cx.app.sampler.has_failed_messages() {
+                " Some " a href=(cx.url("messages?state=failed")) { "failed messages" } " are still pending."
+            }
+        };
+        let body = html! { div.card { (empty(title, detail)) } };
         return Ok(Page { body, ..Page::default() });
     }
     let index = if groups.timed_out { cx.app.operations.missing_index(&filter).await } else { None };

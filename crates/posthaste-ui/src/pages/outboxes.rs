@@ -113,7 +113,7 @@ fn tiles(rows: &[Row<'_>]) -> Markup {
             (tile("Outboxes", number(rows.len()), Tone::Neutral, &progress))
             (tile("Unhealthy", number(unhealthy), Tone::Bad, "Listed first"))
             (tile("Ready", total(|stats| stats.ready), Tone::Neutral, READY_MEANING))
-            (tile("Dead", total(|stats| stats.dead), Tone::Bad, "Failed or cancelled"))
+            (tile("Dead", total(|stats| stats.dead), Tone::Bad, "Dead-lettered or cancelled"))
         }
     }
 }

@@ -40,7 +40,7 @@ fn tiles(cx: &Context, stats: &Stats) -> Markup {
             (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", READY_MEANING))
             (tile("Waiting", stats.waiting, Tone::Neutral, "messages?state=waiting", "Delayed, backing off or blocked"))
             (tile("Blocked", stats.blocked, Tone::Warn, "messages?state=blocked", "Waiting for an earlier message"))
-            (tile("Dead", stats.dead, Tone::Bad, "dead", "Failed or cancelled"))
+            (tile("Dead", stats.dead, Tone::Bad, "dead", "Dead-lettered or cancelled"))
         }
     }
 }

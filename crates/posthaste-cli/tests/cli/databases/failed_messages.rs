@@ -47,6 +47,7 @@ fn failed_messages_are_named_and_retried_without_the_scheduled_ones(db: &Fixture
         }
     }
 
+    assert!(db.run_line("redrive --all --dry-run").stderr.contains("retry --state failed"));
     let all = db.run_line("retry --all --dry-run --json");
     assert!(all.stderr.contains("sends 5 scheduled messages early, and retries 43 failed"), "{all:?}");
     assert_eq!(json_lines(&all.stdout)[0]["scheduled"], 5);
@@ -109,6 +110,14 @@ fn the_dashboard_retries_one_group() {
         let query = link.split_once('?').unwrap().1.replace("&amp;", "&");
         let preview = ui.send(&format!("GET /actions/retry?{query}"), "");
         assert!(preview.contains(&format!("Retry {count} messages?")), "{preview}");
+
+        let form = preview.split('"').find(|text| text.contains("confirmed=")).unwrap();
+        ui.send(
+            &format!("POST /actions/retry?{}", form.split_once('?').unwrap().1.replace("&amp;", "&")),
+            "",
+        );
+        ui.wait_for("/activity", |page| page.contains(&format!("{count} messages retried")));
+        assert_eq!(db.drain().len(), count);
     }
 }
 

@@ -29,8 +29,8 @@ fn start_named(name: &str, store: &TestStore, receiver: &Receiver, events: &Even
 
 /// The relays that `status` blames.
 async fn blamed(store: &TestStore) -> Vec<String> {
-    let stats = store.memory().stats(Some(1)).await.unwrap();
-    let reports = store.memory().relay_reports().await.unwrap();
+    let stats = store.memory().stats(Some(1)).await.expect("the store works");
+    let reports = store.memory().relay_reports().await.expect("the store works");
     let mut health = Health::new(&stats, reports, SystemTime::UNIX_EPOCH);
     health.destinations.remove(0).failing_relays.into_iter().map(|(name, _)| name).collect()
 }
@@ -57,6 +57,7 @@ async fn healthy_messages_stay_prompt_beside_failing_types() {
         (Reply::Late(500, 300), 5, millis(500)),
         (Reply::Late(422, 300), 5, millis(500)),
         (Reply::Late(503, 300), 5, secs(4)),
+        (Reply::Late(500, 300), 100, secs(5)),
         (Reply::Slow(60), 1, secs(2)),
     ] {
         let (store, receiver) = (database(4), deployed(reply).isolating_types());

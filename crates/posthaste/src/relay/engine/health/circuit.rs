@@ -15,7 +15,7 @@ pub(super) struct Circuit {
     newest_accepted: u64,
     /// The timeouts since it accepted a record that was not chosen for being the newest.
     pub(super) timeouts: usize,
-    /// The failures of any kind since it accepted a record. Only the targets of a shared endpoint count them.
+    /// The failures of any kind since it accepted a record. Only a shared endpoint and its targets count them.
     pub(super) failures: usize,
     /// The target that it is a part of, if only one key uses it.
     pub(super) parent: Option<TargetId>,

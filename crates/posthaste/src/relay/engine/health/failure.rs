@@ -137,8 +137,13 @@ impl HealthTracker {
         error: &PublishError,
         now: Instant,
     ) -> TargetId {
+        // If many targets fail, three failures of each would delay the healthy ones for too long.
+        let is_widespread =
+            self.whole.failures >= FAILURES_FOR_OUTAGE && error.class() == FailureClass::Failed;
+        self.whole.failures = self.whole.failures.saturating_add(1);
         let circuit = self.circuit_mut(target, now);
-        circuit.failures = circuit.failures.saturating_add(1);
+        circuit.failures =
+            circuit.failures.saturating_add(if is_widespread { FAILURES_FOR_OUTAGE } else { 1 });
 
         let fails_alone = circuit.failures >= FAILURES_FOR_OUTAGE && !self.is_blocking_all(TargetId::NONE);
         if concerns_endpoint(error, fails_alone) {
