@@ -127,7 +127,7 @@ async fn check_side_statements(fixture: &Fixture, state: &str, relay: Uuid) {
         ("update_flag", &[]),
         ("redrive", &[&ids, &lanes]),
         ("discard", &[&ids, &lanes]),
-        ("change_state", &[&ids, &lanes, &"cancel", &"error"]),
+        ("change_state", &[&ids, &lanes, &"cancel", &"error", &false]),
         ("delete_processed", &[&ids]),
         ("purge_dead", &[&ids, &lanes, &MINUTE_MICROS]),
     ];

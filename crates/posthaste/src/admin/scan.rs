@@ -170,6 +170,9 @@ pub struct Target {
     pub id: MessageId,
     /// Its lane.
     pub lane: Lane,
+    /// Whether a retry also applies if the message has failed and is already due. It is the same for a whole batch.
+    #[doc(hidden)]
+    pub retries_if_due: bool,
 }
 
 /// The result of [`Admin::count_enqueued`](crate::Admin::count_enqueued).

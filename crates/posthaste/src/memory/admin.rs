@@ -103,7 +103,7 @@ impl Admin for MemoryStore {
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let mut table = self.table();
         let now = self.clock.now();
-        let changed = targets.iter().filter(|target| repair(&mut table, action, target.id, now)).count();
+        let changed = targets.iter().filter(|target| repair(&mut table, action, target, now)).count();
         self.waker.wake();
         Ok(changed as u64)
     }

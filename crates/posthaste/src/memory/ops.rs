@@ -4,8 +4,7 @@ use std::time::SystemTime;
 
 use super::row::{Row, Status};
 use super::table::Table;
-use crate::id::MessageId;
-use crate::ops::store::{ScanPage, ScanRequest, Source};
+use crate::ops::store::{ScanPage, ScanRequest, Source, Target};
 use crate::ops::{Action, CANCELLED, Entry};
 
 pub(super) fn scan(table: &Table, request: &ScanRequest, now: SystemTime) -> ScanPage {
@@ -39,8 +38,8 @@ pub(super) fn scan(table: &Table, request: &ScanRequest, now: SystemTime) -> Sca
 }
 
 /// Applies an action to a message. Returns `false` if it does not apply.
-pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: SystemTime) -> bool {
-    let Some(row) = table.ids.get(&id).and_then(|row_key| table.rows.get_mut(row_key)) else {
+pub(super) fn repair(table: &mut Table, action: Action, target: &Target, now: SystemTime) -> bool {
+    let Some(row) = table.ids.get(&target.id).and_then(|row_key| table.rows.get_mut(row_key)) else {
         return false;
     };
     let row_key = row.row_key();
@@ -56,7 +55,7 @@ pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: Syst
             }
             table.increment_revision(row_key.0);
         }
-        (Action::Retry, Status::Pending) if is_delayed || row.has_failed() => {
+        (Action::Retry, Status::Pending) if is_delayed || (target.retries_if_due && row.has_failed()) => {
             row.next_attempt_at = Some(now);
             table.increment_revision(row_key.0);
         }

@@ -54,6 +54,7 @@ pub struct Plan {
     still_blocked: u64,
     scheduled: u64,
     is_by_id: bool,
+    retries_if_due: bool,
     /// For each table, the keys that a redrive would publish out of order.
     overtaken: Vec<Overtaken>,
     /// The tables that the repair leaves out although they have matching messages.
@@ -127,6 +128,7 @@ impl Plan {
             in_flight: 0,
             still_blocked: 0,
             scheduled: 0,
+            retries_if_due: repair.retries_if_due(),
             is_by_id: !repair.filter.ids.is_empty(),
             overtaken: tables.iter().map(|_| Overtaken::default()).collect(),
             omitted: Vec::new(),
@@ -377,7 +379,8 @@ impl Plan {
         let has_changed = |message: &Selected| {
             current.get(&message.id).is_some_and(|entry| message.has_changed(self.action, entry))
         };
-        Ok(selected.iter().filter(|message| !has_changed(message)).map(Selected::target).collect())
+        let target = |message: &Selected| Target { retries_if_due: self.retries_if_due, ..message.target() };
+        Ok(selected.iter().filter(|message| !has_changed(message)).map(target).collect())
     }
 
     /// Cancels the copies of messages that have moved into branches since they were selected.
@@ -417,5 +420,5 @@ impl fmt::Debug for Plan {
 }
 
 fn target(entry: &Entry) -> Target {
-    Target { sequence: entry.sequence, id: entry.info.id, lane: entry.lane }
+    Target { sequence: entry.sequence, id: entry.info.id, lane: entry.lane, retries_if_due: false }
 }

@@ -62,12 +62,13 @@ impl Repair {
         [required_state(self.action)].into_iter().chain(dead)
     }
 
+    /// Whether it also retries the failed messages that are due. They may be waiting for a failing target.
+    pub(super) fn retries_if_due(&self) -> bool {
+        self.action == Action::Retry && self.filter.state == Some(StateFilter::Failed)
+    }
+
     pub(super) fn applies_to(&self, entry: &Entry) -> bool {
-        // A failed message that is due may be waiting for its target, whose pause a retry also ends.
-        if self.action == Action::Retry
-            && self.filter.state == Some(StateFilter::Failed)
-            && entry.has_failed()
-        {
+        if self.retries_if_due() && entry.has_failed() {
             return true;
         }
         self.eligible().any(|state| state.matches(entry))

@@ -21,7 +21,7 @@ impl Selected {
     }
 
     pub(super) fn target(&self) -> Target {
-        Target { sequence: self.sequence, id: self.id, lane: self.lane }
+        Target { sequence: self.sequence, id: self.id, lane: self.lane, retries_if_due: false }
     }
 
     /// Whether the message, which now has this entry, has left the state in which it was selected.

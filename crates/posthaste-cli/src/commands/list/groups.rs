@@ -25,12 +25,11 @@ pub(super) async fn run(
         // Programs take every line of JSON for a group of dead letters.
         None => (true, !json),
         Some(StateFilter::Dead | StateFilter::Cancelled) => (true, false),
-        Some(StateFilter::Processed) => {
-            return Err(Failure::bad_input(
-                "only dead messages and failed ones can be grouped by error, not published ones",
-            ));
+        Some(StateFilter::Failed | StateFilter::Pending | StateFilter::Waiting) => (false, true),
+        Some(state) => {
+            return Err(Failure::bad_input(format!("{state} messages cannot be grouped by error"))
+                .hint("use --state dead or --state failed"));
         }
-        Some(_) => (false, true),
     };
 
     let work = async |_: &Outbox, database| {

@@ -47,6 +47,9 @@ fn status_of_an_empty_outbox_reports_zeros() {
         "published": 0,
         "published_capped": false,
         "unsettled": [],
+        "failed": 0,
+        "failed_capped": false,
+        "failed_groups": [],
     });
     assert_eq!(status, expected);
     assert!(status["lanes"]["total"].as_u64().unwrap() >= 1);

@@ -101,7 +101,7 @@ fn doctor_reports_a_webhook_that_returns_502_as_unavailable() {
     relay.until_unready("502");
     let result = fixture.run(&["doctor", "--to", &receiver.url("/")]);
     assert!(
-        result.code == 1 && result.stdout.contains("502") && !result.stdout.contains("(HTTP) is available"),
+        result.code == 1 && result.stdout.contains("502") && result.stdout.contains("relays report failures"),
         "{result:?}"
     );
 }

@@ -33,6 +33,8 @@ pub(crate) enum Change {
     Purge,
     Cancel,
     Retry,
+    /// Like `Retry`, but for failed rows, even if they are due.
+    RetryFailed,
     Replay,
     DeleteProcessed,
 }
@@ -44,7 +46,7 @@ impl Change {
             Self::Discard => Action::Discard,
             Self::Purge | Self::DeleteProcessed => Action::Purge,
             Self::Cancel => Action::Cancel,
-            Self::Retry => Action::Retry,
+            Self::Retry | Self::RetryFailed => Action::Retry,
             Self::Replay => Action::Replay,
         }
     }
@@ -65,6 +67,7 @@ impl Repairer {
     pub(crate) async fn repair(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let change = match action {
             Action::Cancel => Change::Cancel,
+            Action::Retry if targets.iter().all(|target| target.retries_if_due) => Change::RetryFailed,
             Action::Retry => Change::Retry,
             Action::Replay => Change::Replay,
             Action::Redrive => Change::Redrive,
@@ -134,8 +137,9 @@ impl Repairer {
             Change::Redrive => ("t.status = -1", &self.sql.redrive),
             Change::Discard | Change::Purge => ("t.status = -1", &self.sql.discard),
             Change::Cancel => ("t.status = 0", &self.sql.cancel),
-            Change::Retry => (
-                "t.status = 0 AND t.next_attempt_at IS NOT NULL AND (t.next_attempt_at > NOW(6) OR t.last_error IS NOT NULL)",
+            Change::Retry => ("t.status = 0 AND t.next_attempt_at > NOW(6)", &self.sql.retry),
+            Change::RetryFailed => (
+                "t.status = 0 AND t.next_attempt_at IS NOT NULL AND t.last_error IS NOT NULL",
                 &self.sql.retry,
             ),
             Change::Replay => ("t.status = 1", &self.sql.replay),

@@ -89,7 +89,8 @@ async fn change_matching(
         });
         if !batch.is_empty() {
             let targets = ids_and_lanes(&batch, action);
-            pager.changed += repair::apply(table, waker, operation, action, &targets, older_than).await?;
+            pager.changed +=
+                repair::apply(table, waker, operation, action, &targets, older_than, false).await?;
         }
     }
     Ok(pager)

@@ -1,4 +1,5 @@
 -- Cancels, retries or replays ($3) the rows $1 in the lanes $2. $4 is the error of a cancelled row.
+-- With $5, a retry also applies to a failed row that is due.
 --
 -- Locks lanes and then rows, as a settle does. Retried and replayed rows are scheduled for now, so that they block
 -- their keys. Relays whose ids are version 4 UUIDs keep their buffer when the revision changes, so a cancellation
@@ -11,7 +12,7 @@ WITH lane AS MATERIALIZED (
     WHERE t.id = ANY ($1) AND (SELECT count(*) FROM lane) >= 0
       AND (CASE $3 WHEN 'cancel' THEN t.status = 0 WHEN 'replay' THEN t.status = 1
            ELSE t.status = 0 AND t.next_attempt_at IS NOT NULL
-                AND (t.next_attempt_at > now() OR t.last_error IS NOT NULL) END) IS TRUE
+                AND (t.next_attempt_at > now() OR $5 AND t.last_error IS NOT NULL) END) IS TRUE
     ORDER BY t.id FOR UPDATE OF t
 ), changed AS (
     UPDATE {outbox} t SET

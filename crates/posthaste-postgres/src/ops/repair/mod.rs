@@ -24,7 +24,8 @@ pub(crate) async fn repair(
     targets: &[Target],
 ) -> Result<u64, Error> {
     let rows = targets.iter().map(|target| (*target.id.as_uuid(), stored_lane(target.lane))).unzip();
-    apply(table, waker, "changing messages", action, &rows, None).await
+    let retries_if_due = targets.iter().all(|target| target.retries_if_due);
+    apply(table, waker, "changing messages", action, &rows, None, retries_if_due).await
 }
 
 /// Locks the lanes and applies an action to the messages. Returns the number changed. With `older_than`, a discard
@@ -36,13 +37,19 @@ pub(super) async fn apply(
     action: Action,
     (ids, lanes): &(Vec<Uuid>, Vec<i16>),
     older_than: Option<Duration>,
+    retries_if_due: bool,
 ) -> Result<u64, Error> {
     let sql = Sql::new(table.name());
     let name = action.as_str();
     let age = older_than.map(micros);
     let purge: Params<'_> = &[(ids, Type::UUID_ARRAY), (lanes, Type::INT2_ARRAY), (&age, Type::INT8)];
-    let params: Params<'_> =
-        &[purge[0].clone(), purge[1].clone(), (&name, Type::TEXT), (&CANCELLED, Type::TEXT)];
+    let params: Params<'_> = &[
+        purge[0].clone(),
+        purge[1].clone(),
+        (&name, Type::TEXT),
+        (&CANCELLED, Type::TEXT),
+        (&retries_if_due, Type::BOOL),
+    ];
     let (sql, params) = match action {
         Action::Cancel | Action::Retry | Action::Replay => (&sql.change_state, params),
         Action::Redrive => (&sql.redrive, &params[..2]),

@@ -31,14 +31,16 @@ pub(crate) fn apply(
         let mut changed = 0;
         let mut needs_rescan = false;
         let mut needs_fence = false;
-        for &Target { sequence: seq, id, .. } in targets {
+        for &Target { sequence: seq, id, retries_if_due, .. } in targets {
             // Positions are reused after a restore.
             let Some(entry) = loader.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };
             let is_changed = match action {
                 Action::Cancel => {
                     recorder.record(seq, || Ok(tx.execute(&sql.cancel, (seq, now, CANCELLED))? > 0))?
                 }
-                Action::Retry => recorder.record(seq, || Ok(tx.execute(&sql.retry, [seq, now])? > 0))?,
+                Action::Retry => {
+                    recorder.record(seq, || Ok(tx.execute(&sql.retry, (seq, now, retries_if_due))? > 0))?
+                }
                 Action::Replay => recorder.record(seq, || Ok(tx.execute(&sql.replay, [seq, now])? > 0))?,
                 Action::Redrive => recorder.record(seq, || dead_letters.redrive(tx, seq))?,
                 Action::Discard => dead_letters.discard(tx, seq)?.is_some(),

@@ -182,8 +182,16 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
         for line in text.lines().filter(|line| line.contains("posthaste ") || line.contains("args:")) {
             let words = line.split(|letter: char| !(letter.is_alphanumeric() || "-_".contains(letter)));
             for option in words.filter(|word| word.starts_with("--") && word.len() > 2) {
-                let other =
-                    ["--state", "--from", "--from-file", "--event-type", "--payload", "--build", "--rm"];
+                let other = [
+                    "--state",
+                    "--group-by",
+                    "--from",
+                    "--from-file",
+                    "--event-type",
+                    "--payload",
+                    "--build",
+                    "--rm",
+                ];
                 assert!(is_known(option, &help) || other.contains(&option), "{path}: {option}");
             }
         }
