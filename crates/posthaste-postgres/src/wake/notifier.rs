@@ -55,29 +55,30 @@ impl Notifier {
 
     /// Records whether producers should notify this relay.
     pub(crate) async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
-        if !self.is_enabled {
-            return Ok(());
+        if !idle || !self.is_enabled {
+            // Even if this relay has not set the flag, a crashed one may have.
+            self.forget(relay);
+            return self.shared.flag.set(relay, false).await;
         }
 
-        let needs_clearing = if idle {
-            self.shared.idle_relays().insert(relay);
-            let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
-            if task.is_empty() || task.try_join_next().is_some() {
-                task.spawn(self.shared.clone().run());
-            }
-            false
-        } else {
-            self.shared.idle_relays().remove(&relay)
-        };
-
+        self.shared.idle_relays().insert(relay);
+        self.subscribe();
         // Notifications are useless until the listener is ready. The task then sets the flag for all idle relays.
-        if self.is_listening() || needs_clearing {
-            self.shared.flag.set(relay, idle).await?;
+        if self.is_listening() {
+            self.shared.flag.set(relay, true).await?;
         }
         Ok(())
     }
 
-    /// Forgets a relay that is leaving.
+    /// Starts the task, unless it is running.
+    fn subscribe(&self) {
+        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        if task.is_empty() || task.try_join_next().is_some() {
+            task.spawn(self.shared.clone().run());
+        }
+    }
+
+    /// Forgets a relay that is busy or leaving.
     pub(crate) fn forget(&self, relay: RelayId) {
         self.shared.idle_relays().remove(&relay);
     }

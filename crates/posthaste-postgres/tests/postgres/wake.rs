@@ -50,6 +50,17 @@ async fn relay_that_died_while_idle_is_not_notified() {
 }
 
 #[tokio::test]
+async fn relay_that_does_not_listen_clears_the_request_of_a_dead_one() {
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let successor = PostgresStore::new(fixture.schema.options().wake(false)).unwrap();
+    for idle in [false, true] {
+        fixture.schema.execute("UPDATE {}outbox_wake SET idle = true").await;
+        successor.set_idle(relay(&successor).await, idle).await.unwrap();
+        assert!(!producers_notify(&fixture).await);
+    }
+}
+
+#[tokio::test]
 async fn relay_that_cannot_listen_requests_no_notifications() {
     let proxy = FaultProxy::start(support::address());
     let Some(fixture) = PostgresFixture::migrated(|options| options.listen_url(url_through(&proxy))).await

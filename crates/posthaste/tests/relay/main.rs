@@ -26,6 +26,7 @@ mod leases;
 mod load;
 mod logging;
 mod maintenance;
+mod notifications;
 mod pacing;
 mod pausing;
 mod readiness;

@@ -6,36 +6,63 @@ use std::time::{Duration, Instant};
 const MIN_BUSY: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Whether the relay has a use for notifications.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Activity {
+    Idle,
+    /// The relay polls anyway, or cannot read.
+    Busy,
+    /// Notifications are so frequent that they must stop at once.
+    Flooded,
+}
+
 #[derive(Debug)]
 pub(super) struct IdleFlag {
     stored: bool,
-    in_flight: bool,
+    /// Whether to store the value even if it is unchanged.
+    needs_refresh: bool,
+    in_flight: Option<bool>,
     last_idle: Instant,
     not_before: Instant,
 }
 
 impl IdleFlag {
     pub(super) fn new(now: Instant) -> Self {
-        Self { stored: false, in_flight: false, last_idle: now, not_before: now }
+        Self { stored: false, needs_refresh: false, in_flight: None, last_idle: now, not_before: now }
     }
 
-    /// The value to store now, if it should change.
-    pub(super) fn update(&mut self, is_idle: bool, now: Instant) -> Option<bool> {
-        if is_idle {
+    /// Stores the value again, which makes the store discard the request of a relay that has crashed.
+    pub(super) fn refresh(&mut self) {
+        self.needs_refresh = true;
+    }
+
+    /// The value to store now, if any.
+    pub(super) fn update(&mut self, activity: Activity, now: Instant) -> Option<bool> {
+        if activity == Activity::Idle {
             self.last_idle = now;
         }
+        let wanted = match activity {
+            Activity::Idle => true,
+            Activity::Busy => self.stored && now - self.last_idle <= MIN_BUSY,
+            Activity::Flooded => false,
+        };
 
-        let has_changed = is_idle != self.stored && (is_idle || now - self.last_idle > MIN_BUSY);
-        let starts = has_changed && !self.in_flight && now >= self.not_before;
-        self.in_flight |= starts;
-        starts.then_some(is_idle)
+        let is_current = wanted == self.stored && !self.needs_refresh;
+        if is_current || self.in_flight.is_some() || now < self.not_before {
+            return None;
+        }
+        self.needs_refresh = false;
+        self.in_flight = Some(wanted);
+        self.in_flight
     }
 
     pub(super) fn finished(&mut self, succeeded: bool, now: Instant) {
-        self.in_flight = false;
+        let Some(value) = self.in_flight.take() else { return };
         if succeeded {
-            self.stored = !self.stored;
+            self.stored = value;
         } else {
+            // A write that timed out may still have been committed.
+            self.needs_refresh = true;
             self.not_before = now + RETRY_DELAY;
         }
     }
@@ -60,7 +87,8 @@ mod tests {
             (9_000, false, None, None),
         ] {
             let now = start + Duration::from_millis(millis);
-            assert_eq!(flag.update(is_idle, now), expected, "at {millis} ms");
+            let activity = if is_idle { Activity::Idle } else { Activity::Busy };
+            assert_eq!(flag.update(activity, now), expected, "at {millis} ms");
             result.into_iter().for_each(|succeeded| flag.finished(succeeded, now));
         }
     }

@@ -164,7 +164,7 @@ impl Engine {
             self.resize_shares(now);
             self.start_settle(now);
             if self.ownership.deadline().is_some()
-                && let Some(is_idle) = self.idle.update(self.fetcher.is_idle(), now)
+                && let Some(is_idle) = self.idle.update(self.fetcher.activity(now), now)
             {
                 self.actions.push(Action::SetIdle(is_idle));
             }
@@ -361,6 +361,7 @@ impl Engine {
             }
 
             if lease.from_expired {
+                self.idle.refresh();
                 let suspects = self.config.settings.max_in_flight.saturating_mul(4);
                 self.dispatcher.recovery().begin(lease.lane, suspects, &mut self.random, now);
             }

@@ -9,6 +9,7 @@ mod exclusions;
 mod job;
 mod lane;
 mod members;
+mod notifications;
 mod poll;
 mod probe;
 mod revision;
@@ -33,6 +34,7 @@ use self::revision::RevisionCheck;
 use self::sweep::SweepPacer;
 use super::buffer::{Buffer, Quota};
 use super::dispatch::{Dispatcher, TARGET_CURSORS};
+use super::idle::Activity;
 use super::protocol::Ticket;
 use crate::fetch::{DueRecords, FetchRequest, Fetched, Keys, Reached, ReadRequest};
 use crate::record::{Key, Lane, Position};
@@ -151,8 +153,14 @@ impl Fetcher {
         !self.lanes.is_empty()
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.has_lanes() && self.poll.is_idle()
+    pub(super) fn activity(&self, now: Instant) -> Activity {
+        if self.poll.are_notifications_suspended(now) {
+            Activity::Flooded
+        } else if self.has_lanes() && self.poll.is_idle() && !self.poll.is_stalled(now) {
+            Activity::Idle
+        } else {
+            Activity::Busy
+        }
     }
 
     /// Whether a notification would bring the next fetch forward.

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use super::notifications::NotificationRate;
+
 /// The resolution of timers.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// Not zero, because virtual time advances only while every task waits.
@@ -16,6 +18,10 @@ const IDLE_AFTER: Duration = Duration::from_millis(1_200);
 /// `MAX_BUSY_INTERVALS`.
 const BUSY_INTERVALS: u32 = 2;
 const MAX_BUSY_INTERVALS: u32 = 10;
+/// The longest pause while notifications are suspended, unless the interval is longer.
+const MAX_SUSPENDED_PAUSE: Duration = Duration::from_millis(25);
+/// If a poll is this late, the relay cannot read and has no use for notifications. Its buffer may be full.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// Only this many of the earliest retries have a timer. The idle poll finds the others.
 const MAX_RETRY_TIMERS: usize = 4_096;
 
@@ -42,6 +48,7 @@ pub(super) struct Poll {
     is_notified: bool,
     busy_until: Instant,
     is_idle: bool,
+    notifications: NotificationRate,
     retries: BTreeSet<Instant>,
 }
 
@@ -56,6 +63,7 @@ impl Poll {
             is_notified: false,
             busy_until: now + interval * MAX_BUSY_INTERVALS,
             is_idle: false,
+            notifications: NotificationRate::new(now),
             retries: BTreeSet::new(),
         }
     }
@@ -98,6 +106,10 @@ impl Poll {
 
     pub(super) fn polled(&mut self, Polled { began, found_work, relays }: Polled, now: Instant) {
         let was_notified = std::mem::take(&mut self.is_notified);
+        if was_notified {
+            self.notifications.record(began, now);
+        }
+
         self.is_idle = began >= self.busy_until;
         if found_work || was_notified {
             let unit = self.interval * relays;
@@ -112,7 +124,7 @@ impl Poll {
         }
 
         let quiet = now - self.active_at;
-        let pause = if !self.is_idle {
+        let mut pause = if !self.is_idle {
             self.interval
         } else if quiet >= IDLE_AFTER {
             self.idle_interval
@@ -120,6 +132,9 @@ impl Poll {
             let intervals = quiet.div_duration_f64(BACKOFF_STEP).clamp(1.0, MAX_BACKOFF);
             self.interval.mul_f64(intervals)
         };
+        if self.are_notifications_suspended(now) {
+            pause = pause.min(self.interval.max(MAX_SUSPENDED_PAUSE));
+        }
         self.at = (began + pause.min(self.idle_interval)).max(now + MIN_INTERVAL);
     }
 
@@ -137,6 +152,14 @@ impl Poll {
     /// Whether messages are rare enough for producers to notify.
     pub(super) fn is_idle(&self) -> bool {
         self.is_idle
+    }
+
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        now >= self.at + STALLED_AFTER
+    }
+
+    pub(super) fn are_notifications_suspended(&self, now: Instant) -> bool {
+        self.notifications.is_suspended(now)
     }
 }
 
