@@ -10,6 +10,7 @@ use crate::support::{
 };
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/backup.md");
+const FILTER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ops/mysql/restore-filter.awk");
 const ADOPT: &str = "adopt --from events --id-column id --topic-column topic --key-column account";
 const CONFIG: &str =
     "[destinations.a]\nto = 'null'\n[destinations.b]\nto = 'stdout'\n[[routes]]\nto = ['a', 'b']";
@@ -32,6 +33,7 @@ impl Pair {
     fn new(engine: Engine) -> Self {
         let pair = Self { source: Fixture::bare_on(engine), target: Fixture::bare_on(engine) };
         pair.source.file("posthaste.toml", CONFIG);
+        std::fs::copy(FILTER, pair.source.path("restore-filter.awk")).unwrap();
         for (db, file) in [(&pair.source, "source.cnf"), (&pair.target, "target.cnf")] {
             if db.is_mysql() {
                 let url = mysql_async::Opts::from_url(&db.url()).unwrap();
