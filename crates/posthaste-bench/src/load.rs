@@ -3,6 +3,7 @@
 use std::num::{NonZeroU64, NonZeroUsize};
 
 use clap::{Parser, ValueEnum};
+use posthaste::recommended::ADDITIONS;
 use serde::{Deserialize, Serialize};
 
 use crate::{Degraded, Error};
@@ -106,6 +107,16 @@ pub struct Load {
     #[arg(long)]
     pub hold_snapshot: bool,
 
+    /// Set up the outbox as `posthaste init` does: with the search indexes, history and MySQL's binary layout
+    #[arg(long, visible_alias = "init")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recommended: bool,
+
+    /// Install these schema additions, separated by commas
+    #[arg(long = "add", value_name = "NAME", value_delimiter = ',', value_parser = ADDITIONS)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub additions: Vec<String>,
+
     /// Partition the outbox table (PostgreSQL and MySQL)
     #[arg(long, value_enum, value_name = "LENGTH")]
     pub partition: Option<Partition>,
@@ -192,6 +203,12 @@ impl Load {
             return Ok(());
         };
         Err(Error::invalid(problem))
+    }
+
+    /// The names of the schema additions that the outbox gets.
+    pub fn all_additions(&self) -> Vec<&'static str> {
+        let is_wanted = |name: &&str| self.recommended || self.additions.iter().any(|added| added == name);
+        ADDITIONS.into_iter().filter(is_wanted).collect()
     }
 
     pub(crate) fn messages(&self) -> u64 {

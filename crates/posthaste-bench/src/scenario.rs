@@ -51,8 +51,12 @@ impl Scenario {
         }
     }
 
-    /// Warms up, and measures the scenario and its baselines.
+    /// Installs the additions, warms up, and measures the scenario and its baselines.
     pub(crate) async fn run(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
+        for addition in trial.load().all_additions() {
+            trial.backend.store()?.apply_addition(addition).await?;
+        }
+
         if let (Self::Enqueue | Self::Drain | Self::Mixed, Some(load)) = (self, trial.load().for_warm_up()) {
             let warm_up = Trial::new(trial.settings, trial.backend, Generator::new(load)?);
             self.measure(&warm_up, baselines_first).await?;

@@ -39,7 +39,8 @@ impl MySqlBackend {
     ) -> Result<Self, Error> {
         let mut conn = connect(&options_for(url, password)).await?;
         let mut options = options_for(&with_database(url, name), password);
-        options.payload = if load.layout == Some(Layout::Binary) { Payload::Binary } else { Payload::Json };
+        let is_binary = load.layout.map_or(load.recommended, |layout| layout == Layout::Binary);
+        options.payload = if is_binary { Payload::Binary } else { Payload::Json };
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_mysql::Partition::Day,
             Partition::Month => posthaste_mysql::Partition::Month,

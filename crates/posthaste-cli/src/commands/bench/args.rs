@@ -117,6 +117,7 @@ run.
 
 Examples:
   posthaste --database-url sqlite:bench.db bench drain
+  posthaste bench drain --recommended
   posthaste bench enqueue --producers 32 --messages 100000
   posthaste bench drain --messages 200000 --keys 1 --delete
   posthaste bench drain --messages 100000 --degraded blocked-key
@@ -130,6 +131,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(next_help_heading = "Load", after_help = LOAD_DETAILS)]
+#[expect(clippy::struct_excessive_bools, reason = "they are options")]
 pub(super) struct LoadArgs {
     /// Messages per second, separated by commas
     #[arg(long, value_name = "N", default_value = "1,10,100,1000", value_delimiter = ',')]
@@ -155,6 +157,10 @@ pub(super) struct LoadArgs {
     #[arg(long, value_name = "N", default_value = "1", value_parser = positive::<NonZeroUsize>)]
     #[arg(allow_hyphen_values = true)]
     relays: NonZeroUsize,
+
+    /// Set up the outbox as `posthaste init` does: with the search indexes, history and MySQL's binary layout
+    #[arg(long, visible_alias = "init")]
+    recommended: bool,
 
     /// Payload column type (MySQL) [default: json]
     #[arg(long, value_enum, value_name = "LAYOUT")]
@@ -187,13 +193,25 @@ fn positive<T: std::str::FromStr>(text: &str) -> Result<T, &'static str> {
 
 impl LoadArgs {
     pub(super) fn into_benchmark(self) -> (Scenario, Measure) {
-        let Self { rates, duration, repeats, producers, relays, layout, velmie_stand_in, relay, json, quiet } =
-            self;
+        let Self {
+            rates,
+            duration,
+            repeats,
+            producers,
+            relays,
+            recommended,
+            layout,
+            velmie_stand_in,
+            relay,
+            json,
+            quiet,
+        } = self;
         let mut load = Load::default();
         load.rates = rates;
         load.repeats = repeats;
         load.producers = producers;
         load.relays = relays;
+        load.recommended = recommended;
         load.layout = layout;
         load.velmie_stand_in = velmie_stand_in;
         let measure = Measure {

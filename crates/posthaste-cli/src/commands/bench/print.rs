@@ -35,6 +35,10 @@ pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
     let Report { benchmark, server, load, median: run, runs, .. } = report;
     output.line(format_args!("{benchmark} on {server}, median of {}", counted(runs.len() as u64, "run")))?;
     let mut table = Table::new();
+    let additions = load.all_additions();
+    if !additions.is_empty() {
+        table.field("  additions", additions.join(", "));
+    }
     if let Some(case) = load.degraded.as_ref().and_then(ValueEnum::to_possible_value) {
         let backlog =
             if load.backlog() > 0 { format!(", backlog of {}", load.backlog()) } else { String::new() };

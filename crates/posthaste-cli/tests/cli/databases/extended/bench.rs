@@ -428,3 +428,15 @@ fn a_suite_that_is_killed_resumes_on_postgres() {
     let fixture = Fixture::bare_on(Engine::Postgres);
     check_kill_and_resume(&fixture);
 }
+
+#[matrix(sqlite, postgres, mysql, fixture = bare_on)]
+fn the_setup_from_init_and_single_additions_can_be_measured(fixture: &Fixture) {
+    for (option, additions) in [
+        ("--recommended", "aggregate-index, idempotency-key-index, time-index, history"),
+        ("--add=history,time-index", "time-index, history"),
+    ] {
+        let report = fixture.ok(&[&["bench", "drain", option][..], &SMALL].concat());
+        assert!(report.contains(&format!("  {additions}\n")), "{report}");
+    }
+    fixture.run_line("bench drain --add=index").failed_with(2, &["time-index"]);
+}
