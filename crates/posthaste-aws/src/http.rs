@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +10,14 @@ use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::{Builder, Connector};
+use aws_smithy_runtime_api::client::dns::{DnsFuture, ResolveDns, ResolveDnsError};
 use aws_smithy_runtime_api::client::http::{
     HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient,
     SharedHttpConnector, http_client_fn,
 };
 use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_runtime_api::client::result::ConnectorError;
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::IDLE_TIMEOUT;
 use posthaste_connect::{Proxy, ProxyServer};
 
@@ -22,8 +25,16 @@ const TLS: Provider = Provider::Rustls(CryptoMode::Ring);
 /// Every request to the instance metadata service has one of them.
 const METADATA_HEADERS: [&str; 2] = ["x-aws-ec2-metadata-token", "x-aws-ec2-metadata-token-ttl-seconds"];
 
-pub(crate) fn client(proxy: &Proxy, connect_timeout: Duration) -> Result<SharedHttpClient, String> {
-    let direct = Builder::new().pool_idle_timeout(IDLE_TIMEOUT).tls_provider(TLS).build_https();
+pub(crate) fn client(
+    proxy: &Proxy,
+    order: &AddressOrder,
+    connect_timeout: Duration,
+) -> Result<SharedHttpClient, String> {
+    let resolver = Resolver(order.clone());
+    let direct = Builder::new()
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .tls_provider(TLS)
+        .build_with_resolver(resolver.clone());
     let mut connectors = Vec::new();
     for server in proxy.servers() {
         let config =
@@ -33,7 +44,7 @@ pub(crate) fn client(proxy: &Proxy, connect_timeout: Duration) -> Result<SharedH
             .pool_idle_timeout(IDLE_TIMEOUT)
             .proxy_config(config)
             .tls_provider(TLS);
-        connectors.push((server.clone(), connector.build()));
+        connectors.push((server.clone(), connector.build_with_resolver(resolver.clone())));
     }
     // The SDK allows plain HTTP for container credentials only on loopback and link-local addresses.
     let container_url =
@@ -41,8 +52,21 @@ pub(crate) fn client(proxy: &Proxy, connect_timeout: Duration) -> Result<SharedH
     let proxies = Arc::new(Proxies { proxy: proxy.clone(), connectors, container_url });
     Ok(http_client_fn(move |settings, components| {
         let direct = direct.http_connector(settings, components);
-        SharedHttpConnector::new(Router { direct, proxies: proxies.clone() })
+        SharedHttpConnector::new(Router { direct, proxies: proxies.clone(), order: resolver.0.clone() })
     }))
+}
+
+/// Gives the client the addresses of a name, with those last that have been silent.
+#[derive(Debug, Clone)]
+struct Resolver(AddressOrder);
+
+impl ResolveDns for Resolver {
+    fn resolve_dns<'a>(&'a self, name: &'a str) -> DnsFuture<'a> {
+        DnsFuture::new(async {
+            let addresses = self.0.resolve(name).await.map_err(ResolveDnsError::new)?;
+            Ok(addresses.iter().map(SocketAddr::ip).collect())
+        })
+    }
 }
 
 struct Proxies {
@@ -66,10 +90,21 @@ impl Proxies {
 struct Router {
     direct: SharedHttpConnector,
     proxies: Arc<Proxies>,
+    order: AddressOrder,
 }
 
 impl HttpConnector for Router {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+        let response = self.route(request);
+        let order = self.order.clone();
+        HttpConnectorFuture::new(async move {
+            order.request(response, |error| error.is_timeout() || error.is_io()).await
+        })
+    }
+}
+
+impl Router {
+    fn route(&self, request: HttpRequest) -> HttpConnectorFuture {
         let failure = |reason| ConnectorError::io(Box::new(ProxyFailure(reason)));
         let (server, connector) = match self.proxies.choose(&request) {
             Ok(Some(chosen)) => chosen,

@@ -8,6 +8,7 @@ use posthaste::dialect::checks::to_warning;
 use posthaste::{
     BatchOutcome, Batching, FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::Session;
 use posthaste_connect::{LazyConnection, Proxy, SetSome};
 use tokio::time::{Instant, timeout_at};
@@ -37,6 +38,7 @@ struct Shared {
     /// The queue or topic, as error messages name it.
     subject: String,
     chain: Chain,
+    address_order: AddressOrder,
     session: LazyConnection<Session<Box<dyn Client>>>,
 }
 
@@ -50,7 +52,14 @@ impl AwsPublisher {
 
         let proxy = Proxy::or_default(options.proxy.as_ref());
         let chain = Chain::new(options.clone(), proxy.clone());
-        Self(Arc::new(Shared { options, proxy, subject, chain, session: LazyConnection::default() }))
+        Self(Arc::new(Shared {
+            options,
+            proxy,
+            subject,
+            chain,
+            address_order: AddressOrder::default(),
+            session: LazyConnection::default(),
+        }))
     }
 
     /// Runs a request within the publish timeout.
@@ -58,14 +67,14 @@ impl AwsPublisher {
         &self,
         request: impl FnOnce(Arc<Session<Box<dyn Client>>>) -> F,
     ) -> Result<T, PublishError> {
-        let Shared { options, proxy, subject, chain, session } = &*self.0;
+        let Shared { options, proxy, subject, chain, address_order, session } = &*self.0;
         let start = Instant::now();
         let deadline = start + options.publish_timeout;
         let loaded = timeout_at(deadline, chain.0.get()).await.map_err(|_| self.timed_out(LOADING))??;
         let was_slow_to_load = start.elapsed() > options.publish_timeout / 2;
 
         let open = || async {
-            let config = chain.client_config(&loaded, options, proxy)?;
+            let config = chain.client_config(&loaded, options, proxy, address_order)?;
             Ok(Session::new((options.service.client)(&config, &options.resource)))
         };
         let session = session.get(Session::is_usable, open).await?;

@@ -12,6 +12,7 @@ use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
 use posthaste::{Clock, SystemClock};
 use posthaste_connect::Proxy;
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::credentials_timeout;
 use posthaste_connect::credentials::{Cache, Grant};
 
@@ -30,12 +31,14 @@ pub(crate) struct Chain(pub(crate) Arc<Cache<Loaded>>);
 
 impl Chain {
     pub(crate) fn new(options: AwsOptions, proxy: Proxy) -> Self {
+        let order = AddressOrder::default();
         Self(Arc::new(Cache::new(move || {
             let options = options.clone();
             let proxy = proxy.clone();
+            let order = order.clone();
             Box::pin(async move {
                 let limit = credentials_timeout(options.publish_timeout);
-                let loaded = tokio::time::timeout(limit, load(&options, &proxy)).await;
+                let loaded = tokio::time::timeout(limit, load(&options, &proxy, &order)).await;
                 Ok(loaded.map_err(|_| describe(&CredentialsError::provider_timed_out(limit)))??)
             })
         })))
@@ -47,8 +50,10 @@ impl Chain {
         loaded: &Loaded,
         options: &AwsOptions,
         proxy: &Proxy,
+        order: &AddressOrder,
     ) -> Result<SdkConfig, String> {
-        let builder = loaded.config.to_builder().http_client(http::client(proxy, options.publish_timeout)?);
+        let builder =
+            loaded.config.to_builder().http_client(http::client(proxy, order, options.publish_timeout)?);
         Ok(builder
             .identity_cache(IdentityCache::no_cache())
             .credentials_provider(SharedCredentialsProvider::new(self.clone()))
@@ -73,9 +78,9 @@ impl fmt::Debug for Chain {
     }
 }
 
-async fn load(options: &AwsOptions, proxy: &Proxy) -> Result<Grant<Loaded>, String> {
+async fn load(options: &AwsOptions, proxy: &Proxy, order: &AddressOrder) -> Result<Grant<Loaded>, String> {
     let mut loader = aws_config::defaults(BehaviorVersion::latest())
-        .http_client(http::client(proxy, options.publish_timeout)?)
+        .http_client(http::client(proxy, order, options.publish_timeout)?)
         .profile_files(options.profile_files.clone())
         .retry_config(RetryConfig::disabled())
         .timeout_config(TimeoutConfig::builder().connect_timeout(options.publish_timeout).build());

@@ -7,6 +7,8 @@
 //! quotes a connection string, or any value from one other than the name of a file, host, user or database.
 
 #[doc(hidden)]
+pub mod addresses;
+#[doc(hidden)]
 pub mod cloud;
 mod cloud_events;
 #[cfg(feature = "command")]
@@ -77,7 +79,7 @@ pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provide
 pub use unroutable::UnroutablePolicy;
 pub use url::escape_credentials;
 #[doc(hidden)]
-pub use url_list::has_several_hosts;
+pub use url_list::split_hosts;
 
 /// An error of kind [`InvalidInput`](posthaste::ErrorKind::InvalidInput).
 pub fn invalid(text: impl Into<String>) -> posthaste::Error {

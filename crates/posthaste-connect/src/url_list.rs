@@ -13,10 +13,28 @@ fn is_separator(character: char) -> bool {
     matches!(character, ',' | ';') || character.is_whitespace()
 }
 
-/// Whether a URL has a list of hosts, or is a list of URLs.
-pub fn has_several_hosts(text: &str) -> bool {
-    let Some((_, rest)) = split_scheme(text) else { return false };
-    Parts::split(rest).address.contains([',', ';', ' ']) || split(text).len() > 1
+/// Returns one URL for each host of a URL, or of a list of URLs.
+///
+/// # Errors
+/// The URLs differ in more than their hosts, or the list of hosts is malformed or too long.
+pub fn split_hosts(text: &str) -> Result<Vec<String>, Error> {
+    let text = merge(text)?;
+    let Some((scheme, rest)) = split_scheme(&text) else { return Ok(vec![text]) };
+    let Parts { credentials, address, path, query } = Parts::split(rest);
+    if !address.contains(is_separator) {
+        return Ok(vec![text]);
+    }
+
+    let hosts: Vec<_> = address.split_terminator(',').map(str::trim).collect();
+    if hosts.iter().any(|host| host.is_empty() || host.contains(is_separator)) {
+        return Err(invalid("only single commas can separate several hosts"));
+    }
+    if hosts.len() > MAX_URLS {
+        return Err(invalid(format!("it lists more than {MAX_URLS} hosts")));
+    }
+
+    let login = credentials.map(|credentials| format!("{credentials}@")).unwrap_or_default();
+    Ok(hosts.iter().map(|host| format!("{scheme}://{login}{host}{path}{query}")).collect())
 }
 
 /// Splits before each URL that follows a complete URL of the same protocol. Returns the scheme and the parts of each.

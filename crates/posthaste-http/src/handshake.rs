@@ -1,9 +1,12 @@
 //! Tests a connection without sending a request, which reqwest cannot do.
 
 use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use posthaste_connect::addresses::{AddressOrder, ConnectError, Limit};
 use posthaste_connect::{ProxyServer, Tls};
 use reqwest::{StatusCode, Url};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -18,19 +21,32 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Connects to a URL's server, through a tunnel if there is a proxy, and completes the TLS handshake if there is `tls`.
-pub(crate) async fn check(url: &Url, proxy: Option<&ProxyServer>, tls: Option<&Tls>) -> io::Result<()> {
+pub(crate) async fn check(
+    url: &Url,
+    proxy: Option<&ProxyServer>,
+    tls: Option<&Tls>,
+    order: &AddressOrder,
+    limit: Duration,
+) -> Result<(), ConnectError<io::Error>> {
     let host = url.host_str().unwrap_or_default();
     let port = url.port_or_known_default().unwrap_or_default();
     let name = host.trim_matches(['[', ']']);
-    let stream: Box<dyn Stream> = if let Some(proxy) = proxy {
-        let stream = Box::new(TcpStream::connect((&*proxy.host, proxy.port)).await?);
-        let mut stream = secure(stream, &proxy.host, tls.filter(|_| proxy.uses_tls)).await?;
-        open_tunnel(&mut stream, &format!("{host}:{port}"), proxy).await?;
-        stream
-    } else {
-        Box::new(TcpStream::connect((name, port)).await?)
+    let handshake = |mut stream: Box<dyn Stream>| async move {
+        if let Some(proxy) = proxy {
+            stream = secure(stream, &proxy.host, tls.filter(|_| proxy.uses_tls)).await?;
+            open_tunnel(&mut stream, &format!("{host}:{port}"), proxy).await?;
+        }
+        secure(stream, name, tls).await.map(drop)
     };
-    secure(stream, name, tls).await.map(drop)
+
+    // The HTTP client shares the order, and knows the addresses by port 0.
+    let (peer, peer_port) = proxy.map_or((name, port), |proxy| (&*proxy.host, proxy.port));
+    let open = |_, mut address: SocketAddr| async move {
+        address.set_port(peer_port);
+        let stream = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
+        handshake(Box::new(stream)).await.map_err(ConnectError::Handshake)
+    };
+    order.connect(&[(peer, 0)], Limit::Total(limit), open).await
 }
 
 async fn secure(stream: Box<dyn Stream>, host: &str, tls: Option<&Tls>) -> io::Result<Box<dyn Stream>> {

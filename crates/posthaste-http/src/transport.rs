@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use posthaste::{Error, PublishError};
+use posthaste_connect::addresses::{AddressOrder, ConnectError};
 use posthaste_connect::{Proxy, ProxyServer, Tls, TlsOptions, install_default_provider, invalid};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::HeaderMap;
 use reqwest::{Client, Method, Request, RequestBuilder, Response, Url, redirect, retry};
 use tokio::time::{Instant, timeout};
@@ -37,6 +39,8 @@ pub(crate) struct Transport {
 
 struct Route {
     url: Url,
+    /// Of the proxy, if there is one.
+    address_order: AddressOrder,
     proxy: Option<ProxyServer>,
     /// For the server, the proxy or both.
     tls: Option<Tls>,
@@ -51,6 +55,7 @@ impl Transport {
         let uses_tls = url.scheme() == "https" || proxy.as_ref().is_some_and(|proxy| proxy.uses_tls);
         let route = Route {
             url: url.clone(),
+            address_order: AddressOrder::default(),
             proxy,
             tls: uses_tls.then(|| Tls::new(network.tls.clone())).transpose()?,
             connect_timeout: network.connect_timeout,
@@ -89,7 +94,8 @@ impl Transport {
     }
 
     pub(crate) async fn send(&self, request: RequestBuilder) -> reqwest::Result<Response> {
-        let result = request.send().await;
+        let is_unanswered = |error: &reqwest::Error| error.is_timeout() || error.is_connect();
+        let result = self.route.address_order.request(request.send(), is_unanswered).await;
         if result.is_err() {
             // This replaces the client unless it is new, so that the host name is resolved again.
             self.client(MAX_POOL_AGE_AFTER_ERROR);
@@ -104,15 +110,17 @@ impl Transport {
 
     /// Checks that the server can be reached.
     pub(crate) async fn probe(&self) -> Result<(), PublishError> {
-        let Route { url, proxy, tls, connect_timeout, request_timeout } = &self.route;
+        let Route { url, address_order, proxy, tls, connect_timeout, request_timeout } = &self.route;
         if let Some(proxy) = self.forwarder() {
             return self.probe_through(proxy).await;
         }
 
-        let connect = handshake::check(url, proxy.as_ref(), tls.as_ref());
-        match timeout(*connect_timeout.min(request_timeout), connect).await {
-            Ok(result) => result.map_err(|error| self.outage(error)),
-            Err(_) => {
+        let limit = *connect_timeout.min(request_timeout);
+        let connect = handshake::check(url, proxy.as_ref(), tls.as_ref(), address_order, limit);
+        match timeout(limit, connect).await.unwrap_or(Err(ConnectError::TimedOut)) {
+            Ok(()) => Ok(()),
+            Err(ConnectError::Unreachable(error) | ConnectError::Handshake(error)) => Err(self.outage(error)),
+            Err(ConnectError::TimedOut) => {
                 Err(PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)).with_timeout())
             }
         }
@@ -171,6 +179,7 @@ impl Route {
             .redirect(redirect::Policy::none())
             .retry(retry::never())
             .no_proxy()
+            .dns_resolver(Resolver(self.address_order.clone()))
             .pool_idle_timeout(IDLE_TIMEOUT)
             .connect_timeout(self.connect_timeout)
             .timeout(self.request_timeout);
@@ -187,5 +196,15 @@ impl Route {
             builder.tls_certs_only([])
         };
         builder.build().map_err(|error| invalid("cannot create the HTTP client").with_source(error))
+    }
+}
+
+/// Gives the client the addresses of a name, with those last that have been silent.
+struct Resolver(AddressOrder);
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let order = self.0.clone();
+        Box::pin(async move { Ok(Box::new(order.resolve(name.as_str()).await?.into_iter()) as Addrs) })
     }
 }

@@ -40,7 +40,7 @@ pub struct MySqlOptions {
     /// eight. The outbox's branches share the pool. A store in a [`MySqlPool`](crate::MySqlPool) ignores this setting.
     /// Default: 4.
     pub connections: usize,
-    /// Connection timeout. The URL's `connect_timeout` overrides it. Default: 3 s.
+    /// Connection timeout for each address. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,
     /// Timeout for one statement or short transaction, after which the connection is closed. Keep it shorter than the
     /// relay's lease. Default: 5 s.

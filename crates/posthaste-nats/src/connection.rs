@@ -37,6 +37,7 @@ pub(crate) enum NoReply {
 impl Connection {
     pub(crate) async fn open(options: &NatsOptions) -> Result<Self, String> {
         let (sender, events) = broadcast::channel(256);
+        let connect_limit = options.connect_limit().await;
         let half_timeout = options.publish_timeout / 2;
         let mut connect = options
             .credentials
@@ -44,7 +45,7 @@ impl Connection {
             .map_err(|error| error.to_string())?
             .name("posthaste")
             .custom_inbox_prefix(&options.inbox_prefix)
-            .connection_timeout(options.connect_limit())
+            .connection_timeout(connect_limit)
             .ping_interval(half_timeout.max(Duration::from_secs(1)))
             .request_timeout(None)
             .max_reconnects(options.hosts.len() + EXTRA_RECONNECTS)

@@ -4,10 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
+use posthaste_connect::addresses::{lookup, share};
 use posthaste_connect::kind::TLS_VERIFICATION;
 use posthaste_connect::{
     CloudEvents, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
 };
+use tokio::time::timeout;
 
 use crate::credentials::Credentials;
 use crate::subject::check_subject;
@@ -174,7 +176,8 @@ impl NatsOptions {
         Self { cloud_events: Some(cloud_events), ..self }
     }
 
-    /// Limits the time to connect to one server. Default: half of the publish timeout.
+    /// Limits the time to connect to one address. Default: half of the publish timeout, or less if a name has
+    /// more than two addresses.
     #[must_use]
     pub fn connect_timeout(self, timeout: Duration) -> Self {
         Self { connect_timeout: Some(timeout.min(MAX_DELAY)), ..self }
@@ -209,9 +212,20 @@ impl NatsOptions {
         self.hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect()
     }
 
-    /// The time to connect to one server. If that took a whole publish, the other servers would never be tried.
-    pub(crate) fn connect_limit(&self) -> Duration {
-        let leaves_time = |timeout: &Duration| self.hosts.len() == 1 || *timeout < self.publish_timeout;
-        self.connect_timeout.filter(leaves_time).unwrap_or(self.publish_timeout / 2)
+    /// The time to connect to one address. The client must reach a name's last address within one publish.
+    pub(crate) async fn connect_limit(&self) -> Duration {
+        // The client shuffles a list of hosts, so time for two of them is enough.
+        let mut addresses = self.hosts.len().min(2);
+        for host in &self.hosts {
+            // The client reports a name that cannot be resolved.
+            let found = timeout(self.publish_timeout / 8, lookup(&host.name, DEFAULT_PORT)).await;
+            if let Ok(Ok(found)) = found {
+                addresses = addresses.max(found.len());
+            }
+        }
+
+        let leaves_time =
+            |limit: &Duration| addresses == 1 || *limit < share(self.publish_timeout, addresses - 1);
+        self.connect_timeout.filter(leaves_time).unwrap_or(share(self.publish_timeout, addresses.max(2)))
     }
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use posthaste::PublishError;
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::{IDLE_TIMEOUT, network_cause};
 use posthaste_connect::{ProxyServer, Tls, TlsOptions, install_default_provider};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{RequestBuilder, redirect, retry};
 
@@ -16,19 +18,25 @@ const MAX_BODY_BYTES: usize = 1024 * 1024;
 
 pub(crate) struct Client {
     http: reqwest::Client,
+    address_order: AddressOrder,
     proxy: Option<ProxyServer>,
     topic_url: String,
 }
 
 impl Client {
     /// Loads the TLS files again on every call.
-    pub(crate) fn new(options: &PubSubOptions, proxy: Option<ProxyServer>) -> Result<Self, String> {
+    pub(crate) fn new(
+        options: &PubSubOptions,
+        proxy: Option<ProxyServer>,
+        address_order: AddressOrder,
+    ) -> Result<Self, String> {
         install_default_provider();
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("posthaste/", env!("CARGO_PKG_VERSION")))
             .redirect(redirect::Policy::none())
             .retry(retry::never())
             .no_proxy()
+            .dns_resolver(Resolver(address_order.clone()))
             .pool_idle_timeout(IDLE_TIMEOUT);
         let mut tls = options.tls.clone();
         if let Some(proxy) = &proxy {
@@ -49,6 +57,7 @@ impl Client {
         let path = options.topic.replace('%', "%25").replace('+', "%2B");
         Ok(Self {
             http: builder.build().map_err(|error| format!("cannot create the HTTP client: {error}"))?,
+            address_order,
             proxy,
             topic_url: format!("{url}/v1/{path}"),
         })
@@ -81,7 +90,8 @@ impl Client {
             })
         };
 
-        let mut response = request.send().await.map_err(unreachable)?;
+        let sent = self.address_order.request(request.send(), reqwest::Error::is_connect).await;
+        let mut response = sent.map_err(unreachable)?;
         // A proxy can answer a request itself only if it is not encrypted.
         if is_plain
             && let Some(proxy) = &self.proxy
@@ -100,5 +110,15 @@ impl Client {
             status: response.status().as_u16(),
             body: serde_json::from_slice(&body).unwrap_or_default(),
         })
+    }
+}
+
+/// Gives the client the addresses of a name, with those last that have been silent.
+struct Resolver(AddressOrder);
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let order = self.0.clone();
+        Box::pin(async move { Ok(Box::new(order.resolve(name.as_str()).await?.into_iter()) as Addrs) })
     }
 }

@@ -8,6 +8,7 @@ use posthaste::dialect::checks::to_warning;
 use posthaste::{
     BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::cloud::Session;
 use posthaste_connect::{LazyConnection, Proxy, ProxyServer};
 use reqwest::RequestBuilder;
@@ -37,6 +38,7 @@ struct Shared {
     /// An error if the variable that names it is unusable.
     proxy: Result<Option<ProxyServer>, String>,
     login: Option<Login>,
+    address_order: AddressOrder,
     session: LazyConnection<Session<Client>>,
 }
 
@@ -53,7 +55,13 @@ impl PubSubPublisher {
         let login = options.needs_token().then(|| {
             Login::new(options.credentials.clone(), options.publish_timeout, matches!(proxy, Ok(Some(_))))
         });
-        Self(Arc::new(Shared { options, proxy, login, session: LazyConnection::default() }))
+        Self(Arc::new(Shared {
+            options,
+            proxy,
+            login,
+            address_order: AddressOrder::default(),
+            session: LazyConnection::default(),
+        }))
     }
 
     /// Sends a request within the publish timeout, and has its response checked.
@@ -62,9 +70,9 @@ impl PubSubPublisher {
         request: impl FnOnce(&Client) -> RequestBuilder,
         check: impl FnOnce(Response) -> Result<T, PublishError>,
     ) -> Result<T, PublishError> {
-        let Shared { options, proxy, login, session } = &*self.0;
+        let Shared { options, proxy, login, address_order, session } = &*self.0;
         let deadline = Instant::now() + options.publish_timeout;
-        let open = || async { Client::new(options, proxy.clone()?).map(Session::new) };
+        let open = || async { Client::new(options, proxy.clone()?, address_order.clone()).map(Session::new) };
         let session = session.get(Session::is_usable, open).await?;
 
         let mut request = request(&session.client);

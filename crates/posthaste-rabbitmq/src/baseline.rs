@@ -11,8 +11,7 @@ use posthaste::{Error, ErrorKind, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::metadata;
 
 use crate::RabbitOptions;
-use crate::connect::connect;
-use crate::failure::Fault;
+use crate::connect::{Connected, connect};
 
 /// A benchmark's queue has no consumer, so it drops old messages.
 const BENCHMARK_QUEUE_LENGTH: i32 = 1_000;
@@ -31,9 +30,10 @@ impl RabbitOptions {
     /// Opens a bare lapin connection. Dropping the second value ends it. Not a stable API.
     #[doc(hidden)]
     pub async fn connect_bare(&self) -> Result<(Connection, Box<dyn Send + Sync>), Error> {
-        let settings = self.clone().into_settings()?;
-        let connected = tokio::time::timeout(settings.connect_timeout, connect(&settings)).await;
-        let (connection, socket) = connected.unwrap_or(Err(Fault::TIMEOUT)).map_err(|fault| {
+        let mut options = self.clone().exchange("");
+        options.declare = None;
+        let settings = options.into_settings()?;
+        let Connected { connection, socket, .. } = connect(&settings).await.map_err(|fault| {
             Error::new(ErrorKind::Unavailable, "cannot connect to the broker")
                 .with_source(fault.unavailable())
         })?;

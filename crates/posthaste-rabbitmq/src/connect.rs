@@ -1,20 +1,48 @@
 //! The steps of opening a connection: the socket, the AMQP handshake and the declarations.
 
+use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
 use lapin::tcp::AsyncTcpStream;
 use lapin::{Connection, ConnectionProperties};
+use posthaste_connect::addresses::{ConnectError, Limit};
+use tokio::net::TcpStream;
 
 use crate::failure::{Fault, reply_code};
 use crate::settings::Settings;
 use crate::stream::{self, Socket};
 use crate::topology;
 
-/// Connects and authenticates. Dropping the socket ends the connection.
-pub(crate) async fn connect(settings: &Settings) -> Result<(Connection, Socket), Fault> {
-    let authority = &settings.uri.authority;
-    let connected = stream::connect(&authority.host, authority.port, settings.tls.as_ref()).await;
-    let (stream, socket) = connected.map_err(Fault::from_socket)?;
+/// A connection to one node.
+pub(crate) struct Connected {
+    pub(crate) connection: Connection,
+    /// Dropping it ends the connection.
+    pub(crate) socket: Socket,
+    pub(crate) address: SocketAddr,
+    pub(crate) has_exchange: bool,
+}
+
+/// Connects to the first node that completes all steps in time.
+pub(crate) async fn connect(settings: &Settings) -> Result<Connected, Fault> {
+    let open = |host, address| async move {
+        let stream = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
+        let (connection, socket) = log_in(stream, host, settings).await.map_err(ConnectError::Handshake)?;
+        let has_exchange = prepare_exchange(&connection, settings).await.map_err(ConnectError::Handshake)?;
+        Ok(Connected { connection, socket, address, has_exchange })
+    };
+
+    let hosts: Vec<_> = settings.hosts.iter().map(|(name, port)| (name.as_str(), *port)).collect();
+    let limit = Limit::PerAddress(settings.connect_timeout);
+    settings.address_order.connect(&hosts, limit, open).await.map_err(|error| match error {
+        ConnectError::Unreachable(error) => Fault::from_socket(error),
+        ConnectError::TimedOut => Fault::TIMEOUT,
+        ConnectError::Handshake(fault) => fault,
+    })
+}
+
+async fn log_in(stream: TcpStream, host: &str, settings: &Settings) -> Result<(Connection, Socket), Fault> {
+    let (stream, socket) =
+        stream::wrap(stream, host, settings.tls.as_ref()).await.map_err(Fault::from_socket)?;
     let properties = ConnectionProperties::default()
         .with_connection_name(settings.connection_name.as_str().into())
         .with_client_property("product".into(), "Posthaste".into())

@@ -151,7 +151,8 @@ impl InFlight {
     /// Adds a publish, which the next poll sends.
     pub(crate) fn send(&mut self, channel: Arc<Channel>, settings: &Settings, request: Request) {
         let Content { id, message_id, routing_key, properties, payload, .. } = request.content;
-        let options = BasicPublishOptions { mandatory: settings.mandatory, ..BasicPublishOptions::default() };
+        let mandatory = settings.is_mandatory(properties.kind().as_ref().map_or("", ShortString::as_str));
+        let options = BasicPublishOptions { mandatory, ..BasicPublishOptions::default() };
         let exchange = settings.exchange.clone();
         let key = routing_key.clone();
         let outbox = outbox_of(&properties).cloned();

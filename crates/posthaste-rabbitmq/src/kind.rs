@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use posthaste::internal::error_advice;
 use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
 use posthaste_connect::kind::{Config, Kind, Setting, Spec, TLS_VERIFICATION, Type, diagnose_and_close};
 use posthaste_connect::preview::{Preview, SERVER};
@@ -9,6 +10,7 @@ use posthaste_connect::{Parameters, SetSome};
 
 use crate::baseline::BareClient;
 use crate::content::Content;
+use crate::options::split_list;
 use crate::{HeaderProperty, RabbitOptions, RabbitPublisher};
 
 /// The keys, URL schemes and trace attributes of this destination.
@@ -22,6 +24,7 @@ const SETTINGS: &[Setting] = &[
     ("exchange", Type::Text),
     ("routing_key", Type::Text),
     ("mandatory", Type::Bool),
+    ("allow_unroutable", Type::List),
     ("unroutable_grace", Type::Delay),
     ("persistent", Type::Bool),
     ("header_properties", Type::List),
@@ -45,9 +48,8 @@ fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
 
     Ok(Preview::new(std::mem::take(&mut settings.overrides), move |record| {
         let content = Content::of(&record, &settings)?;
-        let authority = &settings.uri.authority;
         Ok(vec![
-            (SERVER, format!("{}:{}", authority.host, authority.port)),
+            (SERVER, settings.servers().join(",")),
             ("vhost", settings.uri.vhost.clone()),
             ("exchange", settings.exchange.to_string()),
             ("routing_key", content.routing_key.to_string()),
@@ -57,12 +59,19 @@ fn preview(spec: Spec<'_>) -> Result<Preview, Error> {
 
 fn apply(options: RabbitOptions, mut settings: Parameters) -> Result<RabbitOptions, Error> {
     // For these keys, an empty value is valid.
-    let [exchange, routing_key, properties, content_type, message_id] =
-        ["exchange", "routing_key", "header_properties", "default_content_type", "message_id"]
-            .map(|name| settings.take_all(name).pop());
+    let [exchange, routing_key, unroutable, properties, content_type, message_id] = [
+        "exchange",
+        "routing_key",
+        "allow_unroutable",
+        "header_properties",
+        "default_content_type",
+        "message_id",
+    ]
+    .map(|name| settings.take_all(name).pop());
     let mut options = options
         .set_some(exchange, RabbitOptions::exchange)
         .set_some(routing_key, RabbitOptions::routing_key)
+        .set_some(unroutable.as_deref().map(split_list), RabbitOptions::allow_unroutable)
         .set_some(
             properties.as_deref().map(HeaderProperty::parse_list).transpose()?,
             RabbitOptions::header_properties,
@@ -98,7 +107,13 @@ impl Config for RabbitOptions {
         if options.declare.take().is_some() {
             options.exchange.clear();
         }
-        diagnose_and_close(options.start()).await
+        let mut findings = diagnose_and_close(options.start()).await?;
+
+        if self.mandatory && self.allow_unroutable.is_empty() && !self.exchange.is_empty() {
+            let message = "an event type that no queue binds blocks the later messages of its key";
+            findings.push(Finding::info("bindings", message, error_advice::UNROUTABLE));
+        }
+        Ok(findings)
     }
 
     async fn start_benchmark(&self, name: &str) -> Result<[Arc<dyn Publisher>; 2], Error> {

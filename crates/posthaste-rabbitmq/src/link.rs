@@ -1,5 +1,6 @@
 //! One open connection, and the state that its channels, the supervisor and the publisher share.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::connect::{connect, prepare_exchange};
+use crate::connect::{Connected, connect, prepare_exchange};
 use crate::failure::Fault;
 use crate::in_flight::Request;
 use crate::settings::Settings;
@@ -24,6 +25,7 @@ pub(crate) struct Link {
     pub(crate) settings: Arc<Settings>,
     connection: Connection,
     socket: Socket,
+    pub(crate) address: SocketAddr,
     /// The request queue of each publishing channel.
     channels: Vec<UnboundedSender<Request>>,
     next_channel: AtomicUsize,
@@ -53,8 +55,7 @@ impl Link {
         settings: Arc<Settings>,
         suspects: Arc<Suspects>,
     ) -> Result<(Arc<Self>, Vec<UnboundedReceiver<Request>>), Fault> {
-        let (connection, socket) = connect(&settings).await?;
-        let missing = !prepare_exchange(&connection, &settings).await?;
+        let Connected { connection, socket, address, has_exchange } = connect(&settings).await?;
         let (channels, mut requests): (_, Vec<_>) =
             (0..settings.channels).map(|_| unbounded_channel()).unzip();
         let (isolation_channel, receiver) = unbounded_channel();
@@ -64,11 +65,12 @@ impl Link {
             settings,
             connection,
             socket,
+            address,
             channels,
             next_channel: AtomicUsize::new(0),
             isolation_channel: Mutex::new(isolation_channel),
             ended: watch::Sender::new(None),
-            exchange_missing: watch::Sender::new(missing),
+            exchange_missing: watch::Sender::new(!has_exchange),
             in_flight: AtomicUsize::new(0),
             opened_at: Instant::now(),
             last_confirm: AtomicU64::new(0),

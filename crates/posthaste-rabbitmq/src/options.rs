@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
-use posthaste::Error;
+use posthaste::{Error, Glob};
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::{Overrides, Template, invalid};
 
 use crate::header_properties::HeaderProperty;
@@ -19,7 +20,7 @@ const MAX_CHANNELS: u16 = 64;
 /// The query parameters that [`RabbitOptions::from_url`] handles itself, for error messages.
 const PARAMETERS: &str = "exchange, routing_key, mandatory, unroutable_grace, persistent, default_content_type, \
                           message_id, header_properties, typed_headers, channels, heartbeat, connect_timeout, \
-                          connection_timeout, connection_name, cacertfile, declare";
+                          connection_timeout, connection_name, cacertfile, declare, allow_unroutable";
 
 /// Connection and publishing settings for a [`RabbitPublisher`](crate::RabbitPublisher).
 ///
@@ -37,7 +38,8 @@ const PARAMETERS: &str = "exchange, routing_key, mandatory, unroutable_grace, pe
 #[non_exhaustive]
 pub struct RabbitOptions {
     /// `amqp://user:password@host:port/vhost`, or `amqps://` for TLS. User and password are percent-encoded, and so is
-    /// the vhost; without one it is `/`. The port is 5672, or 5671 with TLS, unless given.
+    /// the vhost; without one it is `/`. The port is 5672, or 5671 with TLS, unless given. Commas separate the nodes of
+    /// a cluster, as in `amqp://one,two:5673/shop`.
     pub url: String,
     /// The exchange name, at most 255 bytes. Default: the default exchange (an empty name), which routes to the queue
     /// named by the routing key.
@@ -55,7 +57,7 @@ pub struct RabbitOptions {
     pub persistent: bool,
     /// The number of publishing channels, from 1 to 64. Default: 4.
     pub channels: u16,
-    /// Timeout for connecting, including TLS, authentication and declarations. Default: 3 s.
+    /// Timeout for connecting to one address, including TLS, authentication and declarations. Default: 3 s.
     pub connect_timeout: Duration,
     /// Timeout for one publish, including the wait for a connection. Keep it shorter than the relay's
     /// `publish_timeout`, so that the publisher can report the cause. Default: 8 s.
@@ -70,6 +72,7 @@ pub struct RabbitOptions {
     pub ca_file: Option<PathBuf>,
     /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
+    pub(crate) allow_unroutable: Vec<String>,
     header_properties: Vec<HeaderProperty>,
     typed_headers: bool,
     overrides: Overrides,
@@ -94,6 +97,7 @@ impl RabbitOptions {
             connection_name: "posthaste".to_owned(),
             ca_file: None,
             declare: None,
+            allow_unroutable: Vec::new(),
             header_properties: Vec::new(),
             typed_headers: false,
             overrides: Overrides::default(),
@@ -103,7 +107,8 @@ impl RabbitOptions {
 
     /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory`, `persistent` and `typed_headers` (`true` or
     /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`,
-    /// `default_content_type`, `message_id`, `header_properties` (a list) and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
+    /// `default_content_type`, `message_id`, `allow_unroutable` and `header_properties` (lists), and
+    /// `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
     ///
     /// RabbitMQ's standard parameters work too: `certfile`, `keyfile`, `verify`, `server_name_indication`,
     /// `auth_mechanism`, `connection_timeout` (milliseconds), `channel_max` and `frame_max`.
@@ -119,15 +124,14 @@ impl RabbitOptions {
     /// assert!(RabbitOptions::from_url("amqp://rabbit/shop?exchnage=events").is_err());
     /// ```
     pub fn from_url(url: &str) -> Result<Self, Error> {
-        let mut url = uri::parse(url)?;
-        let pairs: Vec<_> = url.query_pairs().into_owned().collect();
-        url.set_query(None);
+        let (url, pairs) = uri::split_query(url)?;
         let mut options = Self::new(url);
         for (name, value) in pairs {
             match name.as_str() {
                 "exchange" => options.exchange = value,
                 "routing_key" => options.routing_key = value,
                 "mandatory" => options.mandatory = boolean(&name, &value)?,
+                "allow_unroutable" => options.allow_unroutable.extend(split_list(&value)),
                 "unroutable_grace" => options.unroutable_grace = Duration::from_secs(number(&name, &value)?),
                 "persistent" => options.persistent = boolean(&name, &value)?,
                 // The query is form-decoded, which turns the + of application/ld+json into a space.
@@ -196,6 +200,13 @@ impl RabbitOptions {
     /// Sets whether an unroutable message counts as a failure.
     pub fn mandatory(mut self, on: bool) -> Self {
         self.mandatory = on;
+        self
+    }
+
+    /// Sets the event types that need no subscriber, as [patterns](Glob) such as `audit.*`. Such a message is published
+    /// and confirmed, but **is lost while no binding matches**. Default: none.
+    pub fn allow_unroutable(mut self, event_types: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.allow_unroutable = event_types.into_iter().map(Into::into).collect();
         self
     }
 
@@ -307,7 +318,7 @@ impl RabbitOptions {
 
     /// Validates all options except those for TLS. The result must not be used to connect.
     pub(crate) fn into_settings_without_tls(self) -> Result<Settings, Error> {
-        let uri = self.amqp_uri()?;
+        let uris = self.amqp_uris()?;
         check_name("the exchange's name", &self.exchange)?;
         if !(1..=MAX_CHANNELS).contains(&self.channels) {
             return Err(invalid(format!("channels must be 1 to {MAX_CHANNELS}")));
@@ -324,11 +335,18 @@ impl RabbitOptions {
             topology.check(&self.exchange)?;
         }
         Ok(Settings {
-            uri,
+            uri: uris[0].clone(),
+            hosts: uris.into_iter().map(|uri| (uri.authority.host, uri.authority.port)).collect(),
+            address_order: AddressOrder::default(),
             tls: None,
             exchange: ShortString::try_new(self.exchange).unwrap_or_default(),
             routing_key: Template::parse("routing_key", &self.routing_key)?,
             mandatory: self.mandatory,
+            allow_unroutable: self
+                .allow_unroutable
+                .into_iter()
+                .map(event_type_pattern)
+                .collect::<Result<_, _>>()?,
             persistent: self.persistent,
             header_properties: self.header_properties,
             typed_headers: self.typed_headers,
@@ -342,9 +360,27 @@ impl RabbitOptions {
         })
     }
 
-    fn amqp_uri(&self) -> Result<AMQPUri, Error> {
-        uri::amqp_uri(&self.url, self.heartbeat, &self.transport.query)
+    fn amqp_uris(&self) -> Result<Vec<AMQPUri>, Error> {
+        uri::amqp_uris(&self.url, self.heartbeat, &self.transport.query)
     }
+}
+
+/// Refuses the entries of `allow_unroutable` that look valid but would match nothing.
+fn event_type_pattern(text: String) -> Result<Glob, Error> {
+    if text.parse::<bool>().is_ok() {
+        return Err(invalid(
+            "allow_unroutable takes a list of event types; for all types, set mandatory to false",
+        ));
+    }
+    if text.split('.').any(|word| word == "#") {
+        return Err(invalid("allow_unroutable takes event types, not binding keys; write * instead of #"));
+    }
+    Ok(Glob::new(text))
+}
+
+/// The items of a comma-separated list.
+pub(crate) fn split_list(list: &str) -> impl Iterator<Item = String> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned)
 }
 
 impl fmt::Debug for RabbitOptions {
@@ -354,6 +390,7 @@ impl fmt::Debug for RabbitOptions {
             .field("exchange", &self.exchange)
             .field("routing_key", &self.routing_key)
             .field("mandatory", &self.mandatory)
+            .field("allow_unroutable", &self.allow_unroutable)
             .field("unroutable_grace", &self.unroutable_grace)
             .field("persistent", &self.persistent)
             .field("header_properties", &self.header_properties)
@@ -385,6 +422,8 @@ mod tests {
         let cases = [
             (base().exchange("€".repeat(86)), "exchange"),
             (base().routing_key("{x}"), "routing_key"),
+            (base().allow_unroutable(["order.#"]), "write *"),
+            (base().allow_unroutable(["true"]), "list of event types"),
             (base().channels(0), "channels"),
             (base().channels(65), "channels"),
             (base().connect_timeout(Duration::ZERO), "connect_timeout"),
@@ -417,7 +456,7 @@ mod tests {
         assert_eq!(options.heartbeat, Duration::from_secs(5));
         assert_eq!(options.connect_timeout, Duration::from_secs(7));
         assert_eq!(options.declare, Some(Topology::new(ExchangeType::Topic)));
-        assert_eq!(options.amqp_uri().unwrap().vhost, "v");
+        assert_eq!(options.amqp_uris().unwrap()[0].vhost, "v");
         assert!(!format!("{options:?}").contains("secret"), "{options:?}");
     }
 
@@ -441,6 +480,7 @@ mod tests {
     fn no_damaged_url_panics_or_shows_its_password() {
         let valid = [
             "amqps://an%40n:Geh3im@rabbit.internal:7000/%2Fshop?exchange=ev%20ents&routing_key=%7Bevent_type%7D",
+            "amqp://ann:Geh3im@one:5672,two/v?allow_unroutable=a.*,b",
             "amqp://ann:Geh3im@[::1]/v?mandatory=false&channels=2&heartbeat=5&declare=topic&cacertfile=/ca.pem",
         ];
         // Damage may move the password into a parameter name, which errors may quote.
@@ -451,7 +491,8 @@ mod tests {
                 && url.split('?').next().is_some_and(|before_query| before_query.contains(":Geh3im@"))
         };
         posthaste_testkit::damaged_text(&valid, |url| {
-            let parsed = RabbitOptions::from_url(url).and_then(|options| options.amqp_uri().map(|_| options));
+            let parsed =
+                RabbitOptions::from_url(url).and_then(|options| options.amqp_uris().map(|_| options));
             let output = match parsed {
                 Ok(options) => format!("{options:?}"),
                 Err(error) => format!("{error:?} {error}"),

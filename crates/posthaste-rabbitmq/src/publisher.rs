@@ -203,7 +203,10 @@ impl Publisher for RabbitPublisher {
 
     fn posthaste_address(&self) -> Option<String> {
         let Settings { routing_key, exchange, uri, .. } = &*self.0.settings;
-        let server = format!("{}:{}", uri.authority.host.to_ascii_lowercase(), uri.authority.port);
+        let mut servers: Vec<_> =
+            self.0.settings.servers().iter().map(|server| server.to_ascii_lowercase()).collect();
+        servers.sort_unstable();
+        let server = servers.join(",");
         Some(format!("rabbitmq:{server} {} {exchange} {}", uri.vhost, routing_key.source()))
     }
 

@@ -44,9 +44,8 @@ impl Drop for Socket {
     }
 }
 
-/// Connects, and performs the TLS handshake if `tls` is set.
-pub(crate) async fn connect(host: &str, port: u16, tls: Option<&Tls>) -> io::Result<(Stream, Socket)> {
-    let stream = TcpStream::connect((host, port)).await?;
+/// Prepares a new connection for lapin, and performs the TLS handshake if `tls` is set.
+pub(crate) async fn wrap(stream: TcpStream, host: &str, tls: Option<&Tls>) -> io::Result<(Stream, Socket)> {
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
     let socket = Socket(stream.try_clone()?);

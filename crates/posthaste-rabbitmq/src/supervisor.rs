@@ -6,7 +6,7 @@ use std::time::Duration;
 use posthaste::internal::backoff::{equal_jitter, exponential};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::channel;
 use crate::failure::Fault;
@@ -61,13 +61,12 @@ pub(crate) async fn run(settings: Arc<Settings>, state: watch::Sender<State>, st
 impl Supervisor {
     /// Opens one connection and monitors it until it ends. Returns whether it was stable.
     async fn run_connection(&mut self, suspects: &Arc<Suspects>) -> bool {
-        let limit = self.settings.connect_timeout;
-        let open = timeout(limit, Link::open(self.settings.clone(), suspects.clone()));
+        let open = Link::open(self.settings.clone(), suspects.clone());
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => return true,
-            opened = open => opened.unwrap_or(Err(Fault::TIMEOUT)),
+            opened = open => opened,
         };
         let (link, requests) = match opened {
             Ok(opened) => opened,
@@ -77,7 +76,7 @@ impl Supervisor {
                 return false;
             }
         };
-        tracing::info!(host = %self.settings.uri.authority.host, "connected to RabbitMQ");
+        tracing::info!(host = %self.host_names(), address = %link.address, "connected to RabbitMQ");
         let opened = Instant::now();
         let mut channels: JoinSet<_> =
             requests.into_iter().map(|queue| channel::run(link.clone(), queue)).collect();
@@ -88,6 +87,8 @@ impl Supervisor {
             fault = monitor(&link) => fault,
         };
         let was_stable = link.has_confirmed() || opened.elapsed() >= STABLE_AFTER;
+        // A node can accept connections although it confirms nothing, so the next connection prefers another.
+        self.settings.address_order.avoid(link.address);
         link.end(fault);
         let fault = link.ended().await;
         let state = match (*stop.borrow(), was_stable) {
@@ -105,8 +106,13 @@ impl Supervisor {
         was_stable
     }
 
+    fn host_names(&self) -> String {
+        let names: Vec<_> = self.settings.hosts.iter().map(|(name, _)| name.as_str()).collect();
+        names.join(",")
+    }
+
     fn log_fault(&mut self, message: &str, fault: &Fault) {
-        let host = &self.settings.uri.authority.host;
+        let host = self.host_names();
         let reason = fault.reason;
         let source = fault.source.as_ref().map(ToString::to_string).unwrap_or_default();
         if self.last_logged.replace(reason) == Some(reason) {

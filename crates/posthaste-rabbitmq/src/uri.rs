@@ -5,15 +5,25 @@ use std::time::Duration;
 use lapin::uri::{AMQPAuthority, AMQPQueryString, AMQPScheme, AMQPUri, AMQPUserInfo};
 use posthaste::Error;
 use posthaste_connect::pasted::unquote;
-use posthaste_connect::{escape_credentials, has_several_hosts, invalid};
-use url::{Host, Url};
+use posthaste_connect::{escape_credentials, invalid, split_hosts};
+use url::{Host, Position, Url};
 
 const EXAMPLE: &str = "amqp://user:password@host/vhost";
 
-/// Builds lapin's URI from a URL without query parameters.
-pub(crate) fn amqp_uri(url: &str, heartbeat: Duration, query: &AMQPQueryString) -> Result<AMQPUri, Error> {
-    let url = parse(url)?;
-    if url.query().is_some() || url.fragment().is_some() {
+/// Builds lapin's URI for each host of a URL without query parameters. The result is never empty.
+pub(crate) fn amqp_uris(
+    url: &str,
+    heartbeat: Duration,
+    query: &AMQPQueryString,
+) -> Result<Vec<AMQPUri>, Error> {
+    parse(url)?.iter().map(|url| amqp_uri(url, heartbeat, query)).collect()
+}
+
+fn amqp_uri(url: &Url, heartbeat: Duration, query: &AMQPQueryString) -> Result<AMQPUri, Error> {
+    if url.fragment().is_some() {
+        return Err(invalid("the RabbitMQ URL contains a #; write %23 instead, or * in allow_unroutable"));
+    }
+    if url.query().is_some() {
         return Err(invalid(
             "the RabbitMQ URL has query parameters; parse it with `RabbitOptions::from_url`",
         ));
@@ -51,15 +61,26 @@ pub(crate) fn check_name(field: &str, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-pub(crate) fn parse(text: &str) -> Result<Url, Error> {
-    let text = unquote(text);
-    if has_several_hosts(text) {
-        return Err(invalid(
-            "the RabbitMQ URL lists several hosts, but takes one host; name a load balancer, or a DNS name with \
-             the address of each node",
-        ));
-    }
+/// Returns a URL without its query, and the decoded parameters.
+pub(crate) fn split_query(text: &str) -> Result<(String, Vec<(String, String)>), Error> {
+    let urls = parse(text)?;
+    let hosts: Vec<_> = urls.iter().map(|url| &url[Position::BeforeHost..Position::AfterPort]).collect();
 
+    let mut first = urls[0].clone();
+    let parameters = first.query_pairs().into_owned().collect();
+    first.set_query(None);
+    let url = [&first[..Position::BeforeHost], &hosts.join(","), &first[Position::AfterPort..]].concat();
+    Ok((url, parameters))
+}
+
+/// Returns a URL for each host. The result is never empty.
+fn parse(text: &str) -> Result<Vec<Url>, Error> {
+    let urls = split_hosts(unquote(text))
+        .map_err(|error| invalid(format!("the RabbitMQ URL is invalid: {error}")))?;
+    urls.iter().map(|url| parse_single(url)).collect()
+}
+
+fn parse_single(text: &str) -> Result<Url, Error> {
     // The parser's error names the invalid component without quoting it.
     let url = Url::parse(&escape_credentials(text)).map_err(|source| {
         invalid(format!("the RabbitMQ URL is invalid; expected {EXAMPLE}")).with_source(source)
@@ -92,7 +113,7 @@ mod tests {
     use super::*;
 
     fn uri(url: &str) -> Result<AMQPUri, Error> {
-        amqp_uri(url, Duration::from_secs(10), &AMQPQueryString::default())
+        Ok(amqp_uris(url, Duration::from_secs(10), &AMQPQueryString::default())?.remove(0))
     }
 
     #[test]
@@ -114,12 +135,29 @@ mod tests {
     }
 
     #[test]
+    fn each_host_of_a_list_gets_the_login_and_the_vhost() {
+        for list in [
+            "amqp://ann:a,b@one:7000,[::1]/v?exchange=e",
+            "amqp://ann:a,b@one:7000, [::1],/v?exchange=e",
+            "amqp://ann:a,b@one:7000/v;amqp://ann:a,b@[::1]/v?exchange=e",
+        ] {
+            let (url, parameters) = split_query(list).unwrap();
+            assert_eq!(parameters, [("exchange".to_owned(), "e".to_owned())], "{list}");
+            let uris = amqp_uris(&url, Duration::from_secs(10), &AMQPQueryString::default()).unwrap();
+            let expected = ["amqp://ann:a,b@one:7000/v", "amqp://ann:a,b@[::1]:5672/v"];
+            assert_eq!(uris, expected.map(|url| uri(url).unwrap()), "{list}");
+        }
+    }
+
+    #[test]
     fn invalid_url_is_refused_without_being_quoted() {
         let bad = [
             "",
             "rabbit:5672",
             "http://ann:secret@host/",
             "amqp:secret",
+            "amqp://ann:secret@one,,two",
+            "amqp://ann:secret@one,two:port",
             "amqp://ann:secret@/vhost",
             "amqp://ann:secret@host/a/b",
             "amqp://ann:secret@host:port/",

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use posthaste::PublishError;
+use posthaste_connect::addresses::{AddressOrder, ConnectError, Limit};
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError, RedisResult, Value,
@@ -33,8 +34,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(options: &RedisOptions) -> Result<Self, String> {
-        let mut connection = Self::connect(options).await?;
+    pub(crate) async fn open(options: &RedisOptions, order: &AddressOrder) -> Result<Self, String> {
+        let mut connection = Self::connect(options, order).await?;
         if options.batch_size == 1 {
             return Ok(connection);
         }
@@ -49,27 +50,37 @@ impl Connection {
             }
             Some([_, Value::ServerError(_), _]) => {}
             // The connection may still be in MULTI, or a proxy has closed it.
-            _ => connection = Self::connect(options).await?,
+            _ => connection = Self::connect(options, order).await?,
         }
         Ok(connection)
     }
 
-    async fn connect(options: &RedisOptions) -> Result<Self, String> {
-        let address = options.host.address(DEFAULT_PORT);
-        let connect = async {
-            let socket = TcpStream::connect(&address).await?;
-            socket.set_nodelay(true)?;
-            let Some(tls) = &options.tls else { return Self::log_in(socket, options).await };
-            let socket = tls.connector().connect(tls.server_name(&options.host.name)?, socket).await?;
-            Self::log_in(socket, options).await
+    async fn connect(options: &RedisOptions, order: &AddressOrder) -> Result<Self, String> {
+        let hosts = [(options.host.name.as_str(), options.host.port.unwrap_or(DEFAULT_PORT))];
+        let open = |_, address| async move {
+            let socket = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
+            Self::handshake(socket, options).await.map_err(ConnectError::Handshake)
         };
-        connect.await.map_err(|error| {
-            let cause = describe(&error);
+
+        order.connect(&hosts, Limit::Total(options.publish_timeout), open).await.map_err(|error| {
+            let address = options.host.address(DEFAULT_PORT);
+            let cause = match error {
+                ConnectError::Unreachable(error) => error.to_string(),
+                ConnectError::TimedOut => "timed out".to_owned(),
+                ConnectError::Handshake(error) => describe(&error),
+            };
             let is_wrong_name = cause.contains("not valid for name") || cause.contains("NotValidForName");
             let hint =
                 if is_wrong_name { "; set server_name_indication to the certificate's name" } else { "" };
             format!("cannot connect to Redis at {address}: {cause}{hint}")
         })
+    }
+
+    async fn handshake(socket: TcpStream, options: &RedisOptions) -> RedisResult<Self> {
+        socket.set_nodelay(true)?;
+        let Some(tls) = &options.tls else { return Self::log_in(socket, options).await };
+        let socket = tls.connector().connect(tls.server_name(&options.host.name)?, socket).await?;
+        Self::log_in(socket, options).await
     }
 
     async fn log_in(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use posthaste::{
     BatchKeys, BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use tokio::time::{Instant, timeout_at};
 
@@ -32,6 +33,7 @@ pub struct RedisPublisher(Arc<Shared>);
 
 struct Shared {
     options: RedisOptions,
+    address_order: AddressOrder,
     connection: LazyConnection<Connection>,
     unroutable: UnroutablePolicy,
 }
@@ -43,7 +45,12 @@ impl RedisPublisher {
             tracing::warn!("Redis: {}; {}", warning.message, warning.fix.unwrap_or_default());
         }
         let unroutable = UnroutablePolicy::new(&options.stream);
-        Self(Arc::new(Shared { options, connection: LazyConnection::default(), unroutable }))
+        Self(Arc::new(Shared {
+            options,
+            address_order: AddressOrder::default(),
+            connection: LazyConnection::default(),
+            unroutable,
+        }))
     }
 
     /// Checks the connection, the login, and that the server would accept an entry. Writes nothing.
@@ -61,7 +68,8 @@ impl RedisPublisher {
         operation: impl FnOnce(Arc<Connection>) -> F,
     ) -> Result<T, PublishError> {
         let deadline = Instant::now() + self.0.options.publish_timeout;
-        let connect = self.0.connection.get(Connection::is_usable, || Connection::open(&self.0.options));
+        let open = || Connection::open(&self.0.options, &self.0.address_order);
+        let connect = self.0.connection.get(Connection::is_usable, open);
         let connection = timeout_at(deadline, connect).await.map_err(|_| self.timeout_error())??;
         timeout_at(deadline, operation(connection.clone())).await.unwrap_or_else(|_| {
             connection.discard();

@@ -11,6 +11,8 @@ use crate::server_script;
 
 /// Erlang starts slowly on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
+/// The secret that the nodes of a cluster share.
+const COOKIE: &str = ".erlang.cookie";
 
 pub struct Node {
     dir: PathBuf,
@@ -21,13 +23,29 @@ pub struct Node {
 impl Node {
     /// Starts a node with this content in `rabbitmq.conf`.
     pub async fn start(config: &str) -> Self {
+        let mut node = Self::create(config);
+        node.run().await;
+        node
+    }
+
+    /// Starts another node in the cluster of this one.
+    pub async fn start_peer(&self) -> Self {
+        let mut peer = Self::create("");
+        std::fs::copy(self.dir.join(COOKIE), peer.dir.join(COOKIE)).unwrap();
+        peer.run().await;
+
+        peer.ctl(&["stop_app"]).await;
+        peer.ctl(&["join_cluster", &format!("posthaste_{}@localhost", self.port)]).await;
+        peer.ctl(&["start_app"]).await;
+        peer
+    }
+
+    fn create(config: &str) -> Self {
         let port = posthaste_testkit::reserve_port();
         let dir = std::env::temp_dir().join(format!("posthaste_rabbitmq_{}_{port}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         std::fs::write(dir.join("rabbitmq.conf"), config).unwrap();
-        let mut node = Self { dir, port, child: None };
-        node.run().await;
-        node
+        Self { dir, port, child: None }
     }
 
     pub fn url(&self) -> String {
@@ -57,10 +75,15 @@ impl Node {
         }
     }
 
+    /// Sends a signal, such as `STOP`, if the broker is running.
+    pub fn signal(&self, name: &str) {
+        let pid = std::fs::read_to_string(self.dir.join("pid")).unwrap_or_default();
+        let _ = Command::new("kill").args(["-s", name, pid.trim()]).stderr(Stdio::null()).status();
+    }
+
     /// Kills the broker with SIGKILL. Data that it wrote to disk survives a restart.
     pub fn kill(&mut self) {
-        let pid = std::fs::read_to_string(self.dir.join("pid")).unwrap_or_default();
-        let _ = Command::new("kill").args(["-9", pid.trim()]).stderr(Stdio::null()).status();
+        self.signal("KILL");
         if let Some(mut child) = self.child.take() {
             let _ = child.wait();
         }

@@ -15,7 +15,7 @@ use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
 use self::findings::{count, finding_json, reconcile, summary, table, totals, with_advice};
 use self::overview::Report;
 use super::CommandFuture;
-use super::failures::suggest_error_body;
+use super::failures::suggest_settings;
 use super::relay::{Plan, RelayArgs, Retries};
 use crate::config::Configuration;
 use crate::durations;
@@ -106,7 +106,7 @@ pub(crate) fn run<'a>(
         let printed = if outboxes.is_many() { report.print(args.json) } else { print(&report, args.json) };
         if !args.json {
             let reported = report.findings().filter(|finding| finding.check != "destination");
-            suggest_error_body(reported.map(|finding| &finding.message));
+            suggest_settings(reported.map(|finding| &finding.message));
         }
         if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })

@@ -1,11 +1,11 @@
 //! `posthaste explain`: why a message or a key is not being published.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::num::NonZeroUsize;
 
 use posthaste::Key;
-use posthaste::internal::error_body;
+use posthaste::internal::error_advice;
 use posthaste::internal::escape::printable;
 use posthaste::internal::ops::state_word;
 use posthaste::ops::{
@@ -55,7 +55,7 @@ and pauses, outages and missing routes.
 
 If there are several destinations, pass the relay's --config, because the database does not store routes.
 
-With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
+With --json: cause, findings[] (cause, summary, commands, and any hint), message, blocker, timed_out. A blocking \
 key has: aggregate, blocked, cause, findings[], blocker. A pause, outage or missing route follows the keys, \
 with the same fields and a null aggregate and blocker. So does a group of failed messages, which also has `group`. \
 With fan-out, destinations[] has the message at each one.
@@ -77,7 +77,8 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let operations = |outbox: &Outbox, database| {
             args.timeout.operations(&database).with_routes(config.routing.relay_routes(&outbox.name))
         };
-        let mut printer = Printer { output: Output::new(), json: args.json, has_printed: false, hint: None };
+        let mut printer =
+            Printer { output: Output::new(), json: args.json, has_printed: false, hints: BTreeSet::new() };
         if filter.is_empty() {
             let work = async |outbox: &Outbox, database| {
                 let operations = operations(outbox, database);
@@ -162,7 +163,7 @@ struct Printer {
     json: bool,
     has_printed: bool,
     /// The advice that follows all findings.
-    hint: Option<&'static str>,
+    hints: BTreeSet<&'static str>,
 }
 
 impl Printer {
@@ -173,7 +174,7 @@ impl Printer {
 
     fn findings(&mut self, findings: &[Finding]) -> io::Result<()> {
         self.has_printed = true;
-        self.hint = self.hint.or(error_body::advice(findings.iter().map(|finding| &finding.summary)));
+        self.hints.extend(error_advice::advice(findings.iter().map(|finding| &finding.summary)));
         self.output.table(&findings_table(findings))
     }
 
@@ -275,7 +276,7 @@ impl Printer {
         if let Some(text) = nothing.filter(|_| !self.json && !self.has_printed) {
             self.title(None, text)?;
         }
-        if let Some(hint) = self.hint {
+        for hint in &self.hints {
             self.output.line(format_args!("hint: {hint}"))?;
         }
         self.output.finish()
@@ -304,7 +305,12 @@ fn blocking_json(key: Option<&str>, blocked: u64, finding: &Finding, head: Optio
 }
 
 fn finding_json(finding: &Finding) -> Value {
-    json!({ "cause": finding.cause.as_str(), "summary": finding.summary, "commands": finding.commands })
+    let mut fields =
+        json!({ "cause": finding.cause.as_str(), "summary": finding.summary, "commands": finding.commands });
+    if let Some(hint) = error_advice::advice_for(&finding.summary) {
+        fields["hint"] = json!(hint);
+    }
+    fields
 }
 
 fn findings_table(findings: &[Finding]) -> Table {

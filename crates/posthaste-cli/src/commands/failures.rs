@@ -1,6 +1,6 @@
 //! How the commands present failed messages and their errors.
 
-use posthaste::internal::error_body;
+use posthaste::internal::error_advice;
 use posthaste::ops::FailureGroup;
 use serde::Serialize;
 
@@ -38,9 +38,9 @@ impl<'a> GroupJson<'a> {
     }
 }
 
-/// Names `keep_error_body`, if one of the errors is only an HTTP status.
-pub(super) fn suggest_error_body(errors: impl IntoIterator<Item = impl AsRef<str>>) {
-    if let Some(advice) = error_body::advice(errors) {
+/// Names the settings that can explain or prevent these errors.
+pub(super) fn suggest_settings(errors: impl IntoIterator<Item = impl AsRef<str>>) {
+    for advice in error_advice::advice(errors) {
         diagnostic("hint", advice);
     }
 }

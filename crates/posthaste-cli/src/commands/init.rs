@@ -50,6 +50,12 @@ const ISOLATION: &str = "\
 # While the receiver fails one event type, the other types are delivered without delay.
 isolate_event_types = true";
 
+const UNROUTABLE: &str = r#"
+# A message that matches no binding waits, and so do the later messages of its key.
+# List the event types that need no subscriber. They are lost while no binding matches.
+# The alternatives are to bind a queue, to add an alternate exchange, or `mandatory = false` for all types.
+# allow_unroutable = ["order.created", "audit.*"]"#;
+
 /// The variables that would override the file's URLs, or conflict with them.
 const URL_VARIABLES: [&str; 4] =
     ["POSTHASTE_DATABASE_URL", "POSTHASTE_DATABASE_URL_FILE", "POSTHASTE_TO", "POSTHASTE_TO_FILE"];
@@ -65,6 +71,7 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
     let database = DatabaseUrl::parse(target.require_url()?)?;
     let recipe = Destination::unnamed().recipe(&args.to, PUBLISH_TIMEOUT)?;
     let is_webhook = recipe.kind.schemes.contains(&"http");
+    let advice = if recipe.kind.schemes.contains(&"amqp") { UNROUTABLE } else { "" };
     recipe.configure()?;
 
     let mut secrets = Secrets::default();
@@ -76,7 +83,7 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
         &database_section(target, &database, config, &mut secrets)?,
         &(migrate_section() + layout),
         &relay_section(),
-        &destination_section(unquote(&args.to), secret_file.as_deref(), &mut secrets)?,
+        &(destination_section(unquote(&args.to), secret_file.as_deref(), &mut secrets)? + advice),
     ];
 
     files::write(&(sections.join("\n\n") + "\n"), &secrets)?;

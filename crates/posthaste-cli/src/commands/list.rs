@@ -9,7 +9,7 @@ use posthaste::ops::{Filter, Search, StateFilter};
 
 use self::paging::{After, Merged};
 use super::CommandFuture;
-use super::failures::suggest_error_body;
+use super::failures::suggest_settings;
 use super::filter::{self, FilterArgs, Timeout};
 use super::message::{self, InfoJson};
 use crate::config::Configuration;
@@ -109,7 +109,7 @@ fn print_page(page: &Merged<'_>, json: bool) -> Result<(), Failure> {
     }
     output.finish()?;
     if !json {
-        suggest_error_body(page.messages.iter().filter_map(|(_, entry)| entry.info.last_error.as_ref()));
+        suggest_settings(page.messages.iter().filter_map(|(_, entry)| entry.info.last_error.as_ref()));
     }
     if let Some(cursor) = &page.next {
         let verb = if page.timed_out { "may match" } else { "match" };

@@ -15,7 +15,7 @@ use self::found::Message;
 use self::history::EntryJson;
 use self::lookup::Lookup;
 use super::CommandFuture;
-use super::failures::suggest_error_body;
+use super::failures::suggest_settings;
 use super::filter::{self, FilterArgs, Timeout};
 use super::message::{InfoJson, key_text, remark, state_style};
 use crate::config::Configuration;
@@ -77,7 +77,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         output.finish()?;
         if !args.json {
             let copies = message.copies.iter().map(|copy| &copy.info).chain([&message.details.info]);
-            suggest_error_body(copies.filter_map(|info| info.last_error.as_ref()));
+            suggest_settings(copies.filter_map(|info| info.last_error.as_ref()));
         }
         Ok(())
     })

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 
 use posthaste::dialect::checks::to_warning;
 use posthaste::fan_out::COPIER;
-use posthaste::internal::error_body;
+use posthaste::internal::error_advice;
 use posthaste::internal::waiting::is_waiting;
 use posthaste::ops::{Cause, Failures, Health, Problem, ProblemKind};
 use posthaste::{Count, RelayInfo};
@@ -204,7 +204,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     let failures = &health.failures;
     let mut findings = health.findings();
     findings.extend(failures.groups.iter().take(MAX_GROUPS).map(|group| failures.finding(group)));
-    let hint = error_body::advice(findings.iter().map(|finding| &finding.summary));
+    let hints = error_advice::advice(findings.iter().map(|finding| &finding.summary));
 
     // The other kinds of problem already appear in the findings or in the tables.
     let others: Vec<_> = problems
@@ -228,7 +228,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
             None => table.row(vec![(summary, Style::Warning)]),
         }
     }
-    if let Some(hint) = hint {
+    for hint in hints {
         table.row(vec![(format!("hint: {hint}"), Style::Faint)]);
     }
     for warning in relay_warnings(problems) {

@@ -1,10 +1,12 @@
 //! Opens a driver connection, with or without TLS according to `ssl-mode`.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mysql_async::{Conn, DriverError, Error as Driver, IoError, Opts, OptsBuilder};
+use posthaste_connect::addresses::{AddressOrder, ConnectError, Limit};
 use posthaste_connect::pool::Source;
 use posthaste_connect::{install_default_provider, invalid, is_tls_error};
 
@@ -18,8 +20,8 @@ use crate::error::Failure;
 const ACCESS_DENIED: u16 = 1045;
 const SECURE_TRANSPORT_REQUIRED: u16 = 3159;
 
-/// Connects with the current credentials, within the URL's timeout or else within `default_timeout`. Also returns the
-/// revision of the credentials.
+/// Connects with the current credentials, and returns their revision. Each address gets the URL's timeout, or else
+/// `default_timeout`.
 pub(super) async fn open(
     source: &Source<Target>,
     database: Option<&str>,
@@ -36,10 +38,37 @@ pub(super) async fn open(
         let opts = Opts::from(opts);
 
         let limit = target.connect_timeout.unwrap_or(default_timeout);
+        if opts.socket().is_none() {
+            return open_any_address(&target, &opts, limit).await;
+        }
         let negotiation = Box::pin(negotiate(&target, &opts));
         tokio::time::timeout(limit, negotiation).await.unwrap_or(Err(Failure::TimedOut))
     };
     source.connect(attempt).await
+}
+
+async fn open_any_address(target: &Target, opts: &Opts, limit: Duration) -> Result<Conn, Failure> {
+    let open = |_, address: SocketAddr| async move {
+        // The driver cannot take the zone of an IPv6 address, so it resolves such a host itself.
+        let has_zone = matches!(address, SocketAddr::V6(address) if address.scope_id() != 0);
+        let ips = (!has_zone).then(|| [address.ip()]);
+        let opts = OptsBuilder::from_opts(opts.clone()).resolved_ips(ips).into();
+        negotiate(target, &opts).await.map_err(|failure| match failure {
+            Failure::Driver(Driver::Io(IoError::Io(error))) if !is_tls_error(&error) => {
+                ConnectError::Unreachable(error)
+            }
+            failure => ConnectError::Handshake(failure),
+        })
+    };
+
+    let hosts = [(opts.ip_or_hostname(), opts.tcp_port())];
+    AddressOrder::of_databases().connect(&hosts, Limit::PerAddress(limit), open).await.map_err(|error| {
+        match error {
+            ConnectError::Unreachable(error) => Driver::from(error).into(),
+            ConnectError::TimedOut => Failure::TimedOut,
+            ConnectError::Handshake(failure) => failure,
+        }
+    })
 }
 
 async fn negotiate(target: &Target, opts: &Opts) -> Result<Conn, Failure> {

@@ -21,7 +21,10 @@ pub(super) async fn connect(target: &Target, opts: &Opts) -> Result<Conn, Error>
     if let Some(path) = target.opts.socket() {
         return connect_over(UnixStream::connect(path).await?, target, opts).await;
     }
-    let server = TcpStream::connect((target.opts.ip_or_hostname(), target.opts.tcp_port())).await?;
+    let server = match opts.resolved_ips().as_deref() {
+        Some([ip]) => TcpStream::connect((*ip, opts.tcp_port())).await?,
+        _ => TcpStream::connect((opts.ip_or_hostname(), opts.tcp_port())).await?,
+    };
     server.set_nodelay(true)?;
     connect_over(server, target, opts).await
 }

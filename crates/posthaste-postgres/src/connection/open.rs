@@ -3,12 +3,14 @@
 //! The driver can iterate over hosts, but its timeout covers only the TCP handshake. A host that accepts the connection
 //! and stays silent would hide those after it.
 
+use std::collections::VecDeque;
 use std::error::Error as _;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use posthaste::{Error, ErrorKind};
 use posthaste_connect::Secret;
+use posthaste_connect::addresses::{AddressOrder, lookup};
 use posthaste_connect::pool::Source;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -50,9 +52,13 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
         fastrand::shuffle(&mut servers);
     }
 
+    // Unless something else chooses the server, the order of the list is the user's preference.
+    let may_reorder = target.shuffle || target.session_attrs.query.is_some();
+    let mut queue: VecDeque<_> = servers.into_iter().map(|server| (server, may_reorder)).collect();
+
     let mut failures = Vec::new();
     let mut second_choice = None;
-    for server in servers {
+    while let Some((server, may_defer)) = queue.pop_front() {
         let addresses = match resolve(target, server).await {
             Ok(addresses) => addresses,
             Err(failure) => {
@@ -63,12 +69,22 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
         if addresses.is_empty() {
             continue;
         }
+        if may_defer && addresses.iter().all(|address| has_been_silent(server, *address)) {
+            queue.push_back((server, false));
+            continue;
+        }
 
         let user = target.config.get_user().unwrap_or_default();
         let password = source.password(&server.host, server.port, user).await?;
         for address in addresses {
             let attempt = Box::pin(async {
-                let mut connected = log_in(target, password.as_ref(), server, address).await?;
+                let login = Box::pin(log_in(target, password.as_ref(), server, address));
+                let mut connected = match address {
+                    Some(ip) => {
+                        AddressOrder::of_databases().attempt(SocketAddr::new(ip, server.port), login).await?
+                    }
+                    None => login.await?,
+                };
                 let is_match = is_suitable(&mut connected, target.session_attrs.query).await?;
                 Ok((is_match, connected))
             });
@@ -89,6 +105,10 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
     second_choice.map(|connected| *connected).ok_or(failure)
 }
 
+fn has_been_silent(server: &Server, address: Option<IpAddr>) -> bool {
+    address.is_some_and(|ip| AddressOrder::of_databases().is_avoided(SocketAddr::new(ip, server.port)))
+}
+
 /// How far an attempt got. The one that got furthest explains the most.
 fn progress(failure: &Failure) -> u8 {
     match failure {
@@ -102,20 +122,21 @@ fn unavailable(reason: &str) -> Failure {
     Error::new(ErrorKind::Unavailable, format!("connecting: {reason}")).into()
 }
 
-/// The server's addresses. `None` is its Unix socket.
+/// The server's addresses, with those last that have been silent. `None` is its Unix socket.
 async fn resolve(target: &Target, server: &Server) -> Result<Vec<Option<IpAddr>>, Failure> {
     if server.is_socket() || server.address.is_some() {
         return Ok(vec![server.address]);
     }
 
-    let lookup = tokio::net::lookup_host((server.host.as_str(), server.port));
+    let lookup = lookup(&server.host, server.port);
     let found = timeout(target.connect_timeout, lookup).await.map_err(|_elapsed| Failure::TimedOut)?;
-    let found = found.map_err(|error| unavailable(&format!("the server cannot be reached ({error})")))?;
-    let mut addresses: Vec<_> = found.map(|address| Some(address.ip())).collect();
+    let mut addresses =
+        found.map_err(|error| unavailable(&format!("the server cannot be reached ({error})")))?;
     if target.shuffle {
         fastrand::shuffle(&mut addresses);
     }
-    Ok(addresses)
+    AddressOrder::of_databases().sort(&mut addresses, |address| *address);
+    Ok(addresses.iter().map(|address| Some(address.ip())).collect())
 }
 
 async fn log_in(

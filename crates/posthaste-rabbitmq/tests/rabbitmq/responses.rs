@@ -101,6 +101,20 @@ async fn unroutable_record_is_published_once_a_queue_is_bound() {
 }
 
 #[tokio::test]
+async fn only_the_listed_event_types_need_no_binding() {
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("audit.bound", FieldTable::default()).await;
+    let options = sandbox.options().allow_unroutable(["order.created", "audit.*"]);
+    let publisher = RabbitPublisher::start(options).unwrap();
+
+    let types = ["order.created", "order.paid", "audit.unbound", "audit.bound"];
+    let records = types.map(|name| Record { event_type: name.to_owned(), ..record(name) });
+    let outcomes: Vec<_> = publish_all(&publisher, records).await.iter().map(outcome).collect();
+    assert_eq!(outcomes, [Ok(()), failed("unroutable"), Ok(()), Ok(())]);
+    assert_eq!(sandbox.payloads(&queue).await, ["audit.bound"]);
+}
+
+#[tokio::test]
 async fn without_mandatory_an_unroutable_record_counts_as_published() {
     let sandbox = Sandbox::new().await;
     let publisher = RabbitPublisher::start(sandbox.options().mandatory(false)).unwrap();

@@ -50,7 +50,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
                 small.padded { "Showing the " (groups.items.len()) " most frequent of " (groups.total) " errors." }
             }
         }
-        (failures::error_body_advice(groups.items.iter().map(|group| &group.error)))
+        (failures::setting_hints(groups.items.iter().map(|group| &group.error)))
         (command(cx, &(filter.command("list") + " --group-by error")))
     };
     let toolbar = html! {

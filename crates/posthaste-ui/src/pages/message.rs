@@ -10,7 +10,7 @@ use posthaste::{Error, MessageDetails, MessageId, State};
 
 use crate::context::Context;
 use crate::query::parse_id;
-use crate::view::failures::error_body_advice;
+use crate::view::failures::setting_hints;
 use crate::view::format::{excerpt, timestamp};
 use crate::view::layout::{Page, respond};
 use crate::view::{actions_heading, card, command, empty, history, messages, payload, time};
@@ -45,7 +45,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
         @if !explanation.copies.is_empty() { (card("Destinations", destinations(cx, &explanation.copies))) }
         @if let Some(error) = &message.info.last_error {
             (card("Last error", html! { pre.danger tabindex="0" { (error) } }))
-            (error_body_advice([error]))
+            (setting_hints([error]))
         }
         (histories)
         div.columns {

@@ -55,7 +55,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
                 }
             }
         }
-        (failures::error_body_advice(page.messages.iter().filter_map(|entry| entry.info.last_error.as_ref())))
+        (failures::setting_hints(page.messages.iter().filter_map(|entry| entry.info.last_error.as_ref())))
         @if !sent.is_empty() { (card("Sent with this ID", messages::table(cx, &sent))) }
         (messages::pagination(cx, "messages", &page))
         (command(cx, &(listed.command("list") + if search.newest_first { " --newest-first" } else { "" })))

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use posthaste::Count;
-use posthaste::internal::error_body;
+use posthaste::internal::error_advice;
 use posthaste::ops::{FailureGroup, Failures};
 
 use super::{action, actions_heading, card, format, messages, time};
@@ -30,15 +30,15 @@ pub(crate) fn table(cx: &Context, failures: &Failures) -> Markup {
                 @if failures.groups.len() > shown.len() { "Showing " (shown.len()) " of " (failures.groups.len()) " groups. " }
                 a href=(cx.url("messages?state=failed")) { "List them all" }
             }
-            (error_body_advice(shown.iter().map(|group| &group.error)))
+            (setting_hints(shown.iter().map(|group| &group.error)))
         }
     };
     card("Failed messages", content)
 }
 
-/// Names `keep_error_body`, if one of the errors is only an HTTP status.
-pub(crate) fn error_body_advice(errors: impl IntoIterator<Item = impl AsRef<str>>) -> Markup {
-    html! { @if let Some(advice) = error_body::advice(errors) { small { "Hint: " (advice) "." } } }
+/// Names the settings that can explain or prevent these errors.
+pub(crate) fn setting_hints(errors: impl IntoIterator<Item = impl AsRef<str>>) -> Markup {
+    html! { @for advice in error_advice::advice(errors) { small { "Hint: " (advice) "." } } }
 }
 
 fn row(cx: &Context, group: &FailureGroup, capped: bool) -> Markup {

@@ -7,7 +7,7 @@ use posthaste::internal::text::months_warning;
 use posthaste::ops::{Cause, parse_time};
 use posthaste::{Error, ErrorKind};
 
-use super::failures::error_body_advice;
+use super::failures::setting_hints;
 use super::{Tone, badge, format, notice};
 use crate::context::{Context, Settings};
 
@@ -140,7 +140,7 @@ fn failures(cx: &Context) -> Markup {
         @if !findings.is_empty() {
             section.notice.(if is_severe { Tone::Bad } else { Tone::Warn }) aria-label="Delivery problems" {
                 @for finding in &findings { p { (finding.summary) } }
-                @if !cx.app.sampler.has_failed_messages() { (error_body_advice(findings.iter().map(|it| &it.summary))) }
+                @if !cx.app.sampler.has_failed_messages() { (setting_hints(findings.iter().map(|it| &it.summary))) }
             }
         }
     }

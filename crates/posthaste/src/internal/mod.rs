@@ -4,7 +4,7 @@ pub mod address;
 pub mod backend;
 pub mod backoff;
 pub mod branch;
-pub mod error_body;
+pub mod error_advice;
 pub mod escape;
 pub mod grants;
 pub mod history;

@@ -11,6 +11,7 @@ use super::reading::Reading;
 use super::{leftover, merge};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
+use crate::internal::error_advice::{UNROUTABLE, is_unroutable};
 use crate::internal::text::{clamp_time, counted};
 use crate::refusals::Fault;
 use crate::{
@@ -263,6 +264,8 @@ pub(super) fn diagnosis(Finding { cause, summary, commands }: Finding) -> crate:
         None => advice.to_owned(),
     };
     match cause {
+        Cause::Unavailable if is_unroutable(&summary) => Check::error("outage", summary, UNROUTABLE),
+        Cause::FailingTarget if is_unroutable(&summary) => Check::warning("targets", summary, UNROUTABLE),
         Cause::Unavailable => {
             Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
         }

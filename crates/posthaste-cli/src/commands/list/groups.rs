@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use posthaste::ops::{ErrorGroup, Failures, Filter, Ranking, StateFilter};
 use serde_json::json;
 
-use crate::commands::failures::{GroupJson, suggest_error_body};
+use crate::commands::failures::{GroupJson, suggest_settings};
 use crate::commands::filter::{self, Timeout, note_omitted, warn_incomplete};
 use crate::config::Configuration;
 use crate::failure::Failure;
@@ -55,9 +55,7 @@ pub(super) async fn run(
     let printed = printed.and_then(|()| print_failed(&failed, lists_dead, limit, json));
     if !json {
         let dead = dead.iter().flat_map(|(_, it)| &it.items).map(|group| &group.error);
-        suggest_error_body(
-            failed.iter().flat_map(|(_, it)| &it.groups).map(|group| &group.error).chain(dead),
-        );
+        suggest_settings(failed.iter().flat_map(|(_, it)| &it.groups).map(|group| &group.error).chain(dead));
     }
     checked.and(printed)
 }

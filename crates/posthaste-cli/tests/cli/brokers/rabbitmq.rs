@@ -9,7 +9,7 @@ use posthaste_test_macros::needs;
 use posthaste_test_support::shared::rabbitmq_url;
 
 use crate::no_server::identity::{drain, tenants};
-use crate::support::{Fixture, exchange, numbered_lines, run};
+use crate::support::{Fixture, doctor, exchange, numbered_lines, run, until};
 
 #[needs(rabbitmq)]
 #[tokio::test]
@@ -177,4 +177,40 @@ fn rabbitmq_unroutable_messages_cost_attempts_only_with_an_explicit_limit_or_no_
         assert_eq!(message["last_error"], "unroutable", "{arguments:?}");
         assert_eq!(message["attempts"] != 0, is_counted, "{arguments:?}");
     }
+}
+
+#[needs(rabbitmq)]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_for_an_unbound_event_type_unblocks_its_key() {
+    let connection = Connection::connect(&rabbitmq_url(), ConnectionProperties::default()).await.unwrap();
+    let (channel, exchange, queue) = exchange(&connection).await;
+    let (queue, name, none) = (queue.as_str(), exchange.as_str(), FieldTable::default);
+    channel
+        .queue_bind(queue.into(), name.into(), "order.paid".into(), QueueBindOptions::default(), none())
+        .await
+        .unwrap();
+    channel.queue_unbind(queue.into(), name.into(), "#".into(), none()).await.unwrap();
+
+    let fixture = Fixture::new();
+    let config = "--config=posthaste.toml";
+    fixture.ok(&["init", "--to", &format!("{}?exchange={exchange}", rabbitmq_url())]);
+    assert!(doctor(&fixture, config).expect("bindings", "info").contains("allow_unroutable"));
+    for event_type in ["order.created", "order.paid"] {
+        fixture.enqueue_one(&["--event-type", event_type, "--aggregate=order/7"]);
+    }
+
+    let relay = fixture.start(&["relay", config]);
+    for command in ["explain", "explain --json", "explain --aggregate order/7", "doctor", "status"] {
+        until(command, || format!("{:?}", fixture.run_line(command)).contains("allow_unroutable"));
+    }
+    relay.signal("TERM");
+    relay.end();
+    let next = async || channel.basic_get(queue.into(), BasicGetOptions { no_ack: true }).await.unwrap();
+    assert!(next().await.is_none());
+
+    let text = std::fs::read_to_string(fixture.path("posthaste.toml")).unwrap();
+    fixture.file("posthaste.toml", text.replace("# allow_unroutable", "allow_unroutable"));
+    let _relay = fixture.start(&["relay", config]);
+    fixture.until_settled();
+    assert_eq!(next().await.unwrap().delivery.routing_key.as_str(), "order.paid");
 }

@@ -1,6 +1,6 @@
 //! Delivery to a real RabbitMQ that is killed, restarted, put into a memory alarm, and loses its exchange and its
 //! connections. A consumer checks that no message is lost or dead-lettered, no attempt is counted, and each key stays
-//! in order. A second test also kills and adds relays.
+//! in order. Further tests kill and add relays, and take nodes out of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use lapin::options::{
     BasicGetOptions, ExchangeDeclareOptions, ExchangeDeleteOptions, QueueBindOptions, QueueDeclareOptions,
 };
-use lapin::types::FieldTable;
+use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use posthaste_test_macros::needs;
 use posthaste_test_support::Node;
@@ -32,6 +32,10 @@ struct Daemon {
 
 impl Daemon {
     fn start(fixture: &Fixture, node: &Node, name: &str) -> Self {
+        Self::start_at(fixture, &node.url(), name)
+    }
+
+    fn start_at(fixture: &Fixture, url: &str, name: &str) -> Self {
         let log = fixture.path(name);
         let mut command = fixture.command(&["relay", "--http", "127.0.0.1:0", "--name", name]);
         for (option, value) in [
@@ -44,7 +48,7 @@ impl Daemon {
         ] {
             command.args([option, value]);
         }
-        let to = format!("{}/?exchange={EXCHANGE}", node.url());
+        let to = format!("{url}/?exchange={EXCHANGE}");
         command.env("POSTHASTE_TO", to).env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null());
         let child = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
         let read = || Http::in_log(&std::fs::read_to_string(&log).unwrap());
@@ -102,11 +106,15 @@ async fn connect(node: &Node) -> Channel {
 
 /// Declares a durable exchange, and a durable queue that receives all of its messages.
 async fn declare(channel: &Channel) {
+    declare_with(channel, FieldTable::default()).await;
+}
+
+async fn declare_with(channel: &Channel, queue_arguments: FieldTable) {
     let durable = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
     let none = FieldTable::default;
     channel.exchange_declare(EXCHANGE.into(), ExchangeKind::Topic, durable, none()).await.unwrap();
     let durable = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
-    channel.queue_declare(QUEUE.into(), durable, none()).await.unwrap();
+    channel.queue_declare(QUEUE.into(), durable, queue_arguments).await.unwrap();
     let bind = QueueBindOptions::default();
     channel.queue_bind(QUEUE.into(), EXCHANGE.into(), "#".into(), bind, none()).await.unwrap();
 }
@@ -292,4 +300,36 @@ async fn replace_relays_during_broker_faults(fixture: &Fixture) {
     let max_duplicates = IN_FLIGHT * faults * max_relays + WINDOW * kills;
     assert!(duplicates <= max_duplicates, "{duplicates} duplicates");
     relays.running.into_iter().for_each(Daemon::stop);
+}
+
+#[needs(own_rabbitmq)]
+#[tokio::test(flavor = "multi_thread")]
+async fn delivery_continues_while_a_node_of_a_cluster_is_frozen_or_dead() {
+    let first = Node::start("").await;
+    let mut second = first.start_peer().await;
+    let third = first.start_peer().await;
+    let mut quorum = FieldTable::default();
+    quorum.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
+    declare_with(&connect(&third).await, quorum).await;
+
+    let fixture = Fixture::new();
+    let daemon = Daemon::start_at(&fixture, &[&first, &second, &third].map(Node::url).join(","), "relay");
+    let mut producer = Producer { fixture: &fixture, enqueued: 0 };
+    let mut deliver = || {
+        producer.enqueue(150);
+        producer.until_done(&daemon);
+    };
+
+    deliver();
+    first.signal("STOP");
+    deliver();
+    first.signal("CONT");
+    deliver();
+    second.kill();
+    deliver();
+
+    let mut consumer = Consumer::default();
+    consumer.take(&third).await;
+    assert_eq!((consumer.seen.len(), consumer.attempts), (600, 1));
+    daemon.stop();
 }

@@ -54,9 +54,10 @@ fn other_database_strings_are_refused_with_the_url_to_use() {
 #[test]
 fn host_lists_and_other_destination_strings_work_or_name_the_cause() {
     let cases = "
-        amqp://u:s3c@a:5672,b:5672/v                  | several hosts
-        amqp://u:s3c@a,b                              | several hosts
-        amqp://u:s3c@a/v;amqps://u:s3c@b/v            | several hosts
+        amqp://u:s3c@a:5672,b:5672/v                  | ok
+        amqp://u:s3c@a,b                              | ok
+        amqp://u:s3c@a;b                              | commas
+        amqp://u:s3c@a/v;amqps://u:s3c@b/v            | several URLs
         amqp://u:s3c,amqp://s3c;@a/v,w                | ok
         host=a;virtualHost=v;username=u;password=s3c  | .NET
         redis://:s3c@a,redis://:s3c@b?stream=s        | one host

@@ -1,0 +1,115 @@
+//! A DNS name with three addresses, of which the first two are frozen. `nss_wrapper` gives the binary its own hosts file.
+
+use std::net::TcpListener;
+use std::process::Stdio;
+
+use lapin::{Connection, ConnectionProperties};
+use posthaste_test_macros::{matrix, needs};
+use posthaste_test_support::Receiver;
+use posthaste_test_support::shared::rabbitmq_url;
+use posthaste_testkit::broker::ServerProcess;
+use posthaste_testkit::{FaultProxy, reserve_port};
+
+use crate::brokers::streams::start_nats;
+use crate::support::{Fixture, Running, exchange, numbered_lines, run, until};
+
+/// A name under `localhost` does not leave the machine, even without the wrapper.
+const NAME: &str = "cluster.localhost";
+const FROZEN: [&str; 2] = ["127.0.0.2", "127.0.0.3"];
+
+/// Runs a relay until it has published everything. `variable` gets the URL, with the name in place of its server.
+fn check_delivery(fixture: &Fixture, variable: &str, url: &str) {
+    let server = url.split(['/', '@', '?', '=']).find(|part| part.starts_with("127.0.0.1:")).unwrap();
+    let healthy = FaultProxy::start(server);
+    let port = healthy.address().port();
+    // As with a frozen process, the kernel completes the TCP handshake and nothing answers.
+    let frozen = FROZEN.map(|ip| TcpListener::bind((ip, port)).unwrap());
+    let hosts = [FROZEN[0], FROZEN[1], "127.0.0.1"].map(|ip| format!("{ip} {NAME}\n")).concat();
+
+    fixture.enqueue(&numbered_lines(6, 3));
+    let mut command = fixture.command(&["relay", "--publish-timeout=3s"]);
+    command
+        .env("LD_PRELOAD", "libnss_wrapper.so")
+        .env("NSS_WRAPPER_HOSTS", fixture.file("hosts", hosts))
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .env("AWS_REGION", "us-east-1")
+        .envs([("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")])
+        .env("POSTHASTE_TO", "null")
+        .env(variable, url.replace(server, &format!("{NAME}:{port}")));
+    let _relay = Running::new(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    until("all messages to be published", || fixture.list(&["--state=published"]).len() == 6);
+
+    for listener in frozen {
+        listener.set_nonblocking(true).unwrap();
+        listener.accept().expect("the relay has tried the frozen address");
+    }
+}
+
+fn check_destination(url: &str) {
+    check_delivery(&Fixture::new(), "POSTHASTE_TO", url);
+}
+
+#[matrix(postgres, mysql)]
+fn a_database_is_reached(fixture: &Fixture) {
+    check_delivery(fixture, "POSTHASTE_DATABASE_URL", &fixture.url());
+}
+
+#[matrix(postgres)]
+fn a_frozen_host_is_tried_once_in_a_search_for_the_primary(fixture: &Fixture) {
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = fixture.url().replacen('@', &format!("@{},", frozen.local_addr().unwrap()), 1);
+    fixture.enqueue(&numbered_lines(6, 3));
+    let mut command = fixture.command(&["relay", "--drain", "--to=stdout"]);
+    command.env("POSTHASTE_DATABASE_URL", url).env("PGTARGETSESSIONATTRS", "primary");
+    assert_eq!(run(command, b"").succeeded().lines().count(), 6);
+
+    frozen.set_nonblocking(true).unwrap();
+    assert_eq!(frozen.incoming().map_while(Result::ok).count(), 1);
+}
+
+#[test]
+fn a_webhook_is_reached() {
+    let receiver = Receiver::new();
+    check_destination(&receiver.url("/events"));
+}
+
+#[needs(rabbitmq)]
+#[tokio::test(flavor = "multi_thread")]
+async fn rabbitmq_is_reached() {
+    let connection = Connection::connect(&rabbitmq_url(), ConnectionProperties::default()).await.unwrap();
+    let (_channel, exchange, _) = exchange(&connection).await;
+    check_destination(&format!("{}?exchange={exchange}", rabbitmq_url()));
+}
+
+#[needs(own_server)]
+#[tokio::test(flavor = "multi_thread")]
+async fn nats_is_reached() {
+    let (_server, _, url) = start_nats().await;
+    check_destination(&url);
+}
+
+#[needs(own_server)]
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_is_reached() {
+    let port = reserve_port();
+    let server =
+        ServerProcess::new(&format!("redis-server --bind 127.0.0.1 --port {port}"), "Ready to accept");
+    server.start().await;
+    check_destination(&format!("redis://127.0.0.1:{port}?stream=events"));
+}
+
+#[cfg(all(feature = "pubsub", feature = "sqs"))]
+mod cloud {
+    use posthaste_testkit::broker::Emulated;
+
+    use super::*;
+
+    #[needs(emulators)]
+    #[tokio::test]
+    async fn sqs_and_pubsub_are_reached() {
+        let queue = Emulated::create("sqs", ".fifo").await;
+        check_destination(&format!("sqs://{}?endpoint=http://{}", queue.name, queue.address));
+        let topic = Emulated::create("pubsub", "").await;
+        check_destination(&format!("pubsub://{}?endpoint=http://{}", topic.resource, topic.address));
+    }
+}

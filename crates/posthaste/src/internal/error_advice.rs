@@ -1,0 +1,54 @@
+//! The advice for errors that a setting of the destination can explain or prevent.
+
+use std::collections::BTreeSet;
+
+const ONLY_STATUS: &str =
+    "to see the receiver's response as well as its status, set keep_error_body = true for the destination";
+
+/// The advice for a message that RabbitMQ has returned.
+pub const UNROUTABLE: &str = "bind a queue to each routing key, or give the exchange an alternate exchange; if an \
+    event type needs no subscriber, list it in the destination's allow_unroutable, or set mandatory = false for all \
+    types (both lose a message while no binding matches)";
+
+/// The advice for the errors with which these texts end.
+pub fn advice(texts: impl IntoIterator<Item = impl AsRef<str>>) -> BTreeSet<&'static str> {
+    texts.into_iter().filter_map(|text| advice_for(text.as_ref())).collect()
+}
+
+/// The advice for the error with which a text ends.
+pub fn advice_for(text: &str) -> Option<&'static str> {
+    if is_only_status(text) { Some(ONLY_STATUS) } else { is_unroutable(text).then_some(UNROUTABLE) }
+}
+
+/// Whether a text quotes RabbitMQ's error. A webhook's response can be the same word.
+pub(crate) fn is_unroutable(text: &str) -> bool {
+    (text == "unroutable" || text.contains(": unroutable")) && !text.contains("HTTP ")
+}
+
+/// A webhook's error begins with the status, and a colon precedes the response.
+fn is_only_status(text: &str) -> bool {
+    let Some((before, status)) = text.split_once("HTTP ") else { return false };
+    (before.is_empty() || before.ends_with(": ")) && status.starts_with(['4', '5']) && !status.contains(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_status_without_a_response_gets_the_advice() {
+        assert_eq!(advice(["refused", "HTTP 500"]), [ONLY_STATUS].into());
+        assert!(advice_for("main unavailable since 12:00 UTC: HTTP 502 Bad Gateway").is_some());
+        assert!(
+            advice(["HTTP 500: upstream: HTTP 503", "the proxy answered HTTP 502", "HTTP is off"]).is_empty()
+        );
+    }
+
+    #[test]
+    fn each_kind_of_error_gets_its_advice_once() {
+        let errors = ["unroutable", "Last error: unroutable", "HTTP 500"];
+        assert_eq!(advice(errors), [UNROUTABLE, ONLY_STATUS].into());
+        assert!(is_unroutable("Destination main unavailable since 12:00 UTC: unroutable."));
+        assert!(advice(["HTTP 500: unroutable", "the parcel is unroutable"]).is_empty());
+    }
+}
