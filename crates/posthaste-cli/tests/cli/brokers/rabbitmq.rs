@@ -211,6 +211,6 @@ async fn the_advice_for_an_unbound_event_type_unblocks_its_key() {
     let text = std::fs::read_to_string(fixture.path("posthaste.toml")).unwrap();
     fixture.file("posthaste.toml", text.replace("# allow_unroutable", "allow_unroutable"));
     let _relay = fixture.start(&["relay", config]);
-    fixture.until_settled();
+    until("both messages to be published", || fixture.list(&["--state=published"]).len() == 2);
     assert_eq!(next().await.unwrap().delivery.routing_key.as_str(), "order.paid");
 }
