@@ -258,8 +258,6 @@ impl Properties {
             // librdkafka repeats a refused login at half this interval, without backoff.
             config.set("reconnect.backoff.ms", "1000");
         }
-        // librdkafka would wait 30 s for a node that drops packets. The Java client also moves on after 10 s.
-        config.set("socket.connection.setup.timeout.ms", millis.clamp(10_000, 30_000).to_string());
         // A missing topic must be reported before the timeout, or it would look like an outage.
         config.set("topic.metadata.propagation.max.ms", (millis / 4).to_string());
         // A record cannot be withdrawn, so it must expire before the relay sends it again.
