@@ -9,6 +9,7 @@ mod tests;
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -176,6 +177,37 @@ impl AddressOrder {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Chooses the limit for a client that must connect within one publish.
+///
+/// A share of that time for each address gets past a silent node, but can be too short for a slow one. So each search
+/// that runs out of time makes the next one use the other kind of limit.
+#[derive(Debug, Default)]
+pub struct AlternatingLimit {
+    is_per_address: AtomicBool,
+}
+
+impl AlternatingLimit {
+    /// Runs a search. The caller cancels it after at most `time`.
+    ///
+    /// # Errors
+    /// The search's error.
+    pub async fn search<T, E, F>(&self, time: Duration, search: impl FnOnce(Limit) -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let is_per_address = self.is_per_address.load(Ordering::Relaxed);
+        let limit = if is_per_address { Limit::PerAddress(time) } else { Limit::Total(time) };
+        let began = Instant::now();
+        let alternate = || {
+            // A search that ends sooner has not reached either limit.
+            if began.elapsed() >= time / MAX_SHARES {
+                self.is_per_address.store(!is_per_address, Ordering::Relaxed);
+            }
+        };
+        on_cancel(search(limit), alternate).await.inspect_err(|_| alternate())
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, Event, Request, RequestErrorKind, ServerError};
 use posthaste::PublishError;
+use posthaste_connect::addresses::Limit;
 use serde::de::DeserializeOwned;
 use tokio::sync::broadcast::{self, Receiver, error::RecvError};
 use tokio::time::Instant;
@@ -35,9 +36,9 @@ pub(crate) enum NoReply {
 }
 
 impl Connection {
-    pub(crate) async fn open(options: &NatsOptions) -> Result<Self, String> {
+    pub(crate) async fn open(options: &NatsOptions, limit: Limit) -> Result<Self, String> {
         let (sender, events) = broadcast::channel(256);
-        let connect_limit = options.connect_limit().await;
+        let connect_limit = options.connect_limit(limit).await;
         let half_timeout = options.publish_timeout / 2;
         let mut connect = options
             .credentials

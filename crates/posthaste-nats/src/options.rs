@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::addresses::{lookup, share};
+use posthaste_connect::addresses::{Limit, lookup, share};
 use posthaste_connect::kind::TLS_VERIFICATION;
 use posthaste_connect::{
     CloudEvents, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
@@ -176,8 +176,8 @@ impl NatsOptions {
         Self { cloud_events: Some(cloud_events), ..self }
     }
 
-    /// Limits the time to connect to one address. Default: half of the publish timeout, or less if a name has
-    /// more than two addresses.
+    /// Limits the time to connect to one address. Default: half of the publish timeout. If that leaves no time for a
+    /// name's other addresses, the publisher first tries a shorter limit.
     #[must_use]
     pub fn connect_timeout(self, timeout: Duration) -> Self {
         Self { connect_timeout: Some(timeout.min(MAX_DELAY)), ..self }
@@ -212,20 +212,30 @@ impl NatsOptions {
         self.hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect()
     }
 
-    /// The time to connect to one address. The client must reach a name's last address within one publish.
-    pub(crate) async fn connect_limit(&self) -> Duration {
+    /// The time to connect to one address. With a total limit, the client reaches a name's last address within one publish.
+    pub(crate) async fn connect_limit(&self, limit: Limit) -> Duration {
         // The client shuffles a list of hosts, so time for two of them is enough.
-        let mut addresses = self.hosts.len().min(2);
+        let hosts = self.hosts.len().min(2);
+        let addresses = match limit {
+            Limit::Total(_) => hosts.max(self.most_addresses().await),
+            Limit::PerAddress(_) => hosts,
+        };
+
+        let leaves_time =
+            |time: &Duration| addresses == 1 || *time < share(self.publish_timeout, addresses - 1);
+        self.connect_timeout.filter(leaves_time).unwrap_or(share(self.publish_timeout, addresses.max(2)))
+    }
+
+    /// The largest number of addresses that one of the hosts has.
+    async fn most_addresses(&self) -> usize {
+        let mut most = 0;
         for host in &self.hosts {
             // The client reports a name that cannot be resolved.
             let found = timeout(self.publish_timeout / 8, lookup(&host.name, DEFAULT_PORT)).await;
             if let Ok(Ok(found)) = found {
-                addresses = addresses.max(found.len());
+                most = most.max(found.len());
             }
         }
-
-        let leaves_time =
-            |limit: &Duration| addresses == 1 || *limit < share(self.publish_timeout, addresses - 1);
-        self.connect_timeout.filter(leaves_time).unwrap_or(share(self.publish_timeout, addresses.max(2)))
+        most
     }
 }

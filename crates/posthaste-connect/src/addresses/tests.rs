@@ -74,3 +74,19 @@ async fn concurrent_timeouts_count_against_one_address() {
     tokio::join!(time_out(SECOND), time_out(SECOND * 2));
     assert_eq!(order.state().silent_at.keys().collect::<Vec<_>>(), [&first]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_changes_only_after_a_search_runs_out_of_time() {
+    let limits = AlternatingLimit::default();
+    let time = SECOND * 8;
+    for (expects_total, seconds, result) in
+        [(true, 0, Err(())), (true, 9, Ok(())), (false, 7, Ok(())), (false, 4, Err(())), (true, 0, Ok(()))]
+    {
+        let search = limits.search(time, async |limit| {
+            assert_eq!(matches!(limit, Limit::Total(_)), expects_total, "the search of {seconds} s");
+            sleep(SECOND * seconds).await;
+            result
+        });
+        assert_eq!(timeout(time, search).await.ok(), (SECOND * seconds < time).then_some(result));
+    }
+}

@@ -1,7 +1,8 @@
-//! A DNS name with three addresses, of which the first two are frozen. `nss_wrapper` gives the binary its own hosts file.
+//! A DNS name with several addresses, whose nodes are frozen or slow. `nss_wrapper` gives the binary its own hosts file.
 
 use std::net::TcpListener;
 use std::process::Stdio;
+use std::time::Duration;
 
 use lapin::{Connection, ConnectionProperties};
 use posthaste_test_macros::{matrix, needs};
@@ -9,6 +10,8 @@ use posthaste_test_support::Receiver;
 use posthaste_test_support::shared::rabbitmq_url;
 use posthaste_testkit::broker::ServerProcess;
 use posthaste_testkit::{FaultProxy, reserve_port};
+use tokio::io::copy_bidirectional;
+use tokio::net::TcpStream;
 
 use crate::brokers::streams::start_nats;
 use crate::support::{Fixture, Running, exchange, numbered_lines, run, until};
@@ -17,27 +20,34 @@ use crate::support::{Fixture, Running, exchange, numbered_lines, run, until};
 const NAME: &str = "cluster.localhost";
 const FROZEN: [&str; 2] = ["127.0.0.2", "127.0.0.3"];
 
-/// Runs a relay until it has published everything. `variable` gets the URL, with the name in place of its server.
-fn check_delivery(fixture: &Fixture, variable: &str, url: &str) {
-    let server = url.split(['/', '@', '?', '=']).find(|part| part.starts_with("127.0.0.1:")).unwrap();
-    let healthy = FaultProxy::start(server);
-    let port = healthy.address().port();
-    // As with a frozen process, the kernel completes the TCP handshake and nothing answers.
-    let frozen = FROZEN.map(|ip| TcpListener::bind((ip, port)).unwrap());
-    let hosts = [FROZEN[0], FROZEN[1], "127.0.0.1"].map(|ip| format!("{ip} {NAME}\n")).concat();
+fn server_of(url: &str) -> &str {
+    url.split(['/', '@', '?', '=']).find(|part| part.starts_with("127.0.0.1:")).unwrap()
+}
 
+/// Runs a relay until it has published everything. `variable` gets the URL, with the name in place of its server.
+fn deliver(fixture: &Fixture, variable: &str, url: &str, ips: &[&str], port: u16) {
+    let hosts: Vec<_> = ips.iter().map(|ip| format!("{ip} {NAME}\n")).collect();
     fixture.enqueue(&numbered_lines(6, 3));
     let mut command = fixture.command(&["relay", "--publish-timeout=3s"]);
     command
         .env("LD_PRELOAD", "libnss_wrapper.so")
-        .env("NSS_WRAPPER_HOSTS", fixture.file("hosts", hosts))
+        .env("NSS_WRAPPER_HOSTS", fixture.file("hosts", hosts.concat()))
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("AWS_REGION", "us-east-1")
         .envs([("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")])
         .env("POSTHASTE_TO", "null")
-        .env(variable, url.replace(server, &format!("{NAME}:{port}")));
+        .env(variable, url.replace(server_of(url), &format!("{NAME}:{port}")));
     let _relay = Running::new(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
     until("all messages to be published", || fixture.list(&["--state=published"]).len() == 6);
+}
+
+/// Delivers through a name whose first two addresses are frozen.
+fn check_delivery(fixture: &Fixture, variable: &str, url: &str) {
+    let healthy = FaultProxy::start(server_of(url));
+    let port = healthy.address().port();
+    // As with a frozen process, the kernel completes the TCP handshake and nothing answers.
+    let frozen = FROZEN.map(|ip| TcpListener::bind((ip, port)).unwrap());
+    deliver(fixture, variable, url, &[FROZEN[0], FROZEN[1], "127.0.0.1"], port);
 
     for listener in frozen {
         listener.set_nonblocking(true).unwrap();
@@ -47,6 +57,27 @@ fn check_delivery(fixture: &Fixture, variable: &str, url: &str) {
 
 fn check_destination(url: &str) {
     check_delivery(&Fixture::new(), "POSTHASTE_TO", url);
+}
+
+/// Delivers through four addresses, each of which needs more than its share of the publish timeout for a handshake.
+async fn check_slow_destination(url: &str) {
+    let ips = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"];
+    let port = reserve_port();
+    for ip in ips {
+        let listener = tokio::net::TcpListener::bind((ip, port)).await.unwrap();
+        let server = server_of(url).to_owned();
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                tokio::spawn(forward_late(client, server.clone()));
+            }
+        });
+    }
+    deliver(&Fixture::new(), "POSTHASTE_TO", url, &ips, port);
+}
+
+async fn forward_late(mut client: TcpStream, server: String) -> std::io::Result<()> {
+    tokio::time::sleep(Duration::from_millis(900)).await;
+    copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await.map(drop)
 }
 
 #[matrix(postgres, mysql)]
@@ -86,6 +117,7 @@ async fn rabbitmq_is_reached() {
 async fn nats_is_reached() {
     let (_server, _, url) = start_nats().await;
     check_destination(&url);
+    check_slow_destination(&url).await;
 }
 
 #[needs(own_server)]
@@ -95,7 +127,9 @@ async fn redis_is_reached() {
     let server =
         ServerProcess::new(&format!("redis-server --bind 127.0.0.1 --port {port}"), "Ready to accept");
     server.start().await;
-    check_destination(&format!("redis://127.0.0.1:{port}?stream=events"));
+    let url = format!("redis://127.0.0.1:{port}?stream=events");
+    check_destination(&url);
+    check_slow_destination(&url).await;
 }
 
 #[cfg(all(feature = "pubsub", feature = "sqs"))]
