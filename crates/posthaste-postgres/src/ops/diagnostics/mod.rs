@@ -213,6 +213,9 @@ impl Diagnostics<'_> {
 
     async fn wake_up(&self, options: &DiagnoseOptions) -> Result<Finding, Error> {
         let check = "wake_up";
+        if let Some(finding) = self.stale_wake_flag().await {
+            return Ok(finding);
+        }
         if !self.notifier.is_enabled() {
             return Ok(Finding::ok(check, "disabled; relays poll"));
         }
@@ -231,6 +234,16 @@ impl Diagnostics<'_> {
         };
         let fix = "set --listen-url to a direct connection to the same database, or accept polling with --no-listen";
         Ok(Finding::warning(check, format!("{problem}, so relays only poll"), fix))
+    }
+
+    /// A role that cannot read the relays gets no finding, because another check reports its privileges.
+    async fn stale_wake_flag(&self) -> Option<Finding> {
+        let is_stale: bool = self.row(include_str!("stale_wake_flag.sql")).await.ok()?.get(0);
+        let message =
+            "producers still notify a relay that no longer runs, which slows their commits under load";
+        let table = self.table.name().qualified("wake");
+        let fix = format!("start a relay, or run `UPDATE {table} SET idle = false`");
+        is_stale.then(|| Finding::warning("wake_up", message, fix))
     }
 
     async fn transactions(&self, options: &DiagnoseOptions, role: &str) -> Result<Finding, Error> {

@@ -55,6 +55,18 @@ fn a_pooler_needs_a_direct_connection_for_wake_up() {
 
 #[needs(postgres)]
 #[test]
+fn notifications_for_a_killed_relay_are_a_warning() {
+    let db = database(&[]);
+    db.sql("INSERT INTO outbox_relay (id, leased_until, idle) VALUES (gen_random_uuid(), now() + '1 hour', true)");
+    db.sql("UPDATE outbox_wake SET idle = true");
+    doctor(&db, "--no-listen").expect("wake_up", "ok");
+
+    db.sql("UPDATE outbox_relay SET leased_until = now()");
+    fix(&db, "--no-listen", "wake_up", "warning");
+}
+
+#[needs(postgres)]
+#[test]
 fn a_gap_in_the_partitions_is_a_warning() {
     let db = database(&["--partition", "day"]);
     doctor(&db, "").expect("partitions", "ok");
