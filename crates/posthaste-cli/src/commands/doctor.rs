@@ -10,6 +10,7 @@ mod startup;
 use std::cell::RefCell;
 use std::time::Duration;
 
+use posthaste::internal::error_advice::advice_for;
 use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
 
 use self::findings::{count, finding_json, reconcile, summary, table, totals, with_advice};
@@ -106,7 +107,9 @@ pub(crate) fn run<'a>(
         let printed = if outboxes.is_many() { report.print(args.json) } else { print(&report, args.json) };
         if !args.json {
             let reported = report.findings().filter(|finding| finding.check != "destination");
-            suggest_settings(reported.map(|finding| &finding.message));
+            let is_shown = |advice| report.findings().any(|finding| finding.fix.as_deref() == Some(advice));
+            let errors = reported.map(|finding| &finding.message);
+            suggest_settings(errors.filter(|error| !advice_for(error).is_some_and(is_shown)));
         }
         if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })

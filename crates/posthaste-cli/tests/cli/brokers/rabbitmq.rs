@@ -203,6 +203,8 @@ async fn the_advice_for_an_unbound_event_type_unblocks_its_key() {
     for command in ["explain", "explain --json", "explain --aggregate order/7", "doctor", "status"] {
         until(command, || format!("{:?}", fixture.run_line(command)).contains("allow_unroutable"));
     }
+    let report = format!("{:?}", fixture.run_line(&format!("doctor {config}")));
+    assert!(!report.contains("hint: bind"), "the hint repeats a fix: {report}");
     relay.signal("TERM");
     relay.end();
     let next = async || channel.basic_get(queue.into(), BasicGetOptions { no_ack: true }).await.unwrap();
