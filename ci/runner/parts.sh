@@ -217,6 +217,13 @@ server_version() { # SERVER VERSION
   stop_servers
   compile default
   POSTHASTE_TEST_SERVERS=$scratch
+  if [ "$1" = postgres ]; then
+    # The system's pg_dump refuses a newer server.
+    mkdir "$scratch/clients"
+    ln -s "$bin"/{pg_dump,pg_restore,psql} "$scratch/clients"
+    local -x PATH=$scratch/clients:$PATH
+  fi
+
   # The repeats of a matrix are included, because the version can affect them.
   run_tests "$1 $2" "($selection) - test(mariadb_json) - ($slow - test(/::on_$1::slow\$/))" --test-threads "$threads"
   stop_servers
