@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::{Error, RelayId, Waker};
+use posthaste::{Error, ErrorKind, RelayId, Waker};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -116,7 +116,8 @@ impl Shared {
             while self.is_listening()
                 && let Err(error) = self.set_flag().await
             {
-                if !has_warned {
+                // The relay itself reports missing tables.
+                if !has_warned && error.kind() != ErrorKind::NotMigrated {
                     has_warned = true;
                     let error = &error as &dyn std::error::Error;
                     tracing::warn!(
