@@ -67,4 +67,7 @@ fn a_postgres_subscription_to_the_outbox_is_a_warning() {
     let options = "create_slot = false, copy_data = false";
     postgres_sql(&url, &format!("CREATE SUBSCRIPTION s CONNECTION '{peer}' PUBLICATION p WITH ({options})"));
     assert_warns(&fixture, &url, "subscription");
+
+    postgres_sql(&url, "CREATE ROLE relay LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO relay");
+    assert_warns(&fixture, &cluster.url("relay"), "the subscription s writes");
 }
