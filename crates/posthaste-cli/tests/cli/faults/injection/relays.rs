@@ -151,6 +151,13 @@ impl Process {
         sockets.filter(|inode| own.contains(&format!("socket:[{inode}]").into())).count()
     }
 
+    /// The resident memory in MiB, without the binary's own pages. The kernel maps those as further code runs.
+    pub(crate) fn allocated_memory(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).unwrap();
+        let kib = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1).unwrap();
+        kib.parse::<u64>().unwrap() / 1024
+    }
+
     pub(crate) fn stat(&self) -> Stat {
         let text = std::fs::read_to_string(format!("/proc/{}/stat", self.0.id())).unwrap();
         // The name, in parentheses, may contain any character.
@@ -159,7 +166,6 @@ impl Process {
         Stat {
             state: fields[0].chars().next().unwrap(),
             cpu: Duration::from_millis((ticks(11) + ticks(12)) * 10),
-            resident_pages: ticks(21),
         }
     }
 }
@@ -170,7 +176,6 @@ pub(crate) struct Stat {
     /// `T` if the process is stopped.
     pub(crate) state: char,
     pub(crate) cpu: Duration,
-    pub(crate) resident_pages: u64,
 }
 
 impl Drop for Process {

@@ -298,7 +298,7 @@ impl Sample {
         let (fixture, database) = (shared.relays.fixture(), shared.database);
         stores::vacuum(fixture, database);
         Self {
-            memory: stable_relay.stat().resident_pages * 4 / 1024,
+            memory: stable_relay.allocated_memory(),
             connections: stable_relay.connections(),
             sessions: stores::sessions(fixture, database),
             table: stores::size(fixture, database) / 1024 / 1024,
