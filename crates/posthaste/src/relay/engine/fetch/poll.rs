@@ -110,7 +110,8 @@ impl Poll {
             self.notifications.record(began, now);
         }
 
-        self.is_idle = began >= self.busy_until;
+        // The time by which a poll is late was not quiet: the relay was working, or had no room for rows.
+        self.is_idle = began.min(self.at) >= self.busy_until;
         if found_work || was_notified {
             let unit = self.interval * relays;
             let extended = self.busy_until.max(now) + unit * BUSY_INTERVALS;
@@ -219,6 +220,17 @@ mod tests {
                 next(&mut poll, false);
             }
             assert!(poll.is_idle(), "after the messages have stopped");
+        }
+    }
+
+    #[test]
+    fn a_relay_that_is_too_busy_to_poll_in_time_is_not_idle() {
+        let (mut poll, _) = idle_poll();
+        next(&mut poll, true);
+        for _ in 0..5 {
+            let began = poll.at() + MS * 300;
+            poll.polled(Polled { began, found_work: true, relays: 1 }, began);
+            assert!(!poll.is_idle());
         }
     }
 
