@@ -106,7 +106,8 @@ impl AddressOrder {
                 Ok(Err(error)) => failures.push(error),
                 Err(_elapsed) => {
                     if has_next && !was_avoided {
-                        tracing::warn!(host = name, ip = %address.ip(), "a node does not answer; trying the next one");
+                        let port = Some(address.port()).filter(|port| *port != 0);
+                        tracing::warn!(host = name, ip = %address.ip(), port, "a node does not answer; trying the next one");
                     }
                     failures.push(ConnectError::TimedOut);
                 }
