@@ -89,6 +89,20 @@ async fn recurring_load_is_recognized_sooner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_gaps_in_heavy_traffic_do_not_turn_notifications_on() {
+    let (outbox, publisher) = (Outbox::new(1), ScriptedPublisher::default());
+    let _relay = start(relay(&outbox.views[0], &publisher));
+    outbox.load(200, keyed).await;
+    for _ in 0..10 {
+        pass(millis(400)).await;
+        assert_eq!((0..100).filter(|number| outbox.commit(keyed(*number))).count(), 0);
+    }
+
+    pass(millis(1_200)).await;
+    assert!(outbox.commit(keyed("quiet")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_relay_with_a_full_buffer_asks_for_no_notifications() {
     let (outbox, publisher) = (Outbox::new(1), ScriptedPublisher::default());
     publisher.otherwise(Step::Fail(FailureClass::Unavailable));

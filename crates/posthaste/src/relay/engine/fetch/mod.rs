@@ -156,7 +156,7 @@ impl Fetcher {
     pub(super) fn activity(&self, now: Instant) -> Activity {
         if self.poll.are_notifications_suspended(now) {
             Activity::Flooded
-        } else if self.has_lanes() && self.poll.is_idle() && !self.poll.is_stalled(now) {
+        } else if self.has_lanes() && self.poll.is_idle() && !self.poll.is_under_load(now) {
             Activity::Idle
         } else {
             Activity::Busy
@@ -635,6 +635,7 @@ impl Fetcher {
             self.sweep.hopped(now);
         }
         let is_productive = admitted.iter().any(|count| *count > 0);
+        self.poll.found_rows(admitted.iter().sum(), now);
         self.pace(&plan, shape, is_productive, total_lanes, now);
         if plan.is_poll {
             self.begin_sweep(buffer, dispatcher, now);

@@ -22,6 +22,11 @@ const MAX_BUSY_INTERVALS: u32 = 10;
 const MAX_SUSPENDED_PAUSE: Duration = Duration::from_millis(25);
 /// If a poll is this late, the relay cannot read and has no use for notifications. Its buffer may be full.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// Each row that no notification announced counts as load for this long, up to `MAX_LOAD`. Slow reads return their rows in
+/// few polls, which would otherwise look like light traffic.
+const LOAD_PER_ROW: Duration = Duration::from_millis(10);
+/// Shorter than `IDLE_AFTER`, so that notifications resume before the polls become rare.
+const MAX_LOAD: Duration = Duration::from_secs(1);
 /// Only this many of the earliest retries have a timer. The idle poll finds the others.
 const MAX_RETRY_TIMERS: usize = 4_096;
 
@@ -48,6 +53,7 @@ pub(super) struct Poll {
     is_notified: bool,
     busy_until: Instant,
     is_idle: bool,
+    loaded_until: Instant,
     notifications: NotificationRate,
     retries: BTreeSet<Instant>,
 }
@@ -63,6 +69,7 @@ impl Poll {
             is_notified: false,
             busy_until: now + interval * MAX_BUSY_INTERVALS,
             is_idle: false,
+            loaded_until: now,
             notifications: NotificationRate::new(now),
             retries: BTreeSet::new(),
         }
@@ -102,6 +109,14 @@ impl Poll {
         self.at = self.at.min(now + self.interval);
         self.active_at = now;
         self.busy_until = self.busy_until.max(now + self.interval * BUSY_INTERVALS);
+    }
+
+    /// Records the rows of any fetch. For a poll, this must precede `polled`.
+    pub(super) fn found_rows(&mut self, rows: usize, now: Instant) {
+        if !self.is_notified {
+            let load = LOAD_PER_ROW * u32::try_from(rows).unwrap_or(u32::MAX);
+            self.loaded_until = (self.loaded_until.max(now) + load).min(now + MAX_LOAD);
+        }
     }
 
     pub(super) fn polled(&mut self, Polled { began, found_work, relays }: Polled, now: Instant) {
@@ -155,8 +170,9 @@ impl Poll {
         self.is_idle
     }
 
-    pub(super) fn is_stalled(&self, now: Instant) -> bool {
-        now >= self.at + STALLED_AFTER
+    /// Whether the relay has recently read many rows, or cannot read.
+    pub(super) fn is_under_load(&self, now: Instant) -> bool {
+        now < self.loaded_until || now >= self.at + STALLED_AFTER
     }
 
     pub(super) fn are_notifications_suspended(&self, now: Instant) -> bool {
