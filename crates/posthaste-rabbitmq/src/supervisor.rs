@@ -1,5 +1,6 @@
 //! The background task that opens the connection, monitors it and reconnects.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,7 +72,7 @@ impl Supervisor {
         let (link, requests) = match opened {
             Ok(opened) => opened,
             Err(fault) => {
-                self.log_fault("RabbitMQ cannot be reached", &fault);
+                self.log_fault("RabbitMQ cannot be reached", None, &fault);
                 self.state.send_replace(State::Down(fault));
                 return false;
             }
@@ -101,7 +102,7 @@ impl Supervisor {
         link.close().await;
         if !*self.stop.borrow() {
             self.last_logged = None;
-            self.log_fault("the connection to RabbitMQ was lost", &fault);
+            self.log_fault("the connection to RabbitMQ was lost", Some(link.address), &fault);
         }
         was_stable
     }
@@ -111,14 +112,15 @@ impl Supervisor {
         names.join(",")
     }
 
-    fn log_fault(&mut self, message: &str, fault: &Fault) {
+    fn log_fault(&mut self, message: &str, address: Option<SocketAddr>, fault: &Fault) {
         let host = self.host_names();
+        let address = address.map(tracing::field::display);
         let reason = fault.reason;
         let source = fault.source.as_ref().map(ToString::to_string).unwrap_or_default();
         if self.last_logged.replace(reason) == Some(reason) {
-            tracing::debug!(%host, reason, source, "{message}");
+            tracing::debug!(%host, address, reason, source, "{message}");
         } else {
-            tracing::warn!(%host, reason, source, "{message}");
+            tracing::warn!(%host, address, reason, source, "{message}");
         }
     }
 }
