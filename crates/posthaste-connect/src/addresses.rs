@@ -9,10 +9,10 @@ mod tests;
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use tokio::time::{Instant, timeout};
 
 /// How long a silent address is tried last. Afterwards it gets its share of the connections again.
@@ -24,7 +24,8 @@ const MAX_SHARES: u32 = 4;
 #[derive(Debug, Clone, Copy)]
 pub enum Limit {
     PerAddress(Duration),
-    /// The addresses share this time. The caller enforces it.
+    /// The addresses share this time, which the caller enforces. An attempt that exceeds its share continues beside
+    /// the next one, because the node may only be slow.
     Total(Duration),
 }
 
@@ -83,25 +84,31 @@ impl AddressOrder {
     {
         let (Limit::PerAddress(time) | Limit::Total(time)) = limit;
         let mut failures = Vec::new();
-        let mut candidates = Vec::new();
-        for &(name, port) in hosts {
-            match timeout(time, lookup(name, port)).await {
-                Ok(Ok(addresses)) => candidates.extend(addresses.into_iter().map(|address| (name, address))),
-                Ok(Err(error)) => failures.push(ConnectError::Unreachable(error)),
-                Err(_elapsed) => failures.push(ConnectError::TimedOut),
-            }
-        }
+        let mut candidates = lookup_all(hosts, time, &mut failures).await;
         self.sort(&mut candidates, |(_, address)| *address);
 
+        let mut overdue = FuturesUnordered::new();
         for (index, &(name, address)) in candidates.iter().enumerate() {
             let has_next = index + 1 < candidates.len();
-            let time = match limit {
-                Limit::Total(_) if has_next => share(time, candidates.len()),
-                Limit::Total(_) => Duration::MAX,
-                Limit::PerAddress(_) => time,
-            };
             let was_avoided = self.is_avoided(address);
-            match timeout(time, self.attempt(address, Box::pin(open(name, address)))).await {
+
+            let mut attempt = Box::pin(open(name, address));
+            let turn = async {
+                let time = match limit {
+                    Limit::PerAddress(_) => time,
+                    Limit::Total(_) if has_next => share(time, candidates.len()),
+                    // The last address has the least time. It never counts as silent, so the next search begins with it.
+                    Limit::Total(_) => return Ok(attempt.as_mut().await),
+                };
+                timeout(time, self.attempt(address, &mut attempt)).await
+            };
+            let result = tokio::select! {
+                biased;
+                Some(connection) = first_success(&mut overdue, &mut failures) => return Ok(connection),
+                result = turn => result,
+            };
+
+            match result {
                 Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(error)) => failures.push(error),
                 Err(_elapsed) => {
@@ -109,9 +116,18 @@ impl AddressOrder {
                         let port = Some(address.port()).filter(|port| *port != 0);
                         tracing::warn!(host = name, ip = %address.ip(), port, "a node does not answer; trying the next one");
                     }
-                    failures.push(ConnectError::TimedOut);
+                    match limit {
+                        Limit::Total(_) => overdue.push(attempt),
+                        Limit::PerAddress(_) => failures.push(ConnectError::TimedOut),
+                    }
                 }
             }
+        }
+
+        // Waiting for a silent node would report a refused login as a timeout.
+        let was_refused = failures.iter().any(|error| matches!(error, ConnectError::Handshake(_)));
+        if !was_refused && let Some(connection) = first_success(&mut overdue, &mut failures).await {
+            return Ok(connection);
         }
         Err(failures.into_iter().max_by_key(ConnectError::progress).unwrap_or(ConnectError::TimedOut))
     }
@@ -181,37 +197,6 @@ impl AddressOrder {
     }
 }
 
-/// Chooses the limit for a client that must connect within one publish.
-///
-/// A share of that time for each address gets past a silent node, but can be too short for a slow one. So each search
-/// that runs out of time makes the next one use the other kind of limit.
-#[derive(Debug, Default)]
-pub struct AlternatingLimit {
-    is_per_address: AtomicBool,
-}
-
-impl AlternatingLimit {
-    /// Runs a search. The caller cancels it after at most `time`.
-    ///
-    /// # Errors
-    /// The search's error.
-    pub async fn search<T, E, F>(&self, time: Duration, search: impl FnOnce(Limit) -> F) -> Result<T, E>
-    where
-        F: Future<Output = Result<T, E>>,
-    {
-        let is_per_address = self.is_per_address.load(Ordering::Relaxed);
-        let limit = if is_per_address { Limit::PerAddress(time) } else { Limit::Total(time) };
-        let began = Instant::now();
-        let alternate = || {
-            // A search that ends sooner has not reached either limit.
-            if began.elapsed() >= time / MAX_SHARES {
-                self.is_per_address.store(!is_per_address, Ordering::Relaxed);
-            }
-        };
-        on_cancel(search(limit), alternate).await.inspect_err(|_| alternate())
-    }
-}
-
 /// The distinct addresses of a name, in the system's order.
 ///
 /// # Errors
@@ -229,6 +214,36 @@ pub async fn lookup(name: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// The part of a total time limit that each of several addresses gets.
 pub fn share(total: Duration, addresses: usize) -> Duration {
     total / u32::try_from(addresses).unwrap_or(u32::MAX).clamp(1, MAX_SHARES)
+}
+
+/// Each address of each host, with the host's name. Adds failed lookups to `failures`.
+async fn lookup_all<'a, E>(
+    hosts: &[(&'a str, u16)],
+    time: Duration,
+    failures: &mut Vec<ConnectError<E>>,
+) -> Vec<(&'a str, SocketAddr)> {
+    let mut candidates = Vec::new();
+    for &(name, port) in hosts {
+        match timeout(time, lookup(name, port)).await {
+            Ok(Ok(addresses)) => candidates.extend(addresses.into_iter().map(|address| (name, address))),
+            Ok(Err(error)) => failures.push(ConnectError::Unreachable(error)),
+            Err(_elapsed) => failures.push(ConnectError::TimedOut),
+        }
+    }
+    candidates
+}
+
+/// Waits until an attempt succeeds or none is left. Adds the errors to `failures`.
+async fn first_success<T, E>(
+    attempts: &mut (impl Stream<Item = Result<T, E>> + Unpin),
+    failures: &mut Vec<E>,
+) -> Option<T> {
+    loop {
+        match attempts.next().await? {
+            Ok(connection) => return Some(connection),
+            Err(error) => failures.push(error),
+        }
+    }
 }
 
 /// Runs `work`, and calls `action` if it is dropped before its end.

@@ -6,10 +6,9 @@ use std::time::Duration;
 use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, Event, Request, RequestErrorKind, ServerError};
 use posthaste::PublishError;
-use posthaste_connect::addresses::Limit;
 use serde::de::DeserializeOwned;
 use tokio::sync::broadcast::{self, Receiver, error::RecvError};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::NatsOptions;
 
@@ -36,9 +35,31 @@ pub(crate) enum NoReply {
 }
 
 impl Connection {
-    pub(crate) async fn open(options: &NatsOptions, limit: Limit) -> Result<Self, String> {
+    /// Connects within one publish. A short limit per address gets past silent nodes, but also skips slow ones. So a
+    /// search that does not end at once is joined by a second one, with the full limit.
+    pub(crate) async fn open(options: &NatsOptions) -> Result<Self, String> {
+        let short_limit = options.connect_limit(options.most_addresses().await);
+        let full_limit = options.connect_limit(1);
+        let mut short_search = Box::pin(Self::search(options, short_limit));
+        if short_limit >= full_limit {
+            return short_search.await;
+        }
+        if let Ok(result) = timeout(short_limit / 8, &mut short_search).await {
+            return result;
+        }
+
+        let mut full_search = Box::pin(Self::search(options, full_limit));
+        let (result, other) = tokio::select! {
+            biased;
+            result = &mut short_search => (result, full_search),
+            result = &mut full_search => (result, short_search),
+        };
+        if result.is_ok() { result } else { other.await }
+    }
+
+    /// Lets the client try each address for `connect_limit`.
+    async fn search(options: &NatsOptions, connect_limit: Duration) -> Result<Self, String> {
         let (sender, events) = broadcast::channel(256);
-        let connect_limit = options.connect_limit(limit).await;
         let half_timeout = options.publish_timeout / 2;
         let mut connect = options
             .credentials

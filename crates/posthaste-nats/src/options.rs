@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::addresses::{Limit, lookup, share};
+use posthaste_connect::addresses::{lookup, share};
 use posthaste_connect::kind::TLS_VERIFICATION;
 use posthaste_connect::{
     CloudEvents, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
@@ -177,7 +177,7 @@ impl NatsOptions {
     }
 
     /// Limits the time to connect to one address. Default: half of the publish timeout. If that leaves no time for a
-    /// name's other addresses, the publisher first tries a shorter limit.
+    /// name's other addresses, the publisher also tries a shorter limit.
     #[must_use]
     pub fn connect_timeout(self, timeout: Duration) -> Self {
         Self { connect_timeout: Some(timeout.min(MAX_DELAY)), ..self }
@@ -212,14 +212,10 @@ impl NatsOptions {
         self.hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect()
     }
 
-    /// The time to connect to one address. With a total limit, the client reaches a name's last address within one publish.
-    pub(crate) async fn connect_limit(&self, limit: Limit) -> Duration {
+    /// The time to connect to one address, so that the client reaches the last of `addresses` within one publish.
+    pub(crate) fn connect_limit(&self, addresses: usize) -> Duration {
         // The client shuffles a list of hosts, so time for two of them is enough.
-        let hosts = self.hosts.len().min(2);
-        let addresses = match limit {
-            Limit::Total(_) => hosts.max(self.most_addresses().await),
-            Limit::PerAddress(_) => hosts,
-        };
+        let addresses = self.hosts.len().min(2).max(addresses);
 
         let leaves_time =
             |time: &Duration| addresses == 1 || *time < share(self.publish_timeout, addresses - 1);
@@ -227,7 +223,7 @@ impl NatsOptions {
     }
 
     /// The largest number of addresses that one of the hosts has.
-    async fn most_addresses(&self) -> usize {
+    pub(crate) async fn most_addresses(&self) -> usize {
         let mut most = 0;
         for host in &self.hosts {
             // The client reports a name that cannot be resolved.

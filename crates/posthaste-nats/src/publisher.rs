@@ -10,7 +10,6 @@ use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
-use posthaste_connect::addresses::AlternatingLimit;
 use posthaste_connect::{Host, LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -35,7 +34,6 @@ pub struct NatsPublisher(Arc<Shared>);
 
 struct Shared {
     options: NatsOptions,
-    connect_limit: AlternatingLimit,
     connection: LazyConnection<Connection>,
     lookup: Lookup,
     unroutable: UnroutablePolicy,
@@ -48,14 +46,7 @@ impl NatsPublisher {
         let lookup = Lookup::new(&options);
         let unroutable = UnroutablePolicy::new(&options.subject);
         let targets = TargetNames::new(options.subject.clone(), String::push_str);
-        Self(Arc::new(Shared {
-            options,
-            connect_limit: AlternatingLimit::default(),
-            connection: LazyConnection::default(),
-            lookup,
-            unroutable,
-            targets,
-        }))
+        Self(Arc::new(Shared { options, connection: LazyConnection::default(), lookup, unroutable, targets }))
     }
 
     /// Checks the connection and the login. If the user may list streams, it also checks that JetStream is running
@@ -68,9 +59,7 @@ impl NatsPublisher {
     }
 
     async fn connection(&self) -> Result<Arc<Connection>, PublishError> {
-        let open = |limit| Connection::open(&self.0.options, limit);
-        let search = || self.0.connect_limit.search(self.0.options.publish_timeout, open);
-        self.0.connection.get(Connection::is_usable, search).await
+        self.0.connection.get(Connection::is_usable, || Connection::open(&self.0.options)).await
     }
 
     async fn deliver(

@@ -34,12 +34,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(
-        options: &RedisOptions,
-        order: &AddressOrder,
-        limit: Limit,
-    ) -> Result<Self, String> {
-        let mut connection = Self::connect(options, order, limit).await?;
+    pub(crate) async fn open(options: &RedisOptions, order: &AddressOrder) -> Result<Self, String> {
+        let mut connection = Self::connect(options, order).await?;
         if options.batch_size == 1 {
             return Ok(connection);
         }
@@ -54,19 +50,19 @@ impl Connection {
             }
             Some([_, Value::ServerError(_), _]) => {}
             // The connection may still be in MULTI, or a proxy has closed it.
-            _ => connection = Self::connect(options, order, limit).await?,
+            _ => connection = Self::connect(options, order).await?,
         }
         Ok(connection)
     }
 
-    async fn connect(options: &RedisOptions, order: &AddressOrder, limit: Limit) -> Result<Self, String> {
+    async fn connect(options: &RedisOptions, order: &AddressOrder) -> Result<Self, String> {
         let hosts = [(options.host.name.as_str(), options.host.port.unwrap_or(DEFAULT_PORT))];
         let open = |_, address| async move {
             let socket = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
             Self::handshake(socket, options).await.map_err(ConnectError::Handshake)
         };
 
-        order.connect(&hosts, limit, open).await.map_err(|error| {
+        order.connect(&hosts, Limit::Total(options.publish_timeout), open).await.map_err(|error| {
             let address = options.host.address(DEFAULT_PORT);
             let cause = match error {
                 ConnectError::Unreachable(error) => error.to_string(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use posthaste::{
     BatchKeys, BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
-use posthaste_connect::addresses::{AddressOrder, AlternatingLimit};
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use tokio::time::{Instant, timeout_at};
 
@@ -34,7 +34,6 @@ pub struct RedisPublisher(Arc<Shared>);
 struct Shared {
     options: RedisOptions,
     address_order: AddressOrder,
-    connect_limit: AlternatingLimit,
     connection: LazyConnection<Connection>,
     unroutable: UnroutablePolicy,
 }
@@ -49,7 +48,6 @@ impl RedisPublisher {
         Self(Arc::new(Shared {
             options,
             address_order: AddressOrder::default(),
-            connect_limit: AlternatingLimit::default(),
             connection: LazyConnection::default(),
             unroutable,
         }))
@@ -70,9 +68,8 @@ impl RedisPublisher {
         operation: impl FnOnce(Arc<Connection>) -> F,
     ) -> Result<T, PublishError> {
         let deadline = Instant::now() + self.0.options.publish_timeout;
-        let open = |limit| Connection::open(&self.0.options, &self.0.address_order, limit);
-        let search = || self.0.connect_limit.search(self.0.options.publish_timeout, open);
-        let connect = self.0.connection.get(Connection::is_usable, search);
+        let open = || Connection::open(&self.0.options, &self.0.address_order);
+        let connect = self.0.connection.get(Connection::is_usable, open);
         let connection = timeout_at(deadline, connect).await.map_err(|_| self.timeout_error())??;
         timeout_at(deadline, operation(connection.clone())).await.unwrap_or_else(|_| {
             connection.discard();

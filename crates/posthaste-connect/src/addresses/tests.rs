@@ -10,6 +10,7 @@ const SILENT: [u16; 2] = [1, 2];
 const CLOSED: u16 = 3;
 const REFUSES_LOGIN: u16 = 4;
 const HEALTHY: u16 = 5;
+const SLOW: [u16; 2] = [6, 7];
 
 /// Connects to imaginary servers, which differ by port. Returns the ports that were tried, and the result.
 async fn connect(
@@ -26,6 +27,10 @@ async fn connect(
                 CLOSED => Err(ConnectError::Unreachable(io::ErrorKind::ConnectionRefused.into())),
                 REFUSES_LOGIN => Err(ConnectError::Handshake(())),
                 HEALTHY => Ok(()),
+                port if SLOW.contains(&port) => {
+                    sleep(SECOND * 3).await;
+                    Ok(())
+                }
                 _ => pending().await,
             }
         }
@@ -56,9 +61,11 @@ async fn a_total_limit_leaves_time_for_each_address() {
 #[tokio::test(start_paused = true)]
 async fn a_refused_login_is_reported_among_other_failures() {
     let ports = [SILENT[0], REFUSES_LOGIN, CLOSED];
-    let (tried, result) = connect(&AddressOrder::default(), &ports, Limit::PerAddress(SECOND)).await;
-    assert_eq!(tried, ports);
-    assert!(matches!(result, Err(ConnectError::Handshake(()))), "{result:?}");
+    for limit in [Limit::PerAddress(SECOND), Limit::Total(SECOND * 5)] {
+        let (tried, result) = connect(&AddressOrder::default(), &ports, limit).await;
+        assert_eq!(tried, ports);
+        assert!(matches!(result, Err(ConnectError::Handshake(()))), "{limit:?}: {result:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,17 +83,20 @@ async fn concurrent_timeouts_count_against_one_address() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_limit_changes_only_after_a_search_runs_out_of_time() {
-    let limits = AlternatingLimit::default();
-    let time = SECOND * 8;
-    for (expects_total, seconds, result) in
-        [(true, 0, Err(())), (true, 9, Ok(())), (false, 7, Ok(())), (false, 4, Err(())), (true, 0, Ok(()))]
-    {
-        let search = limits.search(time, async |limit| {
-            assert_eq!(matches!(limit, Limit::Total(_)), expects_total, "the search of {seconds} s");
-            sleep(SECOND * seconds).await;
-            result
-        });
-        assert_eq!(timeout(time, search).await.ok(), (SECOND * seconds < time).then_some(result));
+async fn a_slow_node_may_exceed_its_share_of_a_total_limit() {
+    for ports in [&SLOW[..], &[SLOW[0], CLOSED], &[SILENT[0], SLOW[0], SILENT[1]]] {
+        let (_, result) = connect(&AddressOrder::default(), ports, Limit::Total(SECOND * 5)).await;
+        assert!(result.is_ok(), "{ports:?}: {result:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_searches_reach_a_slow_node_beside_a_failing_one() {
+    for ports in [[SLOW[0], REFUSES_LOGIN], [SILENT[0], SLOW[0]]] {
+        let order = AddressOrder::default();
+        let limit = Limit::Total(SECOND * 5);
+        connect(&order, &ports, limit).await.1.unwrap_err();
+        let (_, result) = connect(&order, &ports, limit).await;
+        assert!(result.is_ok(), "{ports:?}: {result:?}");
     }
 }

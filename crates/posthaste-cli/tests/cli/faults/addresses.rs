@@ -1,7 +1,7 @@
 //! A DNS name with several addresses, whose nodes are frozen or slow. `nss_wrapper` gives the binary its own hosts file.
 
 use std::net::TcpListener;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use lapin::{Connection, ConnectionProperties};
@@ -24,11 +24,10 @@ fn server_of(url: &str) -> &str {
     url.split(['/', '@', '?', '=']).find(|part| part.starts_with("127.0.0.1:")).unwrap()
 }
 
-/// Runs a relay until it has published everything. `variable` gets the URL, with the name in place of its server.
-fn deliver(fixture: &Fixture, variable: &str, url: &str, ips: &[&str], port: u16) {
+/// A command in which `variable` has the URL, with the name in place of its server.
+fn command_with_name(fixture: &Fixture, variable: &str, url: &str, ips: &[&str], port: u16) -> Command {
     let hosts: Vec<_> = ips.iter().map(|ip| format!("{ip} {NAME}\n")).collect();
-    fixture.enqueue(&numbered_lines(6, 3));
-    let mut command = fixture.command(&["relay", "--publish-timeout=3s"]);
+    let mut command = fixture.command(&[]);
     command
         .env("LD_PRELOAD", "libnss_wrapper.so")
         .env("NSS_WRAPPER_HOSTS", fixture.file("hosts", hosts.concat()))
@@ -37,6 +36,13 @@ fn deliver(fixture: &Fixture, variable: &str, url: &str, ips: &[&str], port: u16
         .envs([("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")])
         .env("POSTHASTE_TO", "null")
         .env(variable, url.replace(server_of(url), &format!("{NAME}:{port}")));
+    command
+}
+
+/// Runs a relay until it has published everything.
+fn deliver(fixture: &Fixture, mut command: Command, publish_timeout: &str) {
+    fixture.enqueue(&numbered_lines(6, 3));
+    command.args(["relay", "--publish-timeout", publish_timeout]);
     let _relay = Running::new(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
     until("all messages to be published", || fixture.list(&["--state=published"]).len() == 6);
 }
@@ -47,7 +53,8 @@ fn check_delivery(fixture: &Fixture, variable: &str, url: &str) {
     let port = healthy.address().port();
     // As with a frozen process, the kernel completes the TCP handshake and nothing answers.
     let frozen = FROZEN.map(|ip| TcpListener::bind((ip, port)).unwrap());
-    deliver(fixture, variable, url, &[FROZEN[0], FROZEN[1], "127.0.0.1"], port);
+    let ips = [FROZEN[0], FROZEN[1], "127.0.0.1"];
+    deliver(fixture, command_with_name(fixture, variable, url, &ips, port), "3s");
 
     for listener in frozen {
         listener.set_nonblocking(true).unwrap();
@@ -72,11 +79,19 @@ async fn check_slow_destination(url: &str) {
             }
         });
     }
-    deliver(&Fixture::new(), "POSTHASTE_TO", url, &ips, port);
+
+    let fixture = Fixture::new();
+    let command = || command_with_name(&fixture, "POSTHASTE_TO", url, &ips, port);
+    deliver(&fixture, command(), "10s");
+
+    // Unlike a relay, doctor connects only once.
+    let mut doctor = command();
+    doctor.args(["doctor", "--publish-timeout=10s"]);
+    run(doctor, b"").succeeded();
 }
 
 async fn forward_late(mut client: TcpStream, server: String) -> std::io::Result<()> {
-    tokio::time::sleep(Duration::from_millis(900)).await;
+    tokio::time::sleep(Duration::from_millis(2600)).await;
     copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await.map(drop)
 }
 
@@ -110,6 +125,22 @@ async fn rabbitmq_is_reached() {
     let connection = Connection::connect(&rabbitmq_url(), ConnectionProperties::default()).await.unwrap();
     let (_channel, exchange, _) = exchange(&connection).await;
     check_destination(&format!("{}?exchange={exchange}", rabbitmq_url()));
+}
+
+#[needs(rabbitmq)]
+#[test]
+fn the_log_names_the_node_of_a_lost_connection() {
+    let url = rabbitmq_url();
+    let node = FaultProxy::start(server_of(&url));
+    let address = node.address().to_string();
+    let to = format!("{}?exchange=amq.topic", url.replace(server_of(&url), &address));
+    let fixture = Fixture::new();
+    let mut relay = fixture.start(&["relay", "--to", &to]);
+    relay.wait_for_log("connected to RabbitMQ");
+
+    drop(node);
+    let line = relay.wait_for_log("the connection to RabbitMQ was lost");
+    assert!(line.contains(&address), "{line}");
 }
 
 #[needs(own_server)]
