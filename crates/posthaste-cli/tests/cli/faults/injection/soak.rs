@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use posthaste::{Clock, IdGenerator, Message, SystemClock};
-use posthaste_test_macros::matrix;
+use posthaste_test_macros::{matrix, needs};
 use posthaste_testkit::InvariantChecker;
 use tokio::time::Instant;
 
@@ -306,8 +306,19 @@ impl Sample {
     }
 }
 
-#[matrix(slow(sqlite, postgres, mysql, mariadb))]
+#[matrix(slow(postgres, mysql, mariadb))]
 fn soak(database: Engine) {
+    run_soak(database);
+}
+
+// On a busy machine, the producers outpace the relays, and the file keeps the size of the largest backlog.
+#[matrix(slow(sqlite))]
+#[needs(no_other_test)]
+fn soak_alone(database: Engine) {
+    run_soak(database);
+}
+
+fn run_soak(database: Engine) {
     let fixture = Fixture::binary(database);
     let relays = Relays::new(&fixture);
     let mut producer = Producer::new(&fixture);
