@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long a silent address is tried last. Afterwards it gets its share of the connections again.
 const AVOIDED_FOR: Duration = Duration::from_mins(10);
@@ -40,6 +40,10 @@ pub enum ConnectError<E> {
 }
 
 impl<E> ConnectError<E> {
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Handshake(_))
+    }
+
     /// How far the attempt got. The one that got furthest explains the most.
     fn progress(&self) -> u8 {
         match self {
@@ -83,6 +87,7 @@ impl AddressOrder {
         F: Future<Output = Result<T, ConnectError<E>>>,
     {
         let (Limit::PerAddress(time) | Limit::Total(time)) = limit;
+        let began = Instant::now();
         let mut failures = Vec::new();
         let mut candidates = lookup_all(hosts, time, &mut failures).await;
         self.sort(&mut candidates, |(_, address)| *address);
@@ -91,12 +96,17 @@ impl AddressOrder {
         for (index, &(name, address)) in candidates.iter().enumerate() {
             let has_next = index + 1 < candidates.len();
             let was_avoided = self.is_avoided(address);
+            let was_refused = failures.iter().any(ConnectError::is_refusal);
 
             let mut attempt = Box::pin(open(name, address));
             let turn = async {
                 let time = match limit {
                     Limit::PerAddress(_) => time,
                     Limit::Total(_) if has_next => share(time, candidates.len()),
+                    // The refusal must be reported before the caller times out.
+                    Limit::Total(_) if was_refused => {
+                        return timeout_at(began + time / 8 * 7, &mut attempt).await;
+                    }
                     // The last address has the least time. It never counts as silent, so the next search begins with it.
                     Limit::Total(_) => return Ok(attempt.as_mut().await),
                 };
@@ -125,7 +135,7 @@ impl AddressOrder {
         }
 
         // Waiting for a silent node would report a refused login as a timeout.
-        let was_refused = failures.iter().any(|error| matches!(error, ConnectError::Handshake(_)));
+        let was_refused = failures.iter().any(ConnectError::is_refusal);
         if !was_refused && let Some(connection) = first_success(&mut overdue, &mut failures).await {
             return Ok(connection);
         }

@@ -60,11 +60,12 @@ async fn a_total_limit_leaves_time_for_each_address() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_login_is_reported_among_other_failures() {
-    let ports = [SILENT[0], REFUSES_LOGIN, CLOSED];
     for limit in [Limit::PerAddress(SECOND), Limit::Total(SECOND * 5)] {
-        let (tried, result) = connect(&AddressOrder::default(), &ports, limit).await;
-        assert_eq!(tried, ports);
-        assert!(matches!(result, Err(ConnectError::Handshake(()))), "{limit:?}: {result:?}");
+        for ports in [[SILENT[0], REFUSES_LOGIN, CLOSED], [REFUSES_LOGIN, CLOSED, SILENT[0]]] {
+            let (tried, result) = connect(&AddressOrder::default(), &ports, limit).await;
+            assert_eq!(tried, ports);
+            assert!(matches!(result, Err(ConnectError::Handshake(()))), "{limit:?}, {ports:?}: {result:?}");
+        }
     }
 }
 
