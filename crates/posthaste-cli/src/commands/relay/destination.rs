@@ -373,10 +373,11 @@ impl Planned {
             }
             Err(error) => {
                 let fix = "correct that on the server or in the destination's settings; if it is a connection error, check that the destination is running, and its address, credentials and TLS settings";
-                let wait = if error.is_timeout() {
-                    "; if it or its credentials are only slow, raise --publish-timeout"
-                } else {
-                    ""
+                let has_connect_timeout = self.kind.keys().any(|(key, _)| *key == "connect_timeout");
+                let wait = match (error.is_timeout(), has_connect_timeout) {
+                    (true, true) => "; if it is only slow, raise --publish-timeout and its connect_timeout",
+                    (true, false) => "; if it or its credentials are only slow, raise --publish-timeout",
+                    (false, _) => "",
                 };
                 vec![self.label(Finding::error(check, error.reason(), [fix, wait].concat()))]
             }

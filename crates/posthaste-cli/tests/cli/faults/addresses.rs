@@ -114,6 +114,14 @@ fn a_frozen_host_is_tried_once_in_a_search_for_the_primary(fixture: &Fixture) {
 }
 
 #[test]
+fn doctor_names_the_limit_for_a_slow_login() {
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("amqp://{}?exchange=events&connect_timeout=1", frozen.local_addr().unwrap());
+    let result = Fixture::new().run(&["doctor", "--json", "--to", &url]);
+    assert!(result.stdout.contains("and its connect_timeout"), "{result:?}");
+}
+
+#[test]
 fn a_webhook_is_reached() {
     let receiver = Receiver::new();
     check_destination(&receiver.url("/events"));

@@ -242,7 +242,7 @@ impl Diagnostics<'_> {
         let message =
             "producers still notify a relay that no longer runs, which slows their commits under load";
         let table = self.table.name().qualified("wake");
-        let fix = format!("start a relay, or run `UPDATE {table} SET idle = false`");
+        let fix = format!("start a relay, or run `UPDATE {table} SET idle = false` with the relay's role");
         is_stale.then(|| Finding::warning("wake_up", message, fix))
     }
 
