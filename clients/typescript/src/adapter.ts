@@ -1,4 +1,7 @@
 // The interface that each driver's adapter implements. No adapter imports its driver.
+//
+// The application's handle can be a proxy that stands for another transaction in each request. An adapter therefore
+// reads the handle at each call, and never uses it as a key or in a driver's callback.
 
 import { NoTransaction, PosthasteError } from "./errors.js";
 

@@ -34,7 +34,7 @@ export const ONLY_MARIADB: Guard = { probes: [], condition: `TRUE /*M! AND ${MAR
 
 const startTimes = new WeakMap<object, string>();
 
-/** For an object that stands for one PostgreSQL transaction. After its first write, any other transaction is refused. */
+/** Takes an object of exactly one PostgreSQL transaction. After its first write, any other transaction is refused. */
 export function boundTo(transaction: object, first: Guard): Guard {
   const known = startTimes.get(transaction);
   if (known !== undefined) return { probes: [], condition: `${POSTGRES_START} = ?::text`, values: [known] };

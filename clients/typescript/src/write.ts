@@ -53,7 +53,7 @@ async function writeAsync<T>(adapter: AsyncAdapter, plan: Plan<T>): Promise<T> {
   const { preparations = [], statements, read } = plan(guard);
 
   const all = [...preparations, ...guard.probes, ...statements];
-  const settled = await (adapter.executeAll?.(all) ?? executeInTurn(adapter, all, adapter));
+  const settled = await (adapter.executeAll?.(all) ?? executeInTurn(adapter, all, () => adapter));
   const results = new Map(all.map((statement, index) => [statement, settled[index]]));
   return read((statement) => unwrap(results.get(statement)));
 }

@@ -6,6 +6,7 @@ import { Inbox, InvalidMessage, NoTransaction, Outbox, parseWebhook } from "post
 
 import { BATCHES } from "./conformance/batches.mjs";
 import { CONCURRENT_CALLS, DEADLOCKS } from "./conformance/concurrent-calls.mjs";
+import { PROXIES } from "./conformance/proxies.mjs";
 import { SCHEDULES } from "./conformance/schedules.mjs";
 import { DRIVERS, withDriver } from "./drivers.mjs";
 import { CASES, SECRET, TABLES, assertDelivered, assertMatches, messageOf, rolledBack } from "./support.mjs";
@@ -177,6 +178,7 @@ for (const [name, [kinds]] of Object.entries(DRIVERS)) {
           ...BATCHES,
           ...SCHEDULES,
           ...CONCURRENT_CALLS,
+          ...PROXIES,
           ...(detectsDeadlocks && DEADLOCKS),
         };
         for (const [behaviour, check] of Object.entries(suite)) {

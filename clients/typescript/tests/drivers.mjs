@@ -25,6 +25,7 @@ import oldPostgres from "postgres-3.4";
 import * as client from "posthaste-client";
 import { DataSource } from "typeorm";
 
+import { proxyFor } from "./request-scope.mjs";
 import { KINDS, withDatabase } from "./support.mjs";
 
 const MYSQL = ["mysql", "mariadb"];
@@ -78,9 +79,11 @@ function openUnusualMysql2(db) {
   const options = { charset: "latin1", nestTables: true, namedPlaceholders: true, typeCast: false };
   const pool = mysql.createPool({ uri: db.url, ...options }).promise();
   pool.on("connection", (each) => each.query("SET time_zone = '-05:00', sql_mode = 'NO_BACKSLASH_ESCAPES'"));
+  // Each access asks the handle, which can be a proxy.
+  const callbackApi = (handle) => proxyFor(() => handle.connection ?? handle.pool);
   return pooled(
     pool,
-    (handle) => client.fromMysql2(handle.connection ?? handle.pool),
+    (handle) => client.fromMysql2(callbackApi(handle)),
     () => pool.getConnection(),
   );
 }

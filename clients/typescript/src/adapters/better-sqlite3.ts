@@ -1,3 +1,5 @@
+import { types } from "node:util";
+
 import { type Guard, type SyncAdapter, hasMethod } from "../adapter.js";
 
 interface Prepared {
@@ -16,16 +18,21 @@ const guardedDatabases = new WeakSet<BetterSqlite3Database>();
 
 /** Adapts a better-sqlite3 database inside `db.transaction()`. Calls on the adapter are synchronous. */
 export function fromBetterSqlite3(database: BetterSqlite3Database): SyncAdapter {
-  if (typeof database?.inTransaction !== "boolean") {
+  return adaptBetterSqlite3(() => database);
+}
+
+export function adaptBetterSqlite3(currentDatabase: () => BetterSqlite3Database): SyncAdapter {
+  if (typeof currentDatabase()?.inTransaction !== "boolean") {
     throw new TypeError("fromBetterSqlite3 takes a better-sqlite3 database");
   }
 
   return {
     dialect: "sqlite",
     advice: "make the call inside db.transaction(), whose function must not be async",
-    inTransaction: () => database.inTransaction,
+    inTransaction: () => currentDatabase().inTransaction,
 
     executeSync({ sql, values, returnsRows }) {
+      const database = currentDatabase();
       if (returnsRows) return { rows: prepareOnce(database, sql).all(values) };
       database.prepare(sql).run(values);
       return { rows: [] };
@@ -50,6 +57,8 @@ function prepareOnce(database: BetterSqlite3Database, sql: string): Prepared {
   preparedQueries.set(database, queries);
 
   const prepared = queries.get(sql) ?? database.prepare(sql);
-  queries.set(sql, prepared);
+  // A proxy or a wrapper can stand for another connection at the next call.
+  const owner = (prepared as { database?: unknown }).database ?? database;
+  if (owner === database && !types.isProxy(database)) queries.set(sql, prepared);
   return prepared;
 }

@@ -12,7 +12,7 @@ import {
 } from "../adapter.js";
 import { POSTGRES_MARKER, boundTo } from "../guard.js";
 import { executeAtOnce, executeInTurn } from "../queue.js";
-import { type BetterSqlite3Database, fromBetterSqlite3 } from "./better-sqlite3.js";
+import { type BetterSqlite3Database, adaptBetterSqlite3 } from "./better-sqlite3.js";
 import { type Mysql2Connection, mysql2Guard, mysql2InTransaction, pinMysql2 } from "./mysql2.js";
 import { type PgClient, pgGuard, pgInTransaction } from "./pg.js";
 
@@ -22,6 +22,8 @@ export interface DrizzleTransaction {
 }
 
 interface Drizzle extends DrizzleTransaction {
+  /** Each transaction has its own. In contrast, all transactions of an unpooled client share `session`. */
+  readonly _: object;
   dialect: { escapeParam(index: number): string };
   session: { client: unknown };
   /** Only SQLite's drivers have it. */
@@ -38,25 +40,24 @@ export function fromDrizzle(tx: DrizzleTransaction): AsyncAdapter;
 export function fromDrizzle(tx: DrizzleTransaction): Adapter {
   const db = tx as Drizzle;
   if (!hasMethod(db?.dialect, "escapeParam")) throw new TypeError("fromDrizzle takes a Drizzle transaction");
-  const { client } = db.session;
-  if (db.resultKind === "sync") return fromBetterSqlite3(client as BetterSqlite3Database);
+  if (db.resultKind === "sync") return adaptBetterSqlite3(() => db.session.client as BetterSqlite3Database);
 
   const dialect = dialectOf(db);
   return {
     dialect,
     advice: "pass the tx of db.transaction() before it ends",
-    inTransaction: () => driverInTransaction(client, dialect) ?? hasMethod(db, "rollback"),
+    inTransaction: () => driverInTransaction(db.session.client, dialect) ?? hasMethod(db, "rollback"),
     execute: (statement) => execute(db, dialect, statement),
     guard: () => guardOf(db, dialect),
 
     executeAll(this: AsyncAdapter, statements) {
       // The other clients, which mostly use HTTP, may reorder statements.
-      const hasQueue = ["query", "unsafe", "executeMultiple"].some((method) => hasMethod(client, method));
-      return hasQueue ? executeAtOnce(this, statements) : executeInTurn(this, statements, db);
+      const hasQueue = ["query", "unsafe", "executeMultiple"].some((method) => hasMethod(db.session.client, method));
+      return hasQueue ? executeAtOnce(this, statements) : executeInTurn(this, statements, () => db._);
     },
 
     pin(use) {
-      if (dialect === "mysql") return pinMysql2(client as Mysql2Connection, use);
+      if (dialect === "mysql") return pinMysql2(db.session.client as Mysql2Connection, use);
       // Only a transaction keeps libSQL on one connection. PostgreSQL's scripts do not need one.
       const needsTransaction = dialect === "sqlite" && !hasMethod(db, "rollback");
       return needsTransaction ? db.transaction((own) => use(fromDrizzle(own))) : use(fromDrizzle(tx));
@@ -80,11 +81,11 @@ function guardOf(db: Drizzle, dialect: Dialect): Guard | undefined {
   const { client } = db.session;
   if (dialect === "sqlite") return undefined;
   // Postgres.js refuses an ended transaction in the versions that have `cancel`.
-  if (hasMethod(client, "unsafe")) return hasMethod(client, "cancel") ? undefined : boundTo(db, POSTGRES_MARKER);
+  if (hasMethod(client, "unsafe")) return hasMethod(client, "cancel") ? undefined : boundTo(db._, POSTGRES_MARKER);
   if (!hasMethod(client, "query")) return undefined;
 
   if (dialect === "mysql") return mysql2Guard(client);
-  return hasMethod(db, "rollback") ? boundTo(db, pgGuard(client)) : pgGuard(client);
+  return hasMethod(db, "rollback") ? boundTo(db._, pgGuard(client)) : pgGuard(client);
 }
 
 async function execute(db: Drizzle, dialect: Dialect, statement: Statement): Promise<Result> {

@@ -39,7 +39,7 @@ function adapt(trx: KnexTransaction, connection?: unknown): AsyncAdapter {
     executeAll(statements) {
       const mayReorder =
         dialect === "sqlite" && (trx.client as { driverName?: string }).driverName !== "better-sqlite3";
-      return mayReorder ? executeInTurn(this, statements, trx) : executeAtOnce(this, statements);
+      return mayReorder ? executeInTurn(this, statements, () => trx.client) : executeAtOnce(this, statements);
     },
 
     // Knex refuses a statement after its own ROLLBACK, but does not know that a MySQL deadlock ends the transaction.

@@ -13,8 +13,8 @@ export interface Executor extends ConnectionProvider {
   withConnectionProvider(provider: ConnectionProvider): Executor;
 }
 
-/** For each transaction, its connection, or the promise of it while an earlier statement has it. */
-const connections = new WeakMap<object, object>();
+/** For each transaction's own executor, its connection, or the promise of it while an earlier statement has it. */
+const connections = new WeakMap<Executor, object>();
 
 /** Kysely does not expose its version. If a later one lacks this state, it only gets a guard that it does not need. */
 export function ordersCommit(executor: Executor): boolean {
@@ -23,7 +23,7 @@ export function ordersCommit(executor: Executor): boolean {
 
 /** Calls a function with an executor that bypasses the queue too, so that COMMIT cannot overtake its statements. */
 export async function withDirectExecutor<T>(
-  transaction: object,
+  transaction: Executor,
   queued: Executor,
   use: (direct: Executor, connection: object) => Promise<T>,
 ): Promise<T> {
@@ -33,7 +33,7 @@ export async function withDirectExecutor<T>(
   return use(queued.withConnectionProvider({ provideConnection: (run) => run(connection) }), connection);
 }
 
-function borrowConnection(transaction: object, queued: Executor): object {
+function borrowConnection(transaction: Executor, queued: Executor): object {
   let immediate: object | undefined;
   const eventual = new Promise<object>((resolve, reject) => {
     const borrowed = queued.provideConnection(async (connection) => {

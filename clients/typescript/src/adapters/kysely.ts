@@ -49,12 +49,14 @@ export function fromKysely(trx: KyselyTransaction): AsyncAdapter {
     executeAll(statements) {
       if (ordersCommit(db.getExecutor())) return executeAtOnce(this, statements);
 
-      return withDirectExecutor(db, db.withoutPlugins().getExecutor(), (executor, connection) => {
+      const queued = db.withoutPlugins().getExecutor();
+      return withDirectExecutor(db.getExecutor(), queued, (executor, connection) => {
         const direct = { execute: (statement: Statement) => execute(executor, dialect, statement) };
         if (dialect !== "sqlite") return executeAtOnce(direct, statements);
         if (connection.constructor.name === "SqliteConnection") return withSqliteMarker(direct, statements);
         // Another dialect may reorder statements, or lack temporary tables.
-        return executeAtOnce(this, statements.map(withoutSqliteMarker));
+        const inQueue = { execute: (statement: Statement) => execute(queued, dialect, statement) };
+        return executeAtOnce(inQueue, statements.map(withoutSqliteMarker));
       });
     },
 
@@ -62,7 +64,7 @@ export function fromKysely(trx: KyselyTransaction): AsyncAdapter {
       // No version knows that a MySQL deadlock ends the transaction.
       if (dialect === "mysql") return MYSQL_OR_MARIADB;
       if (ordersCommit(db.getExecutor())) return undefined;
-      return dialect === "sqlite" ? SQLITE_MARKER : boundTo(db, POSTGRES_MARKER);
+      return dialect === "sqlite" ? SQLITE_MARKER : boundTo(db.getExecutor(), POSTGRES_MARKER);
     },
 
     pin: (use) => (db.isTransaction ? use(fromKysely(db)) : db.connection().execute((one) => use(fromKysely(one)))),

@@ -21,14 +21,14 @@ export function fromMysql2(connection: Mysql2Connection): AsyncAdapter {
   if (!hasMethod(connection, "query") || !hasMethod(connection, "execute")) {
     throw new TypeError("fromMysql2 takes a mysql2 connection");
   }
-  const client = promiseApi(connection);
 
   return {
     dialect: "mysql",
     advice: "take a connection from the pool, and await connection.beginTransaction() first",
-    inTransaction: () => mysql2InTransaction(client) ?? true,
+    inTransaction: () => mysql2InTransaction(connection) ?? true,
 
     async execute(statement) {
+      const client = promiseApi(connection);
       const [result] = await client.query({ sql: statement.sql, nestTables: false }, statement.values);
       return mysqlResult(statement, result);
     },
@@ -37,8 +37,8 @@ export function fromMysql2(connection: Mysql2Connection): AsyncAdapter {
       return executeAtOnce(this, statements);
     },
 
-    guard: () => mysql2Guard(client),
-    pin: (use) => pinMysql2(client, use),
+    guard: () => mysql2Guard(connection),
+    pin: (use) => pinMysql2(connection, use),
   };
 }
 

@@ -14,9 +14,11 @@ interface Connection {
 interface Client extends PgClient {
   connection?: Connection;
   pipeline?: boolean;
+  /** Only a pool has it. */
+  totalCount?: number;
 }
 
-/** The last transaction status of each connection whose client does not record it, as before pg 8.21. */
+/** The last transaction status of each connection. Before pg 8.21, it is unknown until the server's next answer. */
 const statuses = new WeakMap<Connection, string | undefined>();
 
 /** Adapts a node-postgres client on which `BEGIN` has run. */
@@ -38,7 +40,7 @@ export function fromPg(client: PgClient): AsyncAdapter {
 
 /** Returns `undefined` if this version of the driver cannot tell. */
 export function pgInTransaction(client: PgClient): boolean | undefined {
-  const isPool = "totalCount" in client;
+  const isPool = (client as Client).totalCount !== undefined;
   if (isPool) return false;
 
   const status = client.getTransactionStatus?.();
@@ -54,15 +56,15 @@ export function pgGuard(given: unknown): Guard {
   const connection = client?.connection;
   if (!connection || !hasMethod(connection, "prependListener") || client.pipeline) return POSTGRES_MARKER;
 
-  const status = (): string | undefined => client.getTransactionStatus?.() ?? watchedStatus(connection);
+  watchStatus(client, connection);
+  const status = (): string | undefined => statuses.get(connection);
   if (status() === undefined) return POSTGRES_MARKER;
   return { probes: [], condition: "?::text = 'T'", values: [{ toPostgres: status } as unknown as string] };
 }
 
-function watchedStatus(connection: Connection): string | undefined {
-  if (!statuses.has(connection)) {
-    statuses.set(connection, undefined);
-    connection.prependListener("readyForQuery", ({ status }) => statuses.set(connection, status));
-  }
-  return statuses.get(connection);
+function watchStatus(client: Client, connection: Connection): void {
+  if (statuses.has(connection)) return;
+
+  statuses.set(connection, client.getTransactionStatus?.() ?? undefined);
+  connection.prependListener("readyForQuery", ({ status }) => statuses.set(connection, status));
 }

@@ -8,6 +8,10 @@ export interface PrismaTransaction {
   $executeRawUnsafe(sql: string, ...values: unknown[]): PromiseLike<number>;
 }
 
+const SCOPE = Symbol.for("prisma.client.transaction.scope_context");
+/** The versions without nested transactions have this instead. */
+const TRANSACTION_ID = Symbol.for("prisma.client.transaction.id");
+
 /** Adapts the `tx` of `prisma.$transaction(async (tx) => …)`. */
 export function fromPrisma(tx: PrismaTransaction): AsyncAdapter {
   if (!hasMethod(tx, "$queryRawUnsafe")) throw new TypeError("fromPrisma takes the client of a Prisma transaction");
@@ -35,7 +39,7 @@ export function fromPrisma(tx: PrismaTransaction): AsyncAdapter {
 
     // Prisma combines concurrent statements, and fails all of them if one fails.
     executeAll(statements) {
-      return executeInTurn(this, statements, tx);
+      return executeInTurn(this, statements, () => scopeOf(tx));
     },
 
     // Prisma refuses a statement after its own ROLLBACK, but does not know that a MySQL deadlock ends the transaction.
@@ -46,6 +50,10 @@ export function fromPrisma(tx: PrismaTransaction): AsyncAdapter {
       throw new PosthasteError("Prisma cannot run the outbox's scripts on MySQL; use `posthaste migrate`");
     },
   };
+}
+
+function scopeOf(tx: object): unknown {
+  return Reflect.get(tx, SCOPE) ?? Reflect.get(tx, TRANSACTION_ID) ?? tx;
 }
 
 function explain(cause: unknown): never {

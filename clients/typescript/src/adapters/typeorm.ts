@@ -23,19 +23,16 @@ interface EntityManager {
 
 /** Adapts the `manager` of `dataSource.transaction()`, or a query runner. */
 export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
-  // A query runner, a data source and a repository each have a manager.
-  const manager = ((transaction as { manager?: unknown })?.manager ?? transaction) as EntityManager | undefined;
-  const source = manager?.dataSource ?? manager?.connection;
-  if (!source || !hasMethod(source, "createQueryRunner")) {
-    throw new TypeError("fromTypeOrm takes a TypeORM entity manager or query runner");
-  }
-  const runner = manager?.queryRunner;
-  const dialect = dialectNamed(source.options.type);
+  const dialect = dialectNamed(partsOf(transaction).source.options.type);
 
   return {
     dialect,
     advice: "pass the manager of dataSource.transaction(), or a query runner after startTransaction()",
-    inTransaction: () => runner !== undefined && runner.isTransactionActive && !runner.isReleased,
+
+    inTransaction() {
+      const { runner } = partsOf(transaction);
+      return runner !== undefined && runner.isTransactionActive && !runner.isReleased;
+    },
 
     async execute(statement) {
       // TypeORM's driver for node-sqlite3 discards the rows of a statement that starts with INSERT.
@@ -47,18 +44,31 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
     },
 
     executeAll(statements) {
-      const mayReorder = source.options.type === "sqlite";
+      const source = (): DataSource => partsOf(transaction).source;
+      const mayReorder = source().options.type === "sqlite";
       return mayReorder ? executeInTurn(this, statements, source) : executeAtOnce(this, statements);
     },
 
     guard() {
+      const { source, runner } = partsOf(transaction);
       if (dialect === "sqlite") return betterSqlite3Guard(source.driver?.databaseConnection);
       return dialect === "mysql" ? mysql2Guard(runner?.databaseConnection) : pgGuard(runner?.databaseConnection);
     },
 
     async pin(use) {
+      const { source, runner } = partsOf(transaction);
       const borrowed = runner ? undefined : source.createQueryRunner();
       return use(fromTypeOrm(borrowed ?? transaction)).finally(() => borrowed?.release());
     },
   };
+}
+
+function partsOf(transaction: TypeOrmTransaction): { source: DataSource; runner: EntityManager["queryRunner"] } {
+  // A query runner, a data source and a repository each have a manager.
+  const manager = ((transaction as { manager?: unknown })?.manager ?? transaction) as EntityManager | undefined;
+  const source = manager?.dataSource ?? manager?.connection;
+  if (!source || !hasMethod(source, "createQueryRunner")) {
+    throw new TypeError("fromTypeOrm takes a TypeORM entity manager or query runner");
+  }
+  return { source, runner: manager?.queryRunner };
 }

@@ -1,0 +1,99 @@
+// The state that single adapters keep, when a proxy stands for several transactions.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import Sqlite from "better-sqlite3";
+import { drizzle as drizzleSqlite } from "drizzle-orm/better-sqlite3";
+import { drizzle as drizzlePg } from "drizzle-orm/node-postgres";
+import pg from "pg";
+import { NoTransaction, Outbox, fromBetterSqlite3, fromDrizzle, fromMysql2 } from "posthaste-client";
+
+import { withDriver } from "./drivers.mjs";
+import { RequestScope } from "./request-scope.mjs";
+import { rolledBack, withDatabase } from "./support.mjs";
+
+const outbox = new Outbox();
+const EVENT = { eventType: "e" };
+const KEYED = { eventType: "e", idempotencyKey: "k" };
+
+test("a request of Prisma does not wait for one that it blocks", () =>
+  withDriver("Prisma", "postgres", async ({ root, transaction, from, sql }, db) => {
+    await db.migrate();
+    const scope = new RequestScope(root);
+    const enqueue = (tx, message) => scope.run(tx, () => outbox.enqueue(from(scope.proxy), message));
+
+    await transaction(async (repeated) => {
+      await sql(repeated, "SET LOCAL lock_timeout = '60s'");
+      let refusal;
+      await transaction(async (first) => {
+        await enqueue(first, KEYED);
+        refusal = assert.rejects(enqueue(repeated, KEYED), { name: "DuplicateKey" });
+        await new Promise(setImmediate);
+        await enqueue(first, EVENT);
+      });
+      await refusal;
+    });
+    assert.deepEqual(await db.counts("outbox"), [2]);
+  }));
+
+test("a waiting call does not follow its proxy into another transaction", () =>
+  withDriver("Prisma", "mariadb", async ({ root, transaction, from }, db) => {
+    await db.migrate();
+    const scope = new RequestScope(root);
+    async function enqueueBefore(next) {
+      const call = outbox.enqueueAll(from(scope.proxy), [EVENT, EVENT]);
+      scope.replace(next);
+      await assert.rejects(call, NoTransaction);
+    }
+
+    await transaction((next) => rolledBack(transaction, (tx) => scope.run(tx, () => enqueueBefore(next))));
+    assert.deepEqual(await db.counts("outbox"), [0]);
+  }));
+
+test("an adapter follows a proxy with the callback API of mysql2", () =>
+  withDriver("mysql2", "mariadb", async ({ root, transaction }, db) => {
+    await db.migrate();
+    const scope = new RequestScope(root.pool);
+
+    await transaction(async (first) => {
+      const adapter = scope.run(first.connection, () => fromMysql2(scope.proxy));
+      await rolledBack(transaction, (second) => scope.run(second.connection, () => outbox.enqueue(adapter, EVENT)));
+    });
+    assert.deepEqual(await db.counts("outbox"), [0]);
+  }));
+
+test("Drizzle tells the transactions of an unpooled client apart", () =>
+  withDatabase("postgres", async (db) => {
+    await db.migrate();
+    const client = new pg.Client(db.url);
+    await client.connect();
+    const root = drizzlePg(client);
+    const scope = new RequestScope(root);
+    const enqueue = (tx) => scope.run(tx, () => outbox.enqueue(fromDrizzle(scope.proxy), EVENT));
+
+    try {
+      await root.transaction(enqueue);
+      await root.transaction(enqueue);
+    } finally {
+      await client.end();
+    }
+    assert.deepEqual(await db.counts("outbox"), [2]);
+  }));
+
+for (const [from, wrap] of [
+  [fromBetterSqlite3, (database) => database],
+  [fromDrizzle, drizzleSqlite],
+]) {
+  test(`${from.name} follows a proxy to another SQLite database`, () => {
+    const tenants = [new Sqlite(":memory:"), new Sqlite(":memory:")];
+    const scope = new RequestScope(wrap(tenants[0]));
+    const adapter = from(scope.proxy);
+
+    for (const database of tenants) {
+      outbox.install(fromBetterSqlite3(database));
+      const enqueue = database.transaction(() => outbox.enqueue(adapter, EVENT));
+      scope.run(wrap(database), enqueue);
+      assert.equal(outbox.enqueued(fromBetterSqlite3(database)).length, 1);
+    }
+  });
+}
