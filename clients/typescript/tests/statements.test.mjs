@@ -143,3 +143,14 @@ for (const kind of ["mysql", "mariadb"]) {
       });
     }));
 }
+
+test("the statement cache of TypeORM does not make a new key a duplicate", () =>
+  withDriver("TypeORM", "sqlite", async ({ transaction, from }, db) => {
+    await db.migrate();
+    // Both calls record their key with the same statement, but insert their message with different ones.
+    await transaction(async (tx) => {
+      await outbox.enqueue(from(tx), { ...EVENT, idempotencyKey: "a" });
+      await outbox.enqueue(from(tx), { ...EVENT, idempotencyKey: "b", dueAt: new Date() });
+    });
+    assert.deepEqual(await db.counts(...TABLES), [2, 2, 0]);
+  }));

@@ -1,4 +1,4 @@
-import { type AsyncAdapter, dialectNamed, hasMethod, mysqlResult, nativeSql } from "../adapter.js";
+import { type AsyncAdapter, type Statement, dialectNamed, hasMethod, mysqlResult, nativeSql } from "../adapter.js";
 import { executeAtOnce, executeInTurn } from "../queue.js";
 import { betterSqlite3Guard } from "./better-sqlite3.js";
 import { mysql2Guard } from "./mysql2.js";
@@ -21,6 +21,8 @@ interface EntityManager {
   connection?: DataSource;
 }
 
+let sqliteStatements = 0;
+
 /** Adapts the `manager` of `dataSource.transaction()`, or a query runner. */
 export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
   const dialect = dialectNamed(partsOf(transaction).source.options.type);
@@ -35,8 +37,7 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
     },
 
     async execute(statement) {
-      // TypeORM's driver for node-sqlite3 discards the rows of a statement that starts with INSERT.
-      const prefix = dialect === "sqlite" && statement.returnsRows ? "/* posthaste */ " : "";
+      const prefix = dialect === "sqlite" ? sqlitePrefix(statement) : "";
       const result = await transaction.query(prefix + nativeSql(statement, dialect), statement.values);
 
       if (dialect === "mysql") return mysqlResult(statement, result);
@@ -61,6 +62,14 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
       return use(fromTypeOrm(borrowed ?? transaction)).finally(() => borrowed?.release());
     },
   };
+}
+
+/**
+ * TypeORM's driver for node-sqlite3 discards the rows of a statement that starts with INSERT.
+ * With better-sqlite3, a cached statement overtakes one that is not, so the number makes each one miss the cache.
+ */
+function sqlitePrefix({ returnsRows }: Statement): string {
+  return returnsRows ? `/* posthaste ${++sqliteStatements} */ ` : "";
 }
 
 function partsOf(transaction: TypeOrmTransaction): { source: DataSource; runner: EntityManager["queryRunner"] } {
