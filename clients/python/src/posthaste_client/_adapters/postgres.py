@@ -1,12 +1,13 @@
 """Adapters for psycopg 3, psycopg2 and asyncpg."""
 
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from functools import lru_cache
 from typing import Any
 
-from .._overlay import Overlay
 from .._script import Dialect, Result, Statement
 from .base import autocommit_error, ended_error, read_cursor, text_rows, with_placeholders
+from .turns import ReentrantLock, take_turn
 
 # libpq's PQTRANS_IDLE, PQTRANS_INTRANS and PQTRANS_INERROR
 _IDLE = 0
@@ -62,12 +63,20 @@ class AsyncPsycopg(_BasePsycopg):
     """Tasks queue for the connection's lock, so the state of the transaction is known only while that is held."""
 
     def __init__(self, connection: Any) -> None:
-        super().__init__(connection)
+        # A proxy can stand for another connection after the wait. Its `cursor` method may add instrumentation.
+        super().__init__(connection.connection)
+        self._new_cursor = connection.cursor
         self._was_idle = connection.pgconn.transaction_status == _IDLE
 
-    def exclusive(self) -> AbstractAsyncContextManager[object]:
-        lock: AbstractAsyncContextManager[object] = self._connection.lock
-        return lock
+    @asynccontextmanager
+    async def exclusive(self) -> AsyncIterator[None]:
+        connection = self._connection
+        lock = connection.lock.original if isinstance(connection.lock, ReentrantLock) else connection.lock
+
+        async with take_turn(lock) as turn:
+            turn.on_release.callback(setattr, connection, "lock", connection.lock)
+            connection.lock = ReentrantLock(lock)
+            yield
 
     def join_transaction(self) -> None:
         super().join_transaction()
@@ -76,8 +85,7 @@ class AsyncPsycopg(_BasePsycopg):
             raise ended_error()
 
     def _cursor(self) -> Any:
-        locked = Overlay(self._connection, lock=nullcontext())
-        return locked.__class__.cursor(locked, row_factory=lambda cursor: tuple)
+        return self._new_cursor(row_factory=lambda cursor: tuple)
 
     async def execute(self, statement: Statement) -> Result:
         async with self._cursor() as cursor:

@@ -1,12 +1,12 @@
 """Orders the calls of tasks that share an `AsyncSession` or `AsyncConnection`."""
 
 from collections.abc import Callable
-from contextlib import ExitStack
 from typing import Any
 from weakref import WeakValueDictionary
 
 from .._script import T
 from .base import ended_error
+from .turns import take_turn
 
 # A lock exists only while calls use it, so it is never bound to an earlier event loop.
 _locks: WeakValueDictionary[int, Any] = WeakValueDictionary()
@@ -16,10 +16,11 @@ async def run_in_turn(handle: Any, run: Callable[..., T], *, is_single_write: bo
     """Calls `run` with the blocking form of the handle, after the earlier calls have ended."""
     import asyncio
 
+    # A proxy can stand for another handle after the wait.
+    run_sync = handle.run_sync
     blocking = handle._proxied
     transaction = blocking.get_transaction()
     lock = _locks.setdefault(id(blocking), asyncio.Lock())
-    turn = ExitStack()
 
     def before_statement() -> None:
         """Another task can end the transaction during the flush, or during any statement."""
@@ -28,13 +29,11 @@ async def run_in_turn(handle: Any, run: Callable[..., T], *, is_single_write: bo
         _check_open(blocking, transaction)
         # psycopg's own queue keeps the order from here on. In that queue, the later calls still precede a COMMIT.
         if is_single_write and _uses_psycopg(blocking):
-            turn.close()
+            turn.end()
 
-    await lock.acquire()
-    turn.callback(lock.release)
-    with turn:
+    async with take_turn(lock) as turn:
         _check_open(blocking, transaction)
-        outcome: T = await handle.run_sync(run, before_statement=before_statement)
+        outcome: T = await run_sync(run, before_statement=before_statement)
         return outcome
 
 

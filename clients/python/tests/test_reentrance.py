@@ -1,0 +1,101 @@
+"""Listeners and cursors that use the connection while an asynchronous call runs them."""
+
+import asyncio
+
+import psycopg
+import pytest
+from sqlalchemy import event
+from sqlalchemy.util import await_only
+from support import on
+from test_gather import PARTLY_QUEUEING, connect
+from test_sqlalchemy import Base, Order
+
+from posthaste_client import AsyncOutbox
+
+outbox = AsyncOutbox()
+directly_and_in_a_task = pytest.mark.parametrize("start", [lambda call: call, asyncio.create_task], ids=["own", "task"])
+
+
+def events_after(db, serve):
+    db.migrate()
+    asyncio.run(asyncio.wait_for(serve(), timeout=120))
+    return [name for [name] in db.sql("SELECT event_type FROM outbox ORDER BY seq")]
+
+
+@pytest.mark.parametrize(("db", "driver"), [("postgres", "sqlalchemy-psycopg"), *PARTLY_QUEUEING], indirect=["db"])
+@directly_and_in_a_task
+def test_a_listener_can_await_a_call(db, driver, start):
+    async def serve():
+        async with connect(db, driver) as (session, begin, sql), begin():
+
+            def announce(name):
+                return lambda *_: await_only(start(outbox.enqueue(session, name)))
+
+            event.listen(session.sync_session, "after_flush", announce("flushed"))
+            await sql("DELETE FROM outbox")
+            session.add(Order())
+            await asyncio.gather(outbox.enqueue(session, "a"), outbox.enqueue(session, "b"))
+
+            async with session.begin_nested():
+                session.add(Order())
+
+            event.listen(session.sync_session, "before_commit", announce("last"), once=True)
+            session.add(Order())
+
+    Base.metadata.create_all(db.engine)
+    assert events_after(db, serve) == ["flushed", "a", "b", "flushed", "flushed", "last"]
+
+
+async def set_tenant(connection):
+    await connection.execute("SET LOCAL app.tenant = 'acme'")
+
+
+async def set_tenant_in_savepoint(connection):
+    async with connection.transaction():
+        await asyncio.gather(set_tenant(connection), set_tenant(connection))
+
+
+async def audit(connection):
+    await outbox.enqueue(connection, "audit")
+
+
+def before_event(event_type, hook):
+    class Cursor(psycopg.AsyncCursor):
+        async def execute(self, query, params=None, **options):
+            if params and params[0] == event_type:
+                await hook(self.connection)
+            return await super().execute(query, params, **options)
+
+    return Cursor
+
+
+@on("postgres")
+@pytest.mark.parametrize(("use", "added"), [(set_tenant, []), (set_tenant_in_savepoint, []), (audit, ["audit"])])
+@directly_and_in_a_task
+def test_a_cursor_can_use_its_connection(db, start, use, added):
+    async def serve():
+        async with connect(db, "psycopg") as (connection, begin, _), begin():
+            lock = connection.lock
+            connection.cursor_factory = before_event("a", lambda own: start(use(own)))
+            await asyncio.gather(outbox.enqueue(connection, "a"), outbox.enqueue(connection, "b"))
+            assert connection.lock is lock
+
+    assert events_after(db, serve) == [*added, "a", "b"]
+
+
+@on("postgres")
+def test_a_task_of_a_cursor_can_outlast_the_call(db):
+    tasks = []
+
+    async def start_audits(connection):
+        tasks.extend(asyncio.create_task(audit(connection)) for _ in range(3))
+
+    async def serve():
+        async with connect(db, "psycopg") as (connection, begin, _), begin():
+            connection.cursor_factory = before_event("a", start_audits)
+            await outbox.enqueue(connection, "a")
+            tasks.pop().cancel()
+            await outbox.enqueue(connection, "b")
+            await asyncio.gather(*tasks)
+
+    assert events_after(db, serve) == ["a", "audit", "audit", "b"]
