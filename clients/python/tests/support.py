@@ -83,6 +83,20 @@ class Database:
         return server.requests
 
 
+class ReadingProxy:
+    """Stands for what a function returns. Unlike Werkzeug's `LocalProxy`, it does not forward assignments."""
+
+    def __init__(self, current):
+        self._current = current
+
+    def __getattr__(self, name):
+        return getattr(self._current(), name)
+
+    @property
+    def __class__(self):
+        return self._current().__class__
+
+
 class Recorder(BaseHTTPRequestHandler):
     def do_POST(self):
         self.server.requests.append((self.rfile.read(int(self.headers["content-length"])), self.headers))

@@ -7,7 +7,8 @@ from uuid import uuid4
 
 import pytest
 from drivers import DRIVERS
-from support import CASES, SECRET, arguments_of, assert_delivered, assert_matches, new_database
+from support import CASES, SECRET, ReadingProxy, arguments_of, assert_delivered, assert_matches, new_database
+from werkzeug.local import LocalProxy
 
 from posthaste_client import DuplicateKey, InvalidMessage, Message, NoTransaction, PayloadTooLarge, parse_webhook
 
@@ -210,3 +211,25 @@ def test_another_outbox_is_installed_and_uninstalled(driver):
     with driver.transaction():
         driver.call("uninstall")
     assert driver.db.tables() == before
+
+
+@pytest.mark.parametrize("proxy_class", [LocalProxy, ReadingProxy])
+def test_a_proxy_writes_in_the_transaction_of_each_request(driver, connect, proxy_class):
+    requests = []
+    proxy = proxy_class(lambda: requests[-1].handle)
+
+    def serve(request, name, commit):
+        requests.append(request)
+        with request.transaction(commit):
+            reminder = request.wait(request.outbox.enqueue(proxy, "reminder", delay=timedelta(hours=1)))
+            request.wait(request.outbox.enqueue_all(proxy, [Message(name)]))
+            assert request.wait(request.inbox.first_time(proxy, "invoicing", name))
+            assert request.wait(request.outbox.withdraw(proxy, reminder))
+
+    serve(driver, "first", commit=True)
+    with closing(connect(autocommit=False)) as other:
+        serve(other, "failed", commit=False)
+        serve(other, "last", commit=True)
+
+    assert driver.db.sql("SELECT event_type FROM outbox ORDER BY seq") == [("first",), ("last",)]
+    assert driver.db.count("outbox_inbox") == 2

@@ -79,6 +79,49 @@ def test_a_session_in_an_outer_transaction(db, drops, mode, count):
     assert (drops(), db.count("outbox")) == (count, 1 - count)
 
 
+@pytest.mark.parametrize("mode", ["conditional_savepoint", "create_savepoint", "control_fully"])
+@pytest.mark.parametrize("has_begun", [True, False])
+@pytest.mark.parametrize("steps", ["collect commit", "commit collect", "commit close", "rollback close"])
+def test_the_owner_of_the_connection_ends_the_transaction(db, drops, mode, has_begun, steps):
+    with db.engine.connect() as connection:
+        if has_begun:
+            connection.exec_driver_sql("DELETE FROM outbox")
+        session = Session(bind=connection, join_transaction_mode=mode)
+        outbox.enqueue(session, "order.paid")
+
+        for step in steps.split():
+            if step == "collect":
+                session = None
+                gc.collect()
+            elif step == "close":
+                session.close()
+            else:
+                getattr(connection, step)()
+    assert (drops(), db.count("outbox")) == (0, int("commit" in steps))
+
+
+@pytest.mark.parametrize(
+    ("steps", "count"),
+    [
+        ("savepoint enqueue release", 0),
+        ("enqueue savepoint enqueue undo", 0),
+        ("enqueue savepoint", 0),
+        ("savepoint enqueue", 1),
+    ],
+)
+def test_a_savepoint_in_an_outer_transaction(db, drops, steps, count):
+    with db.engine.begin() as connection, Session(connection) as session:
+        for step in steps.split():
+            STEPS[step](session)
+    assert (drops(), db.count("outbox")) == (count, 1 - count)
+
+
+def test_a_session_that_rolls_back_a_borrowed_connection(db, drops):
+    with db.engine.connect() as connection, Session(connection) as session:
+        outbox.enqueue(session, "order.paid")
+    assert drops() == 1
+
+
 @asynccontextmanager
 async def dependency(engine):
     async with AsyncSession(engine) as session:

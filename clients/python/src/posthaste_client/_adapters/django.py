@@ -31,8 +31,10 @@ class Django:
 
 def _is_only_in_test_transaction(connection: Any) -> bool:
     """Django marks these blocks for `atomic(durable=True)`. Without AUTOCOMMIT, production has a transaction too."""
-    blocks = connection.atomic_blocks
-    return bool(blocks and blocks[-1]._from_testcase and connection.settings_dict["AUTOCOMMIT"])
+    blocks = getattr(connection, "atomic_blocks", None)
+    if not blocks or not getattr(blocks[-1], "_from_testcase", False):
+        return False
+    return bool(connection.settings_dict.get("AUTOCOMMIT"))
 
 
 def _is_strict() -> bool:

@@ -8,8 +8,8 @@ from .._message import CheckedMessage
 from .._script import Result, Statement
 from . import mysql, postgres, sqlite
 from .base import autocommit_error, dialect_named, text_rows, with_placeholders
-from .sqlalchemy_binds import writing_connection
-from .sqlalchemy_warnings import warn_if_dropped, warn_in_early_listener
+from .sqlalchemy_binds import writing_bind
+from .sqlalchemy_warnings import never_failing, warn_if_dropped, warn_in_early_listener
 
 
 class Connection:
@@ -25,6 +25,7 @@ class Connection:
                 started.close()
             raise autocommit_error("use a connection whose isolation level is not AUTOCOMMIT")
 
+    @never_failing()
     def watch(self, messages: Sequence[CheckedMessage]) -> None:
         """Warns if messages that were just enqueued can be reordered or lost."""
         if any(message.aggregate_id for message in messages):
@@ -51,9 +52,12 @@ class Connection:
 
 
 class Session(Connection):
-    def __init__(self, session: Any) -> None:
-        super().__init__(writing_connection(session))
-        self._session = session
+    def __init__(self, handle: Any) -> None:
+        # The handle can be a proxy that all requests share, so attributes must be set on the session behind it.
+        self._session = getattr(handle.in_transaction, "__self__", handle)
+        bind = writing_bind(self._session)
+        super().__init__(self._session.connection(bind_arguments={"bind": bind}))
+        self._is_borrowed = bind is self._connection
 
     def join_transaction(self) -> None:
         """The pending UPDATE takes the row lock that orders concurrent events, so it must come first."""
@@ -68,7 +72,8 @@ class Session(Connection):
         if is_before_flush and (session.dirty or session.deleted):
             raise PosthasteError("in before_flush, no row lock orders concurrent events yet; enqueue in after_flush")
 
+    @never_failing()
     def watch(self, messages: Sequence[CheckedMessage]) -> None:
         if self._session._flushing:
             super().watch(messages)
-        warn_if_dropped(self._session, self._connection, messages[0].event_type)
+        warn_if_dropped(self._session, self._connection, messages[0].event_type, is_borrowed=self._is_borrowed)

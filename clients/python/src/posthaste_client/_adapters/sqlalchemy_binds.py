@@ -6,7 +6,7 @@ from typing import Any
 from .._errors import NoTransaction
 
 
-def writing_connection(session: Any) -> Any:
+def writing_bind(session: Any) -> Any:
     """Refuses to choose among several databases, because the change may follow the call, or bypass the ORM."""
     binds = _routed_binds(session) if _has_router(session) else _configured_binds(session)
     if len({bind.engine for bind in binds}) > 1:
@@ -14,7 +14,7 @@ def writing_connection(session: Any) -> Any:
             "the session writes to several databases; "
             "flush it, and pass session.connection(bind_arguments={'mapper': Model}) for the model that you change"
         )
-    return session.connection(bind_arguments={"bind": binds[0]} if binds else None)
+    return binds[0] if binds else session.get_bind()
 
 
 def _has_router(session: Any) -> bool:

@@ -2,9 +2,11 @@
 
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import chain, islice
 from types import FrameType
 from typing import Any
+from weakref import WeakKeyDictionary, WeakSet
 
 from .._log import warn
 
@@ -13,6 +15,16 @@ _LISTENER_CALLERS = {"_organize_states_for_save": "update", "_organize_states_fo
 _MAX_LISTENER_DEPTH = 20
 # These receive an exception as an argument. The last is Flask's.
 _CLEANUP_FUNCTIONS = frozenset({"__exit__", "__aexit__", "do_teardown_appcontext"})
+
+# For each connection that the application has passed to sessions, the messages of those sessions.
+_borrowers: WeakKeyDictionary[Any, WeakSet["_Uncommitted"]] = WeakKeyDictionary()
+
+
+@contextmanager
+def never_failing() -> Iterator[None]:
+    """Decorates each entry point, because the warnings read private attributes that SQLAlchemy may remove."""
+    with suppress(Exception):
+        yield
 
 
 def warn_in_early_listener(connection: Any) -> None:
@@ -31,7 +43,8 @@ def warn_in_early_listener(connection: Any) -> None:
             warn(text, action, model.__name__, action)
 
 
-def warn_if_dropped(session: Any, connection: Any, event_type: str) -> None:
+def warn_if_dropped(session: Any, connection: Any, event_type: str, *, is_borrowed: bool) -> None:
+    """A connection is borrowed if the application has opened it, and can commit it without the session."""
     # `with session.begin()` always commits or rolls back.
     if session._trans_context_manager is session.get_transaction():
         return
@@ -39,7 +52,7 @@ def warn_if_dropped(session: Any, connection: Any, event_type: str) -> None:
     # `session.info` belongs to the application, which may copy or clear it.
     if not hasattr(session, "_posthaste_uncommitted"):
         session._posthaste_uncommitted = _Uncommitted(session)
-    session._posthaste_uncommitted.add(session, connection, event_type)
+    session._posthaste_uncommitted.add(session, connection, event_type, is_borrowed)
 
 
 class _Uncommitted:
@@ -48,7 +61,8 @@ class _Uncommitted:
     def __init__(self, session: Any) -> None:
         # For each transaction or savepoint of the session, the type of its first message.
         self._event_types: dict[Any, str] = {}
-        self._database_transaction: Any = None
+        # Whether the messages outlast the session, in the transaction of a borrowed connection.
+        self._are_kept = False
         self._task: Any = None
         # A message can report an error, which then does not explain why it is dropped.
         self._earlier_error: BaseException | None = None
@@ -56,20 +70,31 @@ class _Uncommitted:
         _listen(session, "after_rollback", self._rolled_back)
         _listen(session, "after_transaction_end", self._ended)
 
-    def add(self, session: Any, connection: Any, event_type: str) -> None:
-        self._event_types.setdefault(_innermost(session), event_type)
-        self._database_transaction = _innermost(connection)
+    def add(self, session: Any, connection: Any, event_type: str, is_borrowed: bool) -> None:
+        if is_borrowed:
+            _borrowers_of(connection).add(self)
         if connection.dialect.is_async:
             self._task = sys.modules["asyncio"].current_task()
-        self._earlier_error = _current_error(self._task)
 
+        self._earlier_error = _current_error(self._task)
+        self._are_kept = is_borrowed
+        self._event_types.setdefault(_innermost(session), event_type)
+
+    def connection_rolls_back(self) -> None:
+        """A session that is closing leaves its transaction before it rolls the connection back."""
+        if not all(map(_is_open, self._event_types)):
+            self._are_kept = False
+
+    @never_failing()
     def _committed(self, session: Any) -> None:
         if not session.in_nested_transaction():
             self._event_types.clear()
 
+    @never_failing()
     def _rolled_back(self, session: Any) -> None:
         self._event_types.pop(_innermost(session), None)
 
+    @never_failing()
     def _ended(self, session: Any, transaction: Any) -> None:
         event_type = self._event_types.pop(transaction, None)
         if transaction.parent is not None:
@@ -77,10 +102,9 @@ class _Uncommitted:
                 self._event_types.setdefault(_innermost(session), event_type)
             return
 
-        # A session that has joined its connection's transaction leaves that open.
-        if event_type is not None and not self._database_transaction.is_active and not self._has_failed():
+        if event_type is not None and not self._are_kept and not self._has_failed():
             _warn_about_drop(event_type)
-        self._database_transaction = self._task = self._earlier_error = None
+        self._task = self._earlier_error = None
 
     def _has_failed(self) -> bool:
         """Whether an exception closes the session. An `AsyncSession` often closes in a further task."""
@@ -91,8 +115,26 @@ class _Uncommitted:
         return any(isinstance(value, BaseException) and value is not self._earlier_error for value in values)
 
     def __del__(self) -> None:
+        if self._are_kept:
+            return
         for event_type in self._event_types.values():
             _warn_about_drop(event_type)
+
+
+def _borrowers_of(connection: Any) -> WeakSet[_Uncommitted]:
+    from sqlalchemy import event
+
+    if connection not in _borrowers:
+        _borrowers[connection] = WeakSet()
+        event.listen(connection, "rollback", _notify_borrowers)
+        event.listen(connection, "rollback_savepoint", _notify_borrowers)
+    return _borrowers[connection]
+
+
+@never_failing()
+def _notify_borrowers(connection: Any, *savepoint: object) -> None:
+    for uncommitted in _borrowers[connection]:
+        uncommitted.connection_rolls_back()
 
 
 def _listen(session: Any, event: str, listener: Callable[..., None]) -> None:
@@ -105,8 +147,15 @@ def _warn_about_drop(event_type: str) -> None:
     warn(text, event_type)
 
 
-def _innermost(owner: Any) -> Any:
-    return owner.get_nested_transaction() or owner.get_transaction()
+def _innermost(session: Any) -> Any:
+    return session.get_nested_transaction() or session.get_transaction()
+
+
+def _is_open(transaction: Any) -> bool:
+    candidate = _innermost(transaction.session)
+    while candidate is not None and candidate is not transaction:
+        candidate = candidate.parent
+    return candidate is not None
 
 
 def _current_error(task: Any) -> BaseException | None:
