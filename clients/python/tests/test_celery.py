@@ -6,6 +6,7 @@ import queue
 import uuid
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from functools import partial
 from unittest.mock import Mock
 
 import kombu
@@ -269,4 +270,90 @@ def test_a_mock_of_send_task_is_ignored(connection, app, task):
     app.send_task = Mock()
     enqueue_task(connection, task)
     app.send_task.assert_not_called()
+    assert len(Outbox().enqueued(connection)) == 1
+
+
+@pytest.mark.parametrize("stub", [Mock(), lambda *arguments, **options: None, lambda name, args=None: None])
+@pytest.mark.parametrize("owner", [None, TenantApp, Celery])
+def test_a_stub_of_send_task_does_not_replace_the_task(connection, monkeypatch, owner, stub):
+    with (owner or TenantApp)(broker="memory://") as app:
+        monkeypatch.setattr(owner or app, "send_task", stub)
+        enqueue_task(connection, "add", countdown=3600)
+
+    [message] = Outbox().enqueued(connection)
+    assert message.due_at is not None
+    assert ("tenant" in message.headers) == (owner is None)
+
+
+@pytest.fixture(params=["assigned", "subclass"])
+def override(request, app):
+    """A decorator that replaces the app's `send_task` with a method."""
+
+    def replace(method):
+        if request.param == "assigned":
+            app.send_task = partial(method, app)
+        else:
+            app.__class__ = type("App", (Celery,), {"send_task": method})
+
+    return replace
+
+
+def test_a_send_task_that_calls_enqueue_task_enqueues_once(connection, app, task, override):
+    @override
+    def send_task(self, name, args=None, kwargs=None, **options):
+        return self.AsyncResult(enqueue_task(connection, name, [2 * args[0]], headers={"tenant": "acme"}))
+
+    ids = [
+        app.send_task("remote", [1]).id,
+        task.delay(2).id,
+        enqueue_task(connection, task, [3], countdown=3600, idempotency_key="k"),
+    ]
+
+    messages = Outbox().enqueued(connection)
+    assert [message.headers["id"] for message in messages] == ids
+    assert [message.json()[0] for message in messages] == [[2], [4], [3]]
+    assert {message.headers["tenant"] for message in messages} == {"acme"}
+    assert messages[-1].idempotency_key == "k"
+    assert messages[-1].due_at is not None
+
+
+def test_a_send_task_can_pass_its_options_to_enqueue_task(connection, app, override):
+    @override
+    def send_task(self, *arguments, **options):
+        return enqueue_task(connection, *arguments, **options)
+
+    app.send_task("remote", queue="mail")
+    assert [message.event_type for message in Outbox().enqueued(connection)] == ["mail"]
+
+
+def test_a_send_task_can_enqueue_a_further_task(connection, task, override):
+    @override
+    def send_task(self, *arguments, **options):
+        enqueue_task(connection, "audit")
+        return Celery.send_task(self, *arguments, **options)
+
+    enqueue_task(connection, task)
+    assert [message.headers["task"] for message in Outbox().enqueued(connection)] == ["audit", "add"]
+
+
+@pytest.mark.parametrize("fault", ["renames", "sends twice", "uses the broker", "raises"])
+def test_a_send_task_that_cannot_work_can_be_skipped(connection, app, task, override, fault):
+    @override
+    def send_task(self, name, *arguments, **options):
+        if fault == "renames":
+            enqueue_task(connection, f"shop.{name}")
+        elif fault == "sends twice":
+            for _ in range(2):
+                Celery.send_task(self, name, *arguments, **options)
+        elif fault == "uses the broker":
+            Celery(broker="memory://", set_as_current=False).send_task(name)
+        else:
+            raise LookupError
+
+    with pytest.raises(LookupError if fault == "raises" else InvalidMessage, match="posthaste_skip_send_task"):
+        enqueue_task(connection, task)
+    assert Outbox().enqueued(connection) == []
+
+    app.conf.posthaste_skip_send_task = True
+    enqueue_task(connection, task)
     assert len(Outbox().enqueued(connection)) == 1

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._celery.message import build_task
+from ._celery.overrides import take_back
 from ._fields import Id
 from ._outbox import AsyncOutbox, Outbox
 
@@ -30,6 +31,9 @@ def enqueue_task(
         DuplicateKey: The idempotency key was already used.
         NoTransaction: The task would be committed by itself.
     """
+    if task_id := take_back(task, options):
+        return task_id
+
     message = build_task(task, args, kwargs, options)
     if isinstance(outbox, AsyncOutbox):
         raise TypeError("an AsyncOutbox needs enqueue_task_async")
@@ -48,6 +52,9 @@ async def enqueue_task_async(
     **options: Any,
 ) -> str:
     """`enqueue_task` for the transactions that `AsyncOutbox` takes."""
+    if task_id := take_back(task, options):
+        return task_id
+
     message = build_task(task, args, kwargs, options)
     await (outbox or AsyncOutbox()).enqueue(transaction, idempotency_key=idempotency_key, **message)
     return message["headers"]["id"]

@@ -4,10 +4,11 @@ Routes, the task's defaults, signals and an overridden `apply_async` or `send_ta
 connects to the broker or the result backend, and neither the app nor the task is changed.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -15,8 +16,12 @@ from celery import Celery, Task, current_app
 from celery.canvas import Signature
 
 from .._errors import InvalidMessage
-from .._overlay import Overlay
 from .options import check_app, check_options, take_delay
+from .overlay import Overlay
+from .overrides import SKIP_ADVICE, SKIP_SETTING, calling_override, is_stub
+
+# A test can also replace the method in Celery's own class.
+_CELERY_SEND_TASK = Celery.send_task
 
 
 @dataclass(frozen=True)
@@ -51,7 +56,7 @@ def record(
 
     if len(recorder.publications) != 1:
         count = len(recorder.publications)
-        raise InvalidMessage(f"send_task or apply_async of {signature.task} sent {count} messages, not one")
+        raise InvalidMessage(f"apply_async of {signature.task} sent {count} messages, not one")
     return recorder.publications[0]
 
 
@@ -94,25 +99,54 @@ class _Recorder:
 
     def send_task(self, name: str, args: object = None, kwargs: object = None, **options: Any) -> Any:
         options["producer"] = self._producer
-        undelayed = dict(options)
-        delay = take_delay(undelayed)
+        earlier = len(self.publications)
 
-        # An application's tests replace the method with a mock, so that nothing reaches the broker.
+        for override in self._overrides(name, args, kwargs, options):
+            with calling_override(name, options) as call:
+                result = override(name, args, kwargs, **options)
+
+            count = len(self.publications) - earlier
+            if count == 1:
+                return result
+            if count > 1:
+                raise InvalidMessage(f"send_task of {name} sent {count} messages, not one; {SKIP_ADVICE}")
+            if call.handed_back is not None:
+                return self._send_plain(name, args, kwargs, call.handed_back)
+            if call.has_published or call.has_enqueued_other:
+                raise InvalidMessage(f"send_task of {name} sent a task by another way; {SKIP_ADVICE}")
+            # It has sent nothing, as a test's stub does.
+
+        return self._send_plain(name, args, kwargs, options)
+
+    def _overrides(
+        self, name: str, args: object, kwargs: object, options: dict[str, Any]
+    ) -> Iterator[Callable[..., Any]]:
+        """The replacements of Celery's method, in the order in which Python looks for them."""
+        if self._original.conf.get(SKIP_SETTING):
+            return
+
         assigned = vars(self._original).get("send_task")
-        if assigned is not None and not _is_mock(assigned):
-            self._delay = delay
-            return self._send_through(assigned, name, args, kwargs, undelayed)
+        if assigned is not None and not is_stub(assigned, name, args, kwargs, **options):
+            yield partial(self._send_through, assigned)
 
-        override = self._original.__class__.send_task
-        if override is not Celery.send_task and not _is_mock(override):
-            return override(self._app, name, args, kwargs, **options)
+        method = self._original.__class__.send_task
+        if method is not _CELERY_SEND_TASK and not is_stub(method, self._app, name, args, kwargs, **options):
+            yield partial(self._send_by_method, method)
 
-        self._delay = delay
-        return Celery.send_task(self._app, name, args, kwargs, **undelayed)
+    def _send_plain(self, name: str, args: object, kwargs: object, options: dict[str, Any]) -> Any:
+        self._delay = take_delay(options)
+        return _CELERY_SEND_TASK(self._app, name, args, kwargs, **options)
 
-    def _send_through(self, wrapper: Any, name: str, args: object, kwargs: object, options: dict[str, Any]) -> Any:
+    def _send_by_method(self, method: Any, /, *arguments: object, **options: Any) -> Any:
+        """The method gets the delay, so it is only validated here."""
+        take_delay(dict(options))
+        self._delay = None
+        return method(self._app, *arguments, **options)
+
+    def _send_through(self, wrapper: Any, /, *arguments: object, **options: Any) -> Any:
         """A function that was assigned to the app calls the app itself. `ignore_result` keeps that from its backend."""
-        result = wrapper(name, args, kwargs, **options | {"ignore_result": True})
+        self._delay = take_delay(options)
+        result = wrapper(*arguments, **options | {"ignore_result": True})
         for publication in self.publications:
             publication.arguments["headers"]["ignore_result"] = options.get("ignore_result")
         return result
@@ -126,7 +160,3 @@ class _Recorder:
         # An override of `send_task` can change or add a delay.
         delay = self._delay or take_delay({"eta": headers.get("eta")})
         self.publications.append(Publication(body, arguments | {"headers": headers | {"eta": None}}, delay))
-
-
-def _is_mock(function: object) -> bool:
-    return hasattr(function, "assert_not_called")
