@@ -19,6 +19,12 @@ ROOT = Path(__file__).parents[3]
 SERVERS = ["postgres", "mysql", "mariadb"]
 KINDS = [*SERVERS, "sqlite"]
 SECRET = "whsec_" + base64.b64encode(bytes(range(32))).decode()
+RUNS_REPEATS = os.environ.get("POSTHASTE_TEST_REPEATS") == "1"
+
+
+def repeats(*cases):
+    """Marks cases that reach no further code of the client. They are left out by default."""
+    return cases if RUNS_REPEATS else ()
 
 
 def on(*kinds):

@@ -15,7 +15,7 @@ from celery import Celery, Task, group
 from celery.contrib.testing.worker import start_worker
 from sqlalchemy import NullPool
 from sqlalchemy.ext.asyncio import create_async_engine
-from support import KINDS, on
+from support import on, repeats
 
 from posthaste_client import DuplicateKey, InvalidMessage, Outbox
 from posthaste_client.celery import enqueue_task, enqueue_task_async
@@ -59,7 +59,7 @@ def broker_queue(app):
         declared.exchange.delete()
 
 
-@on(*KINDS)
+@on("postgres", *repeats("mysql", "mariadb", "sqlite"))
 def test_the_broker_gets_what_apply_async_sends(db, connection, task, broker_queue):
     call = ["café", Decimal("1.10")], {}
     options = {

@@ -7,15 +7,38 @@ from uuid import uuid4
 
 import pytest
 from drivers import DRIVERS
-from support import CASES, SECRET, ReadingProxy, arguments_of, assert_delivered, assert_matches, new_database
+from support import (
+    CASES,
+    RUNS_REPEATS,
+    SECRET,
+    ReadingProxy,
+    arguments_of,
+    assert_delivered,
+    assert_matches,
+    new_database,
+)
 from werkzeug.local import LocalProxy
 
 from posthaste_client import DuplicateKey, InvalidMessage, Message, NoTransaction, PayloadTooLarge, parse_webhook
 
 MATRIX = [(name, kind) for name, (kinds, _) in DRIVERS.items() for kind in kinds]
+# Each adapter and database, and each driver for which an adapter has its own code.
+DISTINCT = [
+    ("psycopg-begin", "postgres"),
+    ("psycopg-async", "postgres"),
+    ("psycopg2", "postgres"),
+    ("asyncpg", "postgres"),
+    ("pymysql-begin", "mysql"),
+    ("mysqlclient-begin", "mariadb"),
+    ("sqlite3", "sqlite"),
+    ("django", "mariadb"),
+    ("sqlalchemy-connection", "sqlite"),
+    ("sqlalchemy-mysql-connector", "mariadb"),
+    ("sqlalchemy-asyncpg", "postgres"),
+]
 
 
-@pytest.fixture(scope="module", params=MATRIX, ids="-on-".join)
+@pytest.fixture(scope="module", params=MATRIX if RUNS_REPEATS else DISTINCT, ids="-on-".join)
 def connect(request):
     name, kind = request.param
     with new_database(kind) as db:

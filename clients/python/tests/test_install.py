@@ -7,7 +7,7 @@ from contextlib import closing
 import pymysql
 import pytest
 from sqlalchemy import create_engine, event
-from support import KINDS, ROOT, SERVERS, on, run
+from support import KINDS, ROOT, SERVERS, on, repeats, run
 
 from posthaste_client import DuplicateKey, Inbox, Outbox, PosthasteError
 from posthaste_client._install import render
@@ -55,7 +55,7 @@ def test_a_table_of_the_application_is_not_taken_over(db, table):
     assert db.tables() == {table}
 
 
-@on(*SERVERS)
+@on("postgres", "mysql", *repeats("mariadb"))
 @pytest.mark.parametrize("has_routine", [True, False])
 def test_an_existing_outbox_stays_intact(db, has_routine):
     if has_routine:
@@ -182,7 +182,7 @@ def load_release(db, release):
         engine.dispose()
 
 
-@on(*KINDS)
+@on("postgres", "mysql", "sqlite", *repeats("mariadb"))
 @pytest.mark.parametrize("release", sorted(path.name for path in RELEASED.iterdir()))
 def test_the_outbox_of_each_release_works(db, release):
     load_release(db, release)

@@ -9,7 +9,7 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
-from support import ROOT, on, run
+from support import ROOT, on, repeats, run
 
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text("utf-8"), re.MULTILINE)[1]
 PATH = f"{Path(os.environ['POSTHASTE_TEST_BINARY']).parent}:{os.environ['PATH']}"
@@ -87,7 +87,7 @@ def test_pip_installs_from_a_download(download, db, tmp_path):
     db.assert_complete()
 
 
-@pytest.mark.parametrize("option", ["--omit=dev", "--install-links"])
+@pytest.mark.parametrize("option", ["--install-links", *repeats("--omit=dev")])
 def test_npm_installs_from_a_download(artifacts, download, db, tmp_path, option):
     # Building the artifacts has put the compiler into npm's cache.
     project = tmp_path / "shop"

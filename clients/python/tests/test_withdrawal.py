@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from datetime import timedelta
 
 import pytest
-from support import SERVERS, on
+from support import SERVERS, on, repeats
 
 from posthaste_client import Message, Outbox
 
@@ -57,7 +57,7 @@ def relay(db):
             reader.join()
 
 
-@on(*SERVERS)
+@on("postgres", "mysql", *repeats("mariadb"))
 @pytest.mark.parametrize("commits", [True, False])
 def test_the_key_waits_until_the_withdrawal_commits(db, commits):
     reminder = enqueue(db, "reminder", aggregate=ORDER, delay=HOUR)
@@ -83,7 +83,7 @@ def test_the_key_waits_until_the_withdrawal_commits(db, commits):
         assert wait_for("after") == [*expected, "before", "during", "after"]
 
 
-@on(*SERVERS)
+@on("postgres", "mysql", *repeats("mariadb"))
 @pytest.mark.parametrize("commits", [True, False])
 def test_other_keys_continue_if_the_message_falls_due_before_the_commit(db, commits):
     reminder = enqueue(db, "reminder", aggregate=ORDER, delay=timedelta(microseconds=1))

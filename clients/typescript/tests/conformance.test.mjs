@@ -9,11 +9,36 @@ import { CONCURRENT_CALLS, DEADLOCKS } from "./conformance/concurrent-calls.mjs"
 import { PROXIES } from "./conformance/proxies.mjs";
 import { SCHEDULES } from "./conformance/schedules.mjs";
 import { DRIVERS, withDriver } from "./drivers.mjs";
-import { CASES, SECRET, TABLES, assertDelivered, assertMatches, messageOf, rolledBack } from "./support.mjs";
+import {
+  CASES,
+  RUNS_REPEATS,
+  SECRET,
+  TABLES,
+  assertDelivered,
+  assertMatches,
+  messageOf,
+  rolledBack,
+} from "./support.mjs";
 
 const outbox = new Outbox();
 const inbox = new Inbox();
 const KEYED = { eventType: "e", idempotencyKey: "k" };
+
+/** Each adapter and database, and each driver or database for which an adapter has its own guard or queue. */
+const DISTINCT = {
+  pg: ["postgres"],
+  "pg without a status": ["postgres"],
+  "mysql2 with unusual options": ["mysql"],
+  "better-sqlite3": ["sqlite"],
+  Prisma: ["postgres", "mariadb"],
+  Drizzle: ["postgres", "mariadb"],
+  "Drizzle with Postgres.js 3.4": ["postgres"],
+  "Drizzle with libSQL": ["sqlite"],
+  Kysely: ["mariadb"],
+  "Kysely 0.28.8": ["postgres", "sqlite"],
+  Knex: ["mariadb"],
+  TypeORM: ["postgres", "sqlite"],
+};
 
 const SUITE = {
   async "a receiver gets the accepted cases"({ transaction, from }, db) {
@@ -166,7 +191,7 @@ const SUITE = {
 };
 
 for (const [name, [kinds]] of Object.entries(DRIVERS)) {
-  for (const kind of kinds) {
+  for (const kind of RUNS_REPEATS ? kinds : (DISTINCT[name] ?? [])) {
     test(`${name} on ${kind}`, (t) =>
       withDriver(name, kind, async (driver, db) => {
         await db.migrate();

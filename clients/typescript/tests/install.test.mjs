@@ -12,7 +12,7 @@ import { Inbox, Outbox, drizzleTablesFilter } from "posthaste-client";
 import { render } from "../dist/install.js";
 import { OutboxName } from "../dist/names.js";
 import { withDriver } from "./drivers.mjs";
-import { BRANCHES, KINDS, SERVERS, posthaste, run } from "./support.mjs";
+import { BRANCHES, KINDS, RUNS_REPEATS, SERVERS, posthaste, run } from "./support.mjs";
 
 const SIMILAR_TABLES = ["bank__branch", "outbox_notes", "outbox_p1", "outbox_to_a__branch_notes", "outbox_to_do_key"];
 
@@ -41,6 +41,9 @@ const TOOLS = {
   },
 };
 
+/** Each tool and each database once. */
+const DISTINCT = { Knex: ["mysql"], Kysely: ["postgres"], TypeORM: ["mariadb", "sqlite"] };
+
 for (const [tool, prepare] of Object.entries(TOOLS)) {
   async function check({ root, from }, db) {
     const outbox = new Outbox("events");
@@ -58,7 +61,7 @@ for (const [tool, prepare] of Object.entries(TOOLS)) {
       [],
     );
   }
-  testOn(KINDS, `a migration of ${tool}`, check, tool);
+  testOn(RUNS_REPEATS ? KINDS : DISTINCT[tool], `a migration of ${tool}`, check, tool);
 }
 
 test("the scripts are those that the binary prints", async () => {

@@ -18,6 +18,7 @@ export const TABLES = ["outbox", "outbox_key", "outbox_inbox"];
 export const SECRET = `whsec_${randomBytes(32).toString("base64")}`;
 // Their tables have plain names, a hash, shortened side tables, and shortened names.
 export const BRANCHES = `--add-branch=audit,Audit-log,${"x".repeat(40)},${"x".repeat(46)},${"x".repeat(64)}`;
+export const RUNS_REPEATS = process.env.POSTHASTE_TEST_REPEATS === "1";
 
 export async function run(program, args, { env, cwd } = {}) {
   const { stdout } = await promisify(execFile)(program, args, {
