@@ -395,6 +395,23 @@ impl Interface {
         until_matches("readiness", || relay.get(route).0, |status| *status == 200);
         self.0.insert(format!("route {route}"));
     }
+
+    /// Adds the JSON about pending messages that have failed.
+    fn add_failed_messages(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        binary.ok(&["migrate"]);
+        binary.enqueue(BLOCKED_MESSAGES);
+        binary
+            .fixture
+            .execute("UPDATE outbox SET attempts = 1, last_error = 'HTTP 500' WHERE event_type = 'blocker'");
+
+        for command in
+            ["status", "explain", "list --state failed --group-by error", "retry --state failed --dry-run"]
+        {
+            let name = command.split(' ').next().unwrap();
+            self.add_output(&format!("{name}(failed)"), &binary, command);
+        }
+    }
 }
 
 /// The values of an option. `--help` gives each a line if they have descriptions, and lists them in brackets otherwise.
@@ -493,6 +510,10 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
     // Since 0.1.5.
     if interface.0.contains("flag posthaste init --to VALUE") {
         interface.add_history_and_destinations(path);
+    }
+    // Since 0.1.6.
+    if interface.0.contains("flag posthaste bench drain --recommended") {
+        interface.add_failed_messages(path);
     }
     interface.0
 }

@@ -26,7 +26,7 @@ const ACCEPTED: &[Accepted] = &[
     },
     Accepted {
         // How far a release gets within the run depends on the machine's load.
-        kept_by: &["f3a4eb7", "7e38aa27", "9b93bf64"],
+        kept_by: &["f3a4eb7", "7e38aa27", "9b93bf64", "c8c21207"],
         applies: |case, row| {
             let is_deleted_when_published = case.has_any(&["delete"]) && row.label == "forwarded";
             case.has_any(&["--for"]) && (case.may_clean(row) || is_deleted_when_published)
