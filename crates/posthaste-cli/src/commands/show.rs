@@ -45,7 +45,8 @@ fn accept_any_id(operand: clap::Arg) -> clap::Arg {
 }
 
 const EXAMPLES: &str = "\
-The filter must match exactly one message. With many outboxes it searches all of them, and names the outbox.
+The filter must match exactly one message. With many outboxes it searches all of them, and names the outbox. \
+If no message has the exact --idempotency-key, the key is tried without its percent-encoding.
 
 With --json, the object has the fields of `posthaste list --json`, and: lane, content_type, \
 headers, idempotency_key, blocked_by (the earlier message of its key that it waits for), and \

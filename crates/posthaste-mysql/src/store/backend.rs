@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::discovery;
 use super::handle::MySqlStore;
 use crate::maintenance::partitions::{PartitionPlan, PartitionReport};
-use crate::ops::{follow, search, stats};
+use crate::ops::{follow, stats};
 use crate::options::Partition;
 use crate::schema::{self, additions, enqueue_procedure, layout, relay_health, uninstall};
 use crate::{fan_out, grants, history};
@@ -50,10 +50,6 @@ impl Backend for MySqlStore {
 
     async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         history::load(&self.0.table, id).await
-    }
-
-    async fn has_idempotency_key(&self, key: &str) -> Result<bool, Error> {
-        search::is_key_used(&self.0.table, key).await
     }
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {

@@ -18,7 +18,7 @@ use posthaste::{Addition, Admin, Error, ErrorKind, MessageId, Migration, RelayId
 use super::discovery;
 use super::handle::PostgresStore;
 use crate::maintenance::partitions::{PartitionPlan, PartitionReport};
-use crate::ops::{follow, repair, search, stats};
+use crate::ops::{follow, repair, stats};
 use crate::options::Partition;
 use crate::schema::{additions, scripts, survey};
 use crate::{fan_out, grants, history};
@@ -49,10 +49,6 @@ impl Backend for PostgresStore {
 
     async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         history::load(self.table().await?, id).await
-    }
-
-    async fn has_idempotency_key(&self, key: &str) -> Result<bool, Error> {
-        search::is_key_used(self.table().await?, key).await
     }
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {

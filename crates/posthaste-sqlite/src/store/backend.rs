@@ -14,7 +14,7 @@ use posthaste::{Addition, Error, MessageId, RelayId};
 
 use super::handle::SqliteStore;
 use super::{discovery, follow};
-use crate::ops::{destinations, diagnostics, repair, search};
+use crate::ops::{destinations, diagnostics, repair};
 use crate::{error, fan_out, history, schema};
 
 #[async_trait]
@@ -38,11 +38,6 @@ impl Backend for SqliteStore {
 
     async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         self.run(move |jobs, session| jobs.inspector.history(session, id)).await
-    }
-
-    async fn has_idempotency_key(&self, key: &str) -> Result<bool, Error> {
-        let key = key.to_owned();
-        self.run(move |jobs, session| search::is_key_used(&jobs.table, session, &key)).await
     }
 
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {

@@ -79,11 +79,6 @@ pub trait Backend: Branching + Any {
         Ok(None)
     }
 
-    /// Whether an idempotency key is recorded as used. It reads no message.
-    async fn has_idempotency_key(&self, _key: &str) -> Result<bool, Error> {
-        Ok(false)
-    }
-
     /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
     /// set, it may leave out the unscheduled messages.
     async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error>;

@@ -47,6 +47,12 @@ impl SentIds {
         self.templates.iter()
     }
 
+    /// An id without its percent-encoding. `None` if it has none, or if the result cannot be a key.
+    pub fn decode(sent: &str) -> Option<String> {
+        let decoded = percent_decode_str(sent).decode_utf8().ok()?;
+        (decoded != sent && !decoded.contains('\0')).then(|| decoded.into_owned())
+    }
+
     /// Adds to the result of a search by idempotency key the messages for which that text was sent as the id.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use super::found::Message;
 use crate::commands::filter::{self, FilterArgs, Timeout, not_found};
 use crate::config::Configuration;
 use crate::database::Database;
-use crate::failure::Failure;
+use crate::failure::{Failure, diagnostic};
 use crate::outboxes::batch::Batch;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::name_list;
@@ -20,7 +20,7 @@ type Match = (Option<String>, Message);
 
 pub(super) struct Lookup {
     filter: Filter,
-    /// The operand, which may be any id that a consumer has received. The options match exactly.
+    /// The operand, which may be any id that a consumer has received.
     sent_id: Option<String>,
     timeout: Timeout,
 }
@@ -51,31 +51,32 @@ impl Lookup {
                 self.sent_id.is_some().then(|| SentIds::new(&outbox.name, &templates).with_any_template());
             self.search(&database, self.filter.clone(), guesses).await
         };
-        let mut batch = filter::in_each_outbox(outboxes, config, &self.filter, as_given).await?;
+        let batch = filter::in_each_outbox(outboxes, config, &self.filter, as_given).await?;
+        let Some(key) = self.alternative_key().filter(|_| !has_match(&batch)) else {
+            return self.only_match(batch);
+        };
 
-        let is_found =
-            batch.outcomes.iter().any(|it| it.result.as_ref().is_ok_and(|found| !found.is_empty()));
-        let uuid = self.sent_id.as_ref().filter(|_| !self.filter.ids.is_empty());
-        if !is_found && let Some(uuid) = uuid {
-            let as_key = async |_: &Outbox, database| self.search_as_key(&database, uuid).await;
-            batch = filter::in_each_outbox(outboxes, config, &self.filter, as_key).await?;
+        let mut filter = self.filter.clone();
+        if self.sent_id.is_some() {
+            filter.ids.clear();
         }
+        filter.idempotency_key = Some(key.clone());
+        let by_key = async |_: &Outbox, database| self.search(&database, filter.clone(), None).await;
+        let batch = filter::in_each_outbox(outboxes, config, &filter, by_key).await?;
 
+        if self.sent_id.is_none() && has_match(&batch) {
+            diagnostic("note", &format!("no idempotency key matches exactly; using the decoded key {key:?}"));
+        }
         self.only_match(batch)
     }
 
-    /// Searches for a UUID as an idempotency key. It scans the table only for a key that is known to exist.
-    async fn search_as_key(&self, database: &Database, uuid: &str) -> Result<Vec<Message>, Failure> {
-        let mut filter = self.filter.clone();
-        filter.ids.clear();
-        filter.idempotency_key = Some(uuid.to_owned());
-
-        let needs_scan = self.timeout.operations(database).missing_index(&filter).await.is_some();
-        // A viewer may not read the table of keys.
-        if needs_scan && !database.backend.has_idempotency_key(uuid).await.unwrap_or_default() {
-            return Ok(Vec::new());
+    /// The idempotency key to search for if the arguments match nothing. That search may scan the table.
+    fn alternative_key(&self) -> Option<String> {
+        match &self.sent_id {
+            Some(uuid) if !self.filter.ids.is_empty() => Some(uuid.clone()),
+            Some(_) => None,
+            None => SentIds::decode(self.filter.idempotency_key.as_ref()?),
         }
-        self.search(database, filter, None).await
     }
 
     async fn search(
@@ -147,4 +148,8 @@ impl Lookup {
         }
         Failure::failed("more than one message matches").hint(hint)
     }
+}
+
+fn has_match(batch: &Batch<Vec<Message>>) -> bool {
+    batch.outcomes.iter().any(|it| it.result.as_ref().is_ok_and(|found| !found.is_empty()))
 }

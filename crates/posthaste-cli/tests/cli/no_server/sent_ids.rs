@@ -53,7 +53,7 @@ fn an_id_that_two_messages_may_have_names_both() {
 fn the_option_matches_only_that_key() {
     let fixture = Fixture::new();
     let id = enqueue(&fixture, "a.b");
-    for key in [&format!("refund:{id}"), &format!("{id}@audit"), "outbox:a.b", "a%2Eb"] {
+    for key in [&format!("refund:{id}"), &format!("{id}@audit"), "outbox:a.b", &id, &id.replace('-', "%2D")] {
         for command in ["show", "explain"] {
             fixture.run(&[command, "--idempotency-key", key]).failed_with(1, &["no matching message"]);
         }
@@ -61,4 +61,26 @@ fn the_option_matches_only_that_key() {
 
     let page = Ui::start(&fixture, &[]).send(&format!("GET /messages?idempotency_key=refund:{id}"), "");
     assert!(page.contains("No messages match"), "{page}");
+}
+
+#[test]
+fn only_show_tries_the_decoded_key_and_only_without_an_exact_match() {
+    let fixture = Fixture::new();
+    let with_key = |command: &str| fixture.run_line(&format!("{command} --idempotency-key order%2Epaid:7"));
+    let decoded = enqueue(&fixture, "order.paid:7");
+
+    let shown = with_key("show --json");
+    assert!(shown.stderr.contains("decoded key \"order.paid:7\""), "{shown:?}");
+    assert_eq!(json_lines(&shown.succeeded())[0]["id"], decoded);
+
+    with_key("show --event-type other").failed_with(1, &["no matching message"]);
+    with_key("explain").failed_with(1, &["no matching message"]);
+    assert_eq!(with_key("list --json").succeeded(), "");
+    with_key("cancel --yes");
+    assert_eq!(fixture.status()["ready"], 1);
+
+    let exact = enqueue(&fixture, "order%2Epaid:7");
+    let shown = with_key("show --json");
+    assert_eq!(shown.stderr, "");
+    assert_eq!(json_lines(&shown.succeeded())[0]["id"], exact);
 }

@@ -11,7 +11,7 @@ use posthaste::{Error, MessageId, Position};
 use uuid::Uuid;
 
 use self::time_range::{created, unix_micros};
-use crate::connection::{Purpose, get, get_uuid};
+use crate::connection::{get, get_uuid};
 use crate::error::Failure;
 use crate::ops::inspect::{blocked_by, decode_info, idempotency_key};
 use crate::table::overflow::{self, Originals};
@@ -20,12 +20,7 @@ use crate::table::{OrderCache, Table, statements};
 
 const OPERATION: &str = "listing";
 
-statements! { struct Sql { search, search_bound, search_time_bound, has_key } }
-
-pub(crate) async fn is_key_used(table: &Table, key: &str) -> Result<bool, Error> {
-    let sql = Sql::new(&table.name).has_key.bind(&[("key", bytes(key.as_bytes()))]);
-    Ok(!table.query(Purpose::Other, "searching", &sql).await?.is_empty())
-}
+statements! { struct Sql { search, search_bound, search_time_bound } }
 
 pub(crate) async fn scan(
     table: &Table,

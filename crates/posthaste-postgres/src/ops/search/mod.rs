@@ -17,7 +17,7 @@ use crate::table::value::{idempotency_key, lane, limit, micros};
 use crate::table::{Table, Timestamp, statements};
 
 statements! {
-    edge_all, edge_aggregate, edge_dead, edge_failed, edge_pending, bitmap_pending, has_key,
+    edge_all, edge_aggregate, edge_dead, edge_failed, edge_pending, bitmap_pending,
     scan_all, scan_aggregate, scan_dead, scan_failed, scan_pending, scan_ids, scan_idempotency_key, scan_time;
     fragments: entry_columns, scan_filter
 }
@@ -25,11 +25,6 @@ statements! {
 const OPERATION: &str = "listing";
 /// A bitmap scan costs the same for any number of rows, so its steps are always large.
 const BITMAP_ROWS: usize = 32_000;
-
-pub(crate) async fn is_key_used(table: &Table, key: &str) -> Result<bool, Error> {
-    let sql = Sql::new(table.name()).has_key;
-    Ok(!table.query(Purpose::Other, "searching", &sql, &[(&key, Type::TEXT)]).await?.is_empty())
-}
 
 pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPage, Error> {
     let sql = &Sql::new(table.name());

@@ -11,12 +11,7 @@ use crate::table::{Table, Transaction, statements};
 
 statements! {
     scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, scan_time_forward, scan_time_backward, filter,
-    scan_failed, has_key,
-}
-
-pub(crate) fn is_key_used(table: &Table, session: &mut Session, key: &str) -> Result<bool, Error> {
-    let sql = Sql::new(table.name()).has_key;
-    table.read(session, "searching", |tx| tx.prepare(&sql)?.exists([key]))
+    scan_failed,
 }
 
 pub(crate) fn scan(

@@ -28,7 +28,8 @@ fn rows_read(db: &Fixture, command: impl FnOnce()) -> usize {
 }
 
 #[matrix(postgres)]
-fn show_reads_no_message_for_an_unknown_uuid(db: &Fixture) {
+fn show_reads_no_message_for_an_unknown_uuid_if_keys_have_an_index(db: &Fixture) {
+    db.ok(&["migrate", "--add", "idempotency-key-index"]);
     fill(db);
     assert_eq!(rows_read(db, || assert_eq!(db.run(&["show", UUID]).code, 1)), 0);
 }
@@ -38,8 +39,11 @@ fn show_finds_a_uuid_that_is_an_idempotency_key(db: &Fixture) {
     let id = db.enqueue_one(&["--event-type", "a", "--payload", "1", "--idempotency-key", UUID]);
     assert_eq!(db.show(UUID)["id"], id);
 
-    db.ok(&["migrate", "--add", "idempotency-key-index"]);
+    // An expired key is not in this table, and neither is the id of an adopted row.
     db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.show(UUID)["id"], id);
+
+    db.ok(&["migrate", "--add", "idempotency-key-index"]);
     assert_eq!(db.show(UUID)["id"], id);
 }
 

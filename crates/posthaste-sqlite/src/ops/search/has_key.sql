@@ -1,2 +1,0 @@
--- Whether an idempotency key is in use. It is one lookup in the primary key, and reads no message.
-SELECT 1 FROM main.{outbox_key} WHERE idempotency_key = ?1
