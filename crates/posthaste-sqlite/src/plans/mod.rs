@@ -41,7 +41,10 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ),
     (
         "ops/inspect/first_blocker",
-        &["SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid<?)"],
+        &[
+            "SEARCH blocked USING INTEGER PRIMARY KEY (rowid=?)",
+            "SEARCH blocker USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid<?)",
+        ],
     ),
     ("settle/mark_processed", &[BY_SEQ]),
     ("settle/mark_scheduled_processed", &[BY_SEQ]),

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use posthaste::internal::settle::{Tokens, report, tokens};
 use posthaste::internal::truncate::truncate_error;
 use posthaste::{BeginAttempt, Error, Lane, Outcome, RecordRef, SettleReport, SettleRequest, Settlement};
-use rusqlite::types::ToSqlOutput;
-use rusqlite::{ToSql, params};
+use rusqlite::params;
 use uuid::fmt::Hyphenated;
 
 use crate::connection::Session;
@@ -112,22 +111,23 @@ impl Settler {
     }
 }
 
-/// Calls `write` with a record's id in the form that the table stores. Returns `false` if the record is not pending.
+/// Calls `write` with a record's id. If the row stores that id in another form, `write` is called again with `None`,
+/// which matches any id. Returns `false` if the record is not pending.
 fn write_row(
     tx: &Transaction<'_>,
     record: &RecordRef,
-    mut write: impl FnMut(&dyn ToSql) -> rusqlite::Result<usize>,
+    mut write: impl FnMut(Option<&str>) -> rusqlite::Result<usize>,
 ) -> rusqlite::Result<bool> {
     let mut buffer = [0; Hyphenated::LENGTH];
     let canonical: &str = record.id.as_uuid().hyphenated().encode_lower(&mut buffer);
-    if write(&canonical)? > 0 {
+    if write(Some(canonical))? > 0 {
         return Ok(true);
     }
 
     // A row that is still pending must not be reported as gone, or it would be published repeatedly.
     let found = tx.with_pending_id(record.position.major, |stored| {
         let is_same = message_id(stored) == record.id;
-        if is_same && write(&ToSqlOutput::Borrowed(stored))? == 0 {
+        if is_same && write(None)? == 0 {
             let reason =
                 "a trigger refused the change: published messages stay pending because of RAISE(IGNORE)";
             return Err(rusqlite::Error::ToSqlConversionFailure(reason.into()));

@@ -2,8 +2,7 @@
 //!
 //! **Audience:** applications.
 
-use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Connection, Savepoint, Transaction};
+use rusqlite::{Connection, Savepoint, ToSql, Transaction};
 
 use crate::error::Error;
 use crate::outbox::{
@@ -56,13 +55,7 @@ fn run(connection: &Connection, step: &Step<'_>) -> rusqlite::Result<Answer> {
     #[cfg(not(feature = "rusqlite"))]
     let mut statement = connection.prepare(&step.sql)?;
 
-    let values = step.values.iter().map(|value| match value {
-        Value::Text(Some(text)) => ValueRef::Text(text.as_bytes()),
-        Value::Bytes(Some(bytes)) => ValueRef::Blob(bytes),
-        Value::Integer(Some(integer)) => ValueRef::Integer(*integer),
-        Value::Text(None) | Value::Bytes(None) | Value::Integer(None) => ValueRef::Null,
-    });
-    let values = rusqlite::params_from_iter(values.map(ToSqlOutput::Borrowed));
+    let values = rusqlite::params_from_iter(step.values.iter().map(parameter));
     if step.columns.is_empty() {
         return statement.execute(values).map(|_| Answer::default());
     }
@@ -73,6 +66,15 @@ fn run(connection: &Connection, step: &Step<'_>) -> rusqlite::Result<Answer> {
     // Run the statement to completion.
     while rows.next()?.is_some() {}
     Ok(Answer { row: Some(columns) })
+}
+
+/// The methods of `ToSql` differ between versions, so this relies on rusqlite's own implementations.
+fn parameter<'a>(value: &'a Value<'_>) -> &'a dyn ToSql {
+    match value {
+        Value::Text(text) => text,
+        Value::Bytes(bytes) => bytes,
+        Value::Integer(integer) => integer,
+    }
 }
 
 impl From<rusqlite::Error> for DriverError {

@@ -107,7 +107,7 @@ impl Inspector {
         Ok(EntryLoader { now: tx.now.millis, summary, first_blocker })
     }
 
-    /// Prepares the query for the first row that blocks the key (`?1`, `?2`) before position `?3`.
+    /// Prepares the query for the first row that blocks the row at position `?1`.
     pub(super) fn prepare_first_blocker<'a>(&self, tx: &Transaction<'a>) -> rusqlite::Result<Statement<'a>> {
         tx.prepare(&self.sql.first_blocker)
     }
@@ -149,7 +149,7 @@ impl EntryLoader<'_> {
         if info.aggregate_id.is_empty() {
             return Ok(None);
         }
-        let mut rows = self.first_blocker.query((&info.aggregate_type, &info.aggregate_id, seq))?;
+        let mut rows = self.first_blocker.query([seq])?;
         rows.next()?.map(|row| row.get_ref(1).map(message_id)).transpose()
     }
 }

@@ -7,7 +7,6 @@ use posthaste::internal::ops::{Overdue, capped, processed_count, rows_to_examine
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::Row;
-use rusqlite::types::ToSqlOutput::Borrowed;
 use rusqlite::types::ValueRef;
 
 use super::inspect::Inspector;
@@ -183,7 +182,7 @@ fn tally(
             break;
         }
         scanned += 1;
-        let due_at = integer(row.get_ref(3)?);
+        let due_at = integer(row.get_ref(2)?);
         let blocked = blockers.as_mut().map_or(Ok(false), |blockers| is_blocked(blockers, row))?;
         match (due_at <= now, blocked) {
             (true, false) => {
@@ -201,13 +200,12 @@ fn tally(
 }
 
 fn is_blocked(first_blocker: &mut Statement<'_>, row: &Row<'_>) -> rusqlite::Result<bool> {
-    let seq = row.get_ref(0)?;
-    let aggregate_type = row.get_ref(1)?;
-    let aggregate_id = row.get_ref(2)?;
+    let seq: i64 = row.get(0)?;
+    let aggregate_id = row.get_ref(1)?;
     if aggregate_id.as_bytes().is_ok_and(<[u8]>::is_empty) {
         return Ok(false);
     }
-    first_blocker.exists([aggregate_type, aggregate_id, seq].map(Borrowed))
+    first_blocker.exists([seq])
 }
 
 /// Runs a counting query with a limit of `cap + 1`, which shows whether the cap is exceeded.
