@@ -16,6 +16,7 @@ mod mapping;
 mod missed;
 mod obstacles;
 mod plan;
+mod receipts;
 mod registry;
 mod removal;
 mod results;

@@ -81,7 +81,10 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
             AdoptionHealth::Unverified(what) => Finding::info(
                 CHECK,
                 format!("{source} has its triggers, but this user cannot check {what}"),
-                format!("run doctor as an administrator, or grant SELECT on {source} to check its rows"),
+                format!(
+                    "run doctor as an administrator, or grant SELECT on {source} and {} to check its rows",
+                    session.own("key")
+                ),
             ),
             AdoptionHealth::Unknown(_) if results.has_checked_rows => Finding::info(
                 CHECK,

@@ -5,7 +5,6 @@ use super::expressions::Expressions;
 use super::health::{AdoptionHealth, health};
 use super::identify::{Relation, identify};
 use super::mapping::Mapping;
-use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::{Adoption, VERSION};
 use super::support::command;
@@ -56,6 +55,7 @@ impl Draft {
         let columns = expressions.columns;
         adoption.columns.clone_from(&columns.used);
         adoption.has_integer_ids = columns.id.as_ref().is_some_and(|id| id.kind == Kind::Integer);
+        adoption.reuses_ids = columns.key.is_reused;
 
         adoption.marks_rows = expressions.is_unsent().is_some();
         adoption.sent_column = columns.marked().next().map(|it| it.name.clone()).unwrap_or_default();
@@ -74,31 +74,6 @@ impl Draft {
         adoption.may_stay_unmarked |=
             starts_marking || matches!(self.state, Some(AdoptionHealth::Unmarked(_)));
         adoption.may_stay_undeleted |= matches!(self.state, Some(AdoptionHealth::Unpruned(_)));
-    }
-
-    /// Records that the application removes marks, as an ORM does when it saves a new row again. From then on, only
-    /// its receipt tells that a row was forwarded. Returns a warning if there are such rows.
-    pub(super) async fn record_lost_marks(
-        &mut self,
-        session: &mut Session,
-        expressions: &Expressions<'_>,
-    ) -> Result<Option<String>, Failure> {
-        let has_same_key =
-            self.earlier.as_ref().is_some_and(|it| it.columns.last() == self.adoption.columns.last());
-        let rows = Rows::all(session, &self.adoption, expressions);
-        if !has_same_key || self.adoption.relies_on_receipts() || !rows.has_unmarked(session).await? {
-            return Ok(None);
-        }
-
-        // A new table of the same name can reuse the ids of the old one. A duplicate is better than a loss.
-        let is_broken = matches!(self.state, Some(AdoptionHealth::Broken(_)));
-        let warning = if is_broken && !rows.has_marked(session).await? {
-            "some unsent rows have the ids of forwarded rows; an import publishes them, because the table may be a new one"
-        } else {
-            self.adoption.may_stay_unmarked = true;
-            "some forwarded rows look unsent, and are not imported; to publish one again, use `posthaste replay`"
-        };
-        Ok(Some(warning.to_owned()))
     }
 
     /// Without a choice, rows are imported only if the table tells which are unsent.

@@ -65,6 +65,14 @@ pub(super) async fn health(session: &mut Session, adoption: &Adoption) -> Result
     Ok(health)
 }
 
+/// Whether the table has the trigger that forwards its new rows.
+pub(super) async fn has_forwarding_trigger(
+    session: &mut Session,
+    adoption: &Adoption,
+) -> Result<bool, Fault> {
+    Ok(!matches!(trigger_health(session, adoption, Role::Forward).await?, AdoptionHealth::Broken(_)))
+}
+
 async fn trigger_health(
     session: &mut Session,
     adoption: &Adoption,

@@ -72,6 +72,38 @@ impl<'a> Rows<'a> {
         Ok(self.adoption.marks_rows && self.number(session, sql, "TRUE").await?.is_some())
     }
 
+    /// The adoption, with the record that the application overwrites marks.
+    pub(super) async fn with_lost_marks(&self, session: &mut Session) -> Result<Adoption, Fault> {
+        let mut adoption = self.adoption.clone();
+        if adoption.loses_marks || adoption.relies_on_receipts() {
+            return Ok(adoption);
+        }
+
+        // If marks have been lost for long, old rows may have lost their receipts too. Ascending keys tell which.
+        if adoption.rows_outlive_receipts()
+            && self.row.columns.key.is_serial
+            && self.has_old_unmarked(session).await?
+        {
+            adoption.may_stay_unmarked = true;
+        } else {
+            adoption.loses_marks = true;
+        }
+        Ok(adoption)
+    }
+
+    /// Whether a row that was forwarded over an hour ago has no mark.
+    async fn has_old_unmarked(&self, session: &mut Session) -> Result<bool, Fault> {
+        let limit = match self.row.dialect {
+            Dialect::Sqlite => "strftime('%s', 'now', '-1 hour') * 1000",
+            Dialect::Postgres | Dialect::MySql => "CURRENT_TIMESTAMP - INTERVAL '1' HOUR",
+        };
+        let sql = format!(
+            "SELECT 1 FROM {{source}} AS NEW WHERE {{examined}} AND {{unsent}} \
+             AND EXISTS ({{find_receipt}} AND {{keys}}.created_at < {limit}) LIMIT 1"
+        );
+        Ok(self.number(session, &sql, "TRUE").await?.is_some())
+    }
+
     /// The statement that marks the forwarded rows that have no mark.
     pub(super) fn restore_marks(&self) -> String {
         fill("UPDATE {source} AS NEW SET {mark} WHERE {unsent} AND {has_receipt}", &self.values).concat()

@@ -8,6 +8,7 @@ use super::health::{AdoptionHealth, has_routine};
 use super::mapping::{Columns, Layout, Mapping};
 use super::missed::Rows;
 use super::obstacles::Obstacles;
+use super::receipts::{Verdict, judge};
 use super::registry::{Adoption, Skipped, VERSION, hash};
 use super::removal::Removal;
 use super::source::Source;
@@ -37,6 +38,8 @@ pub(crate) struct Plan {
     pub(super) count_skipped: Option<String>,
     /// What may refuse to let the backlog be marked.
     pub(super) obstacle: Option<String>,
+    /// What the unsent rows with a receipt are, if there are any.
+    verdict: Option<Verdict>,
     earlier: Option<Adoption>,
     /// Whether the table had another name in the earlier adoption.
     is_renamed: bool,
@@ -70,7 +73,8 @@ impl Plan {
         draft.record_leftovers(&obstacles, &source.table);
         let backlog = draft.choose_backlog(choice);
         let mut warnings = Vec::from_iter(draft.choose_id_prefix(session, &source.name, mapping));
-        warnings.extend(draft.record_lost_marks(session, &expressions).await?);
+        let verdict = judge(session, &mut draft, &expressions, &obstacles, backlog).await?;
+        warnings.extend(verdict.map(|it| it.warning().to_owned()));
         let Draft { adoption, earlier, state, is_renamed, .. } = draft;
 
         warnings.extend(source.check_safety(session, mapping, &obstacles, &adoption).await?);
@@ -89,6 +93,7 @@ impl Plan {
             replaces_routine: dialect != Dialect::MySql || !has_routine(session, &adoption).await?,
             count_skipped: None,
             obstacle: obstacles.against_mark().cloned(),
+            verdict,
             earlier,
             is_renamed,
             removal,
@@ -323,6 +328,13 @@ impl Plan {
             return Err(Failure::bad_input(format!("nothing tells the order of the rows in {}", self.from))
                 .hint("pass --order-column, or --no-backlog"));
         }
+        let is_loss_new =
+            self.adoption.loses_marks && self.earlier.as_ref().is_some_and(|it| !it.loses_marks);
+        if is_loss_new && self.adoption.rows_outlive_receipts() {
+            let warning = "an unsent row that is older than keep_idempotency_keys may have been published; to skip \
+                           such rows, mark them as sent first";
+            self.warnings.push(warning.to_owned());
+        }
         if is_working {
             self.warnings
                 .push("the table is already forwarded, so its backlog follows the newer rows".to_owned());
@@ -360,7 +372,7 @@ impl Plan {
             statements.extend(self.fill(sql!(dialect, "enqueue")));
         }
         statements.extend(self.removal.drop_pruning());
-        if !self.adoption.keeps_rows {
+        if self.adoption.has_prune_trigger() {
             statements.extend([self.fill(sql!(dialect, "prune")), self.revoke("{prune}")].concat());
         }
         statements.push(unfinished.save(session));
@@ -382,10 +394,16 @@ impl Plan {
             .concat()
     }
 
-    /// Marks one row of the backlog as the import does, in a transaction that the caller rolls back.
-    pub(super) fn trial(&self, key: &str) -> Vec<String> {
-        let mark = self
-            .fill_with("UPDATE {source} AS NEW SET {mark} WHERE {key} = {selected}", &[("selected", key)]);
+    /// The query for the keys of the forwarded rows whose marks must be restored, if there are any.
+    pub(crate) fn list_lost_marks(&self) -> Option<String> {
+        let list = "SELECT {key_literal} FROM {source} AS NEW WHERE {unsent} AND {has_receipt}";
+        (self.verdict == Some(Verdict::LostMarks)).then(|| self.fill(list).concat())
+    }
+
+    /// Marks the rows with these keys, as the import does.
+    pub(super) fn mark(&self, keys: &[String]) -> Vec<String> {
+        let update = "UPDATE {source} AS NEW SET {mark} WHERE {key} IN ({selected})";
+        let mark = self.fill_with(update, &[("selected", &keys.join(", "))]);
         [self.import_path(), mark].concat()
     }
 

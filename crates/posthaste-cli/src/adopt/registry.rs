@@ -40,6 +40,8 @@ pub(super) struct Adoption {
     token: String,
     pub(super) id_prefix: String,
     pub(super) has_integer_ids: bool,
+    /// Whether the database can give a new row the key of a deleted one.
+    pub(super) reuses_ids: bool,
     /// Whether forwarded rows are marked as sent.
     pub(super) marks_rows: bool,
     pub(super) keeps_rows: bool,
@@ -54,6 +56,9 @@ pub(super) struct Adoption {
     pub(super) sent_values: Vec<String>,
     /// Whether the table has ever had a rule that can keep a row from being marked.
     pub(super) may_stay_unmarked: bool,
+    /// Whether the application has overwritten a mark. A row with a receipt then counts as forwarded. It is deleted or
+    /// marked again when its receipt expires.
+    pub(super) loses_marks: bool,
     /// Whether the table has ever had a rule that can keep a row from being deleted.
     pub(super) may_stay_undeleted: bool,
     /// `None` if the backlog was imported, or was not counted.
@@ -130,7 +135,16 @@ impl Adoption {
 
     /// Whether a forwarded row can look unsent again, once its receipt has expired.
     pub(super) fn forgets_rows(&self) -> bool {
-        self.relies_on_receipts() && (self.keeps_rows || self.may_stay_undeleted)
+        self.relies_on_receipts() && self.rows_outlive_receipts()
+    }
+
+    pub(super) fn rows_outlive_receipts(&self) -> bool {
+        self.keeps_rows || self.may_stay_undeleted
+    }
+
+    /// Whether a trigger deletes or marks the row of an expired receipt.
+    pub(super) fn has_prune_trigger(&self) -> bool {
+        !self.keeps_rows || self.loses_marks && !self.relies_on_receipts()
     }
 
     /// Whether messages contain a key that the database would reuse.

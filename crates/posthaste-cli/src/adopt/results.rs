@@ -92,40 +92,93 @@ impl Results {
         again: &str,
     ) -> Result<(), Fault> {
         let source = adoption.source(session);
-        let has_unmarked =
-            Rows::all(session, &adoption, row).recent(session).await?.has_unmarked(session).await?;
-        let has_lost_marks = has_unmarked && !adoption.may_stay_unmarked;
-        adoption.may_stay_unmarked |= has_unmarked;
-
         let rows = Rows::all(session, &adoption, row).recent(session).await?;
-        let missed = rows.missed(session).await?;
+        let has_unmarked = match rows.has_unmarked(session).await {
+            Err(fault) if fault.is_denied() => return self.check_marks(session, adoption, row, again).await,
+            result => result?,
+        };
+        let has_lost_marks = has_unmarked && !adoption.may_stay_unmarked && !adoption.loses_marks;
+        if has_lost_marks {
+            adoption = rows.with_lost_marks(session).await?;
+        }
+
+        let missed = find_missed(session, &adoption, row).await?;
         self.has_checked_rows = missed.is_some();
-        if let Some(Missed { count: count @ 1.., condition }) = missed {
-            let publish = if condition.is_some() && (adoption.imports_backlog || !adoption.marks_rows) {
-                "to publish them"
-            } else {
-                "and --backlog to publish them with any rows that the adoption skipped"
-            };
-            let message = format!("{} of {source} never reached the outbox", counted(count, "row"));
+        if let Some(missed) = missed.filter(|it| it.count > 0) {
             let caution = if has_lost_marks {
                 "; a row that is older than keep_idempotency_keys may have been published"
             } else {
                 ""
             };
-            let fix = format!("{again} {publish}, or with --no-backlog to leave them{caution}");
-            self.findings.insert(0, Finding::error(CHECK, message, fix));
+            self.findings.insert(0, missed_rows(&source, &adoption, &missed, again, caution));
+        } else if adoption.marks_rows && adoption.forgets_rows() && obstacles.against_mark().is_none() {
+            self.check_forgotten(session, adoption.clone(), row, again).await?;
         }
 
         if has_lost_marks {
             let message = format!(
                 "forwarded rows of {source} are not marked as sent, as when an ORM saves a row twice"
             );
-            let fix = format!("{again}, so that these rows expire; it does not publish them again");
+            let fix = format!("{again}, to record that; it does not publish these rows again");
             self.findings.push(Finding::warning(CHECK, message, fix));
         } else if has_unmarked {
             let cause = obstacles.against_mark().map(|it| format!(", because of {it}")).unwrap_or_default();
             let message = format!("forwarded rows of {source} are not marked as sent{cause}");
             let fix = if adoption.version == 0 { again } else { "keep the old relay stopped" };
+            self.findings.push(Finding::warning(CHECK, message, fix));
+        }
+        Ok(())
+    }
+
+    /// Looks for missed rows by their marks alone, for a user who may not read the receipts.
+    async fn check_marks(
+        &mut self,
+        session: &mut Session,
+        mut adoption: Adoption,
+        row: &Expressions<'_>,
+        again: &str,
+    ) -> Result<(), Fault> {
+        let may_stay_unmarked = std::mem::take(&mut adoption.may_stay_unmarked);
+        adoption.loses_marks = false;
+        let missed = find_missed(session, &adoption, row).await?;
+        self.has_checked_rows = missed.is_some();
+        let Some(missed) = missed.filter(|it| it.count > 0) else { return Ok(()) };
+
+        let source = adoption.source(session);
+        let grant = format!("grant SELECT on {}", session.own("key"));
+        if may_stay_unmarked {
+            let message = format!(
+                "{} of {source} may never have reached the outbox",
+                counted(missed.count, "unsent row")
+            );
+            self.findings.push(Finding::warning(
+                CHECK,
+                message,
+                format!("{grant}, so that this user can tell"),
+            ));
+        } else {
+            let caution = format!("; to leave out the rows that only lost their mark, {grant}");
+            self.findings.insert(0, missed_rows(&source, &adoption, &missed, again, &caution));
+        }
+        Ok(())
+    }
+
+    /// Reports the unsent rows that were either missed, or have outlived their receipts.
+    async fn check_forgotten(
+        &mut self,
+        session: &mut Session,
+        mut adoption: Adoption,
+        row: &Expressions<'_>,
+        again: &str,
+    ) -> Result<(), Fault> {
+        // With these flags, every row without a mark and a receipt counts.
+        adoption.may_stay_unmarked = false;
+        adoption.loses_marks = true;
+        if let Some(Missed { count: count @ 1.., .. }) = find_missed(session, &adoption, row).await? {
+            let source = adoption.source(session);
+            let message =
+                format!("{} of {source} may never have reached the outbox", counted(count, "unsent row"));
+            let fix = format!("mark those as sent that were published, and then {again} and --backlog");
             self.findings.push(Finding::warning(CHECK, message, fix));
         }
         Ok(())
@@ -155,6 +208,25 @@ impl Results {
         }
         Ok(())
     }
+}
+
+async fn find_missed(
+    session: &mut Session,
+    adoption: &Adoption,
+    row: &Expressions<'_>,
+) -> Result<Option<Missed>, Fault> {
+    Rows::all(session, adoption, row).recent(session).await?.missed(session).await
+}
+
+/// The finding for missed rows. `caution` ends its fix.
+fn missed_rows(source: &Name, adoption: &Adoption, missed: &Missed, again: &str, caution: &str) -> Finding {
+    let publish = if missed.condition.is_some() && (adoption.imports_backlog || !adoption.marks_rows) {
+        "to publish them"
+    } else {
+        "and --backlog to publish them with any rows that the adoption skipped"
+    };
+    let message = format!("{} of {source} never reached the outbox", counted(missed.count, "row"));
+    Finding::error(CHECK, message, format!("{again} {publish}, or with --no-backlog to leave them{caution}"))
 }
 
 /// The faults that the triggers of 0.1.2 have on this table, and those that a change of the table has caused since.

@@ -35,6 +35,14 @@ pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) 
     let result = catch_up(session, plan, wait, &mut progress).await;
     progress.finish();
     let imported = result?;
+
+    if let Some(list) = plan.list_lost_marks() {
+        for batch in session.query(&list).await?.concat().chunks(BATCH_ROWS) {
+            transact(session, &plan.mark(batch), wait).await?;
+            yield_to_writers(session.dialect).await;
+        }
+    }
+
     // Once the trigger exists, no further row is skipped, so the count needs no lock that would block producers.
     if let Some(count) = &plan.count_skipped {
         let found = session.query(count).await?.concat();
@@ -53,8 +61,10 @@ async fn try_mark(session: &mut Session, plan: &Plan) -> Result<(), Failure> {
         return Ok(());
     }
     let first = session.query(&format!("{} LIMIT 1", plan.list(true))).await?.concat();
-    let Some(key) = first.first().filter(|key| !key.is_empty()) else { return Ok(()) };
-    let result = session.execute(&[session.dialect.begin(), plan.trial(key)].concat()).await;
+    if first.first().is_none_or(String::is_empty) {
+        return Ok(());
+    }
+    let result = session.execute(&[session.dialect.begin(), plan.mark(&first)].concat()).await;
     roll_back(session).await;
     match result {
         Err(fault) if fault.is_denied() => Err(fault.into()),
@@ -85,10 +95,7 @@ async fn catch_up(
             transact(session, &plan.import(Some(batch)), wait).await?;
             imported += batch.len() as u64;
             progress.set(imported.min(plan.unsent));
-            if session.dialect == Dialect::Sqlite {
-                // SQLite's writers poll for the lock.
-                sleep(Duration::from_millis(30)).await;
-            }
+            yield_to_writers(session.dialect).await;
         }
         if plan.is_installed {
             return Ok(imported);
@@ -114,6 +121,13 @@ async fn catch_up(
             Err(_) if is_late => return Err(busy()),
             Err(_) => sleep(RETRY_INTERVAL).await,
         }
+    }
+}
+
+/// Pauses between two batches on SQLite, whose writers poll for the lock.
+async fn yield_to_writers(dialect: Dialect) {
+    if dialect == Dialect::Sqlite {
+        sleep(Duration::from_millis(30)).await;
     }
 }
 

@@ -26,17 +26,17 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
     let unsent = row.is_unsent().unwrap_or_else(|| "TRUE".to_owned());
     let mut backlog = unsent.clone();
     let mut is_traceable = format!("{} IS NOT NULL", row.of(key));
-    if adoption.relies_on_receipts() {
+    if adoption.relies_on_receipts() || adoption.loses_marks {
         backlog = format!("{backlog} AND NOT EXISTS ({find_receipt})");
+    }
+    if adoption.relies_on_receipts() {
         is_traceable = row.is_found_by_receipt(&prefix);
         // Before the first adoption, there is no registry.
         if key.is_reused && adoption.fingerprint != 0 {
             backlog = format!("{backlog} AND {} IS NOT {kept_id}", row.of(key));
         }
     }
-    // An expired receipt alone proves that the row was forwarded. A row that was marked and is unsent again is kept.
-    // It is marked again, because it would look missed without its receipt.
-    let is_deletable = row.is_sent("").filter(|_| !adoption.may_stay_unmarked);
+
     let mut used: Vec<_> =
         row.columns.used.iter().map(|name| format!("NEW.{}", dialect.quote(name))).collect();
     used.sort();
@@ -53,20 +53,56 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
         ("unsent", Some(unsent)),
         ("backlog", Some(backlog)),
         ("is_traceable", Some(is_traceable)),
-        ("expired", Some(row.expired(&prefix))),
-        ("has_lost_mark", is_deletable.as_ref().map(|is_sent| format!("({is_sent}) IS NOT TRUE"))),
-        ("is_deletable", is_deletable.or(Some("1 = 1".to_owned()))),
         ("kept_id", Some(kept_id)),
-        (
-            "highest_id",
-            adoption.publishes_reused(key).then(|| format!("(SELECT max({key_name}) FROM {source})")),
-        ),
         ("receipt", Some(receipt)),
         ("has_receipt", Some(format!("EXISTS ({find_receipt})"))),
         ("find_receipt", Some(find_receipt)),
         ("key_name", Some(key_name)),
     ]);
+    values.extend(expiry_values(row, adoption, &source, &adoption.source(session).table));
     values
+}
+
+/// The values that decide what happens to a row when its receipt expires. `source` is the quoted name of `table`.
+fn expiry_values(row: &Expressions<'_>, adoption: &Adoption, source: &str, table: &str) -> Values {
+    let dialect = row.dialect;
+    let key = &row.columns.key;
+    let prefix = adoption.receipt_prefix();
+
+    // While the forwarding trigger is missing, an unsent row may be a new one with the id of the receipt.
+    let owns_receipt = if key.is_reused {
+        format!(
+            "EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = {} COLLATE NOCASE AND instr(sql, {}))",
+            dialect.literal(table),
+            dialect.literal(&prefix),
+        )
+    } else {
+        "1 = 1".to_owned()
+    };
+
+    // A row that has lost its mark unexpectedly is kept. Without its receipt it would look missed, so it is marked again.
+    let is_deletable = match row.is_sent("") {
+        Some(is_sent) if adoption.may_stay_unmarked || adoption.loses_marks => {
+            format!("({is_sent} OR {owns_receipt})")
+        }
+        Some(is_sent) => is_sent,
+        None => "1 = 1".to_owned(),
+    };
+    let has_lost_mark = row
+        .is_sent("")
+        .filter(|_| !adoption.may_stay_unmarked)
+        .map(|is_sent| format!("({is_sent}) IS NOT TRUE AND {owns_receipt}"));
+
+    let deletes = !adoption.keeps_rows;
+    let highest_id = format!("(SELECT max({}) FROM {source})", dialect.quote(&key.name));
+    vec![
+        ("expired", Some(row.expired(&prefix))),
+        ("has_lost_mark", has_lost_mark),
+        ("is_deletable", Some(is_deletable)),
+        ("if_deleting", deletes.then(String::new)),
+        ("if_keeping", adoption.keeps_rows.then(String::new)),
+        ("highest_id", (deletes && adoption.publishes_reused(key)).then_some(highest_id)),
+    ]
 }
 
 /// The values that depend on the rules and the partitions of a PostgreSQL table.

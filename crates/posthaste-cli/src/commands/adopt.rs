@@ -97,7 +97,7 @@ async fn adopt(session: &mut Session, target: &Target, args: &Args) -> Result<()
         0 => format!("{}, including {}", counted(imported, "row"), counted(dead, "dead letter")),
         _ => format!("none of its {}", counted(skipped, "existing row")),
     };
-    let is_change = !plan.is_installed || imported > 0;
+    let is_change = !plan.is_installed || imported > 0 || plan.list_lost_marks().is_some();
     let text = if !is_change {
         format!("{from} is already forwarded into {into}")
     } else if args.dry_run {

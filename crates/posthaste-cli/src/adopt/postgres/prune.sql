@@ -1,9 +1,10 @@
 -- Deletes a row of the adopted table, by its key, when a relay deletes the row's receipt.
+-- A row that stays is marked again if it has lost its mark.
 CREATE OR REPLACE FUNCTION {prune}() RETURNS trigger LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = {prune_path} AS $posthaste$
 #variable_conflict use_column
 BEGIN
-    DELETE FROM {source} AS expired WHERE {expired} AND {is_deletable};
+    {if_deleting}DELETE FROM {source} AS expired WHERE {expired} AND {is_deletable};
     IF NOT FOUND THEN UPDATE {source} AS expired SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
     RETURN NULL;
 EXCEPTION

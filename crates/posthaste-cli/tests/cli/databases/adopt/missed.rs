@@ -122,3 +122,144 @@ fn undoing_tells_how_to_restore_lost_marks(db: &Fixture) {
     db.adopt(EVENTS);
     assert_eq!(field(&db.drain(), "event_type"), ["twice", "missed"]);
 }
+
+/// Creates the table `t` with UUID ids, and returns the options that adopt it.
+fn create_with_uuids(db: &Fixture) -> &'static str {
+    let id = db.pick("BLOB", "uuid", "BINARY(16)");
+    db.execute(&format!(
+        "CREATE TABLE t (id {id} PRIMARY KEY, topic TEXT, payload TEXT, state VARCHAR(9) DEFAULT 'new')"
+    ));
+    "--from t --id-column id --topic-column topic --status-column state --sent-value sent --keep-rows"
+}
+
+fn insert_with_uuid(db: &Fixture, number: u8) -> String {
+    format!("INSERT INTO t (id, topic) VALUES ({}, '{number}')", db.uuid(number).0)
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn a_lost_mark_hides_no_missed_row_among_kept_uuids(db: &Fixture) {
+    let options = create_with_uuids(db);
+    let save_twice = |number| {
+        db.execute(&insert_with_uuid(db, number));
+        db.execute(&format!("UPDATE t SET state = 'new' WHERE topic = '{number}'"));
+    };
+    db.adopt(options);
+
+    for first in [1, 4] {
+        save_twice(first);
+        db.bypass_triggers(&insert_with_uuid(db, first + 1));
+        db.bypass_triggers(&insert_with_uuid(db, first + 2));
+        expect(db, "error \"2 rows of");
+        assert_eq!([0, 1].map(|_| db.adopt(options)["imported"].clone()), [2, 0]);
+        expect(db, "ok");
+    }
+
+    save_twice(7);
+    db.execute("DELETE FROM outbox_key");
+    expect(db, "ok");
+    assert_eq!(db.adopt(options)["imported"], 0);
+    assert_eq!(db.value("SELECT count(*) FROM t"), "7");
+    assert_eq!(field(&db.drain_by_event_type(), "event_type"), ["1", "2", "3", "4", "5", "6", "7"]);
+
+    db.execute(&insert_with_uuid(db, 8));
+    db.adopt("--from t --undo");
+    db.execute("UPDATE t SET state = 'new'");
+    db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.value("SELECT count(*) FROM t WHERE state = 'sent'"), "0");
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn a_kept_row_is_missed_even_if_it_precedes_all_receipts(db: &Fixture) {
+    db.create_events("events");
+    db.adopt(&format!("{EVENTS} --keep-rows"));
+    db.bypass_triggers(&insert("missed"));
+    save_twice(db, "twice");
+
+    expect(db, "error \"1 row of");
+    db.adopt(EVENTS);
+    assert_eq!(field(&db.drain(), "event_type"), ["twice", "missed"]);
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn kept_rows_that_lost_their_marks_long_ago_are_named_but_not_repeated(db: &Fixture) {
+    db.create_events("events");
+    db.adopt(&format!("{EVENTS} --keep-rows"));
+    save_twice(db, "expired");
+    db.execute("DELETE FROM outbox_key");
+    save_twice(db, "old");
+    db.execute(&format!(
+        "UPDATE outbox_key SET created_at = {}",
+        db.pick("1", "'2020-01-01'", "'2020-01-01'")
+    ));
+    save_twice(db, "recent");
+    db.bypass_triggers(&insert("missed"));
+
+    expect(db, "error \"1 row of");
+    db.adopt(EVENTS);
+    assert_eq!(field(&db.drain(), "event_type"), ["expired", "old", "recent", "missed"]);
+    expect(db, "warning \"1 unsent row of");
+}
+
+fn drop_sqlite_trigger(db: &Fixture) {
+    db.execute(&format!("DROP TRIGGER {}_forward", db.value("SELECT name FROM outbox_adopted")));
+}
+
+#[test]
+fn rows_with_ids_that_sqlite_has_reused_are_imported() {
+    for (has_lost_marks, do_receipts_expire) in [(false, false), (false, true), (true, false), (true, true)] {
+        let db = &Fixture::new();
+        db.create_events("events");
+        db.adopt(EVENTS);
+        db.execute(&insert("kept"));
+        save_twice(db, "deleted");
+        save_twice(db, "deleted");
+        if has_lost_marks {
+            db.adopt(EVENTS);
+        }
+        db.drain();
+
+        drop_sqlite_trigger(db);
+        db.execute("DELETE FROM events WHERE topic = 'deleted'");
+        db.execute(&insert("first"));
+        db.execute(&insert("second"));
+        if do_receipts_expire {
+            db.execute("DELETE FROM outbox_key");
+        }
+
+        let result = db.run_line(&format!("adopt {EVENTS}"));
+        assert_eq!(field(&db.drain(), "event_type"), ["first", "second"], "{result:?}");
+        assert!(do_receipts_expire || result.stderr.contains("inbox may discard"), "{result:?}");
+        expect(db, "ok");
+    }
+}
+
+#[test]
+fn a_missing_trigger_repeats_no_row_whose_id_cannot_be_reused() {
+    let db = &Fixture::new();
+    let options = create_with_uuids(db);
+    db.adopt(options);
+    db.execute(&insert_with_uuid(db, 1));
+    db.execute("UPDATE t SET state = 'new'");
+    drop_sqlite_trigger(db);
+    db.execute(&insert_with_uuid(db, 2));
+
+    db.adopt(options);
+    assert_eq!(field(&db.drain_by_event_type(), "event_type"), ["1", "2"]);
+}
+
+#[test]
+fn without_a_status_a_warning_tells_how_to_publish_reused_ids() {
+    let db = &Fixture::new();
+    db.create_events("events");
+    db.adopt(PLAIN);
+    db.execute(&insert("deleted"));
+    drop_sqlite_trigger(db);
+    db.execute("DELETE FROM events");
+    db.execute(&insert("new"));
+
+    let result = db.run_line(&format!("adopt {PLAIN}"));
+    assert!(result.stderr.contains("with --undo, and then with --backlog"), "{result:?}");
+    db.adopt("--from events --undo");
+    db.adopt(&format!("{PLAIN} --backlog"));
+    assert_eq!(field(&db.drain(), "event_type"), ["deleted", "new"]);
+}

@@ -1,5 +1,6 @@
 //! The printed grants of each role, and the grants that a new branch inherits.
 
+mod adopted;
 mod inbox;
 mod inherited;
 mod on_call;

@@ -1,0 +1,110 @@
+//! Decides whether an unsent row that has a receipt was forwarded.
+//!
+//! Usually the application has overwritten its mark, as an ORM does when it saves a new row again. But it can also be a
+//! new row that bypassed the trigger, and got the id of a deleted row.
+
+use super::catalog::Kind;
+use super::draft::{Backlog, Draft};
+use super::expressions::Expressions;
+use super::health::has_forwarding_trigger;
+use super::missed::Rows;
+use super::obstacles::Obstacles;
+use super::registry::Adoption;
+use crate::database::session::{Fault, Session};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The rows were forwarded, and have lost their marks.
+    LostMarks,
+    /// The same, unless the trigger was missing earlier, and SQLite reused ids at that time.
+    ProbablyLostMarks,
+    /// The rows may be new, so they belong to the backlog. A duplicate is better than a loss.
+    ReusedIds,
+    /// Some rows may be new, but no mark tells them from the forwarded ones.
+    Unknown,
+}
+
+impl Verdict {
+    pub(super) fn warning(self) -> &'static str {
+        match self {
+            Self::LostMarks => {
+                "some forwarded rows look unsent, and are not imported; to publish one again, use `posthaste replay`"
+            }
+            Self::ProbablyLostMarks => {
+                "some forwarded rows look unsent, and are not imported; if they are new rows that reused ids while the \
+                 trigger was missing, run the command with --undo, and then again without it"
+            }
+            Self::ReusedIds => {
+                "some unsent rows have the ids of forwarded rows; an import publishes them, because the ids may have been \
+                 reused while the trigger was missing; a consumer's inbox may discard these rows as duplicates, unless \
+                 you pass a new --id-prefix"
+            }
+            Self::Unknown => {
+                "SQLite may have reused the ids of deleted rows while the trigger was missing, and such rows look \
+                 forwarded; to publish all rows, run the command with --undo, and then with --backlog; a consumer's \
+                 inbox may discard a row with a reused id"
+            }
+        }
+    }
+}
+
+/// Examines the rows of a table that is adopted again, and records in the draft whether their receipts count.
+/// Returns `None` if no row is in doubt.
+pub(super) async fn judge(
+    session: &mut Session,
+    draft: &mut Draft,
+    row: &Expressions<'_>,
+    obstacles: &Obstacles,
+    backlog: Backlog,
+) -> Result<Option<Verdict>, Fault> {
+    let adoption = &mut draft.adoption;
+    let Some(earlier) = draft.earlier.as_ref().filter(|it| it.columns.last() == adoption.columns.last())
+    else {
+        adoption.loses_marks = false;
+        return Ok(None);
+    };
+
+    let was_bypassed = !has_forwarding_trigger(session, earlier).await?;
+    if !(earlier.marks_rows && adoption.marks_rows) {
+        let was_installed = earlier.fingerprint != 0;
+        return Ok((was_installed && was_bypassed && adoption.reuses_ids).then_some(Verdict::Unknown));
+    }
+
+    let rows = Rows::all(session, adoption, row);
+    if !rows.has_unmarked(session).await? {
+        return Ok(None);
+    }
+
+    if was_bypassed && may_have_reused_ids(session, &rows, adoption, row).await? {
+        // An import that cannot mark a row needs the receipt, or it would import that row in every pass.
+        if obstacles.against_mark().is_some() {
+            return Ok(Some(Verdict::Unknown));
+        }
+        // The import marks every unsent row, so the marks are complete again.
+        if backlog == Backlog::Import {
+            adoption.loses_marks = false;
+            adoption.may_stay_unmarked = false;
+        }
+        return Ok(Some(Verdict::ReusedIds));
+    }
+
+    if adoption.relies_on_receipts() {
+        return Ok(None);
+    }
+    *adoption = rows.with_lost_marks(session).await?;
+    Ok(Some(if adoption.reuses_ids { Verdict::ProbablyLostMarks } else { Verdict::LostMarks }))
+}
+
+/// Whether the database reuses ids, or the table may be a new one that counts from the start.
+async fn may_have_reused_ids(
+    session: &mut Session,
+    rows: &Rows<'_>,
+    adoption: &Adoption,
+    row: &Expressions<'_>,
+) -> Result<bool, Fault> {
+    if adoption.reuses_ids {
+        return Ok(true);
+    }
+    let is_counter = row.columns.key.kind == Kind::Integer;
+    Ok(is_counter && !adoption.relies_on_receipts() && !rows.has_marked(session).await?)
+}
