@@ -10,6 +10,7 @@ use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::{Builder, Connector};
+use aws_smithy_runtime_api::client::connection::CaptureSmithyConnection;
 use aws_smithy_runtime_api::client::dns::{DnsFuture, ResolveDns, ResolveDnsError};
 use aws_smithy_runtime_api::client::http::{
     HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient,
@@ -94,11 +95,21 @@ struct Router {
 }
 
 impl HttpConnector for Router {
-    fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+    fn call(&self, mut request: HttpRequest) -> HttpConnectorFuture {
+        // The SDK may capture the connection too, to close it after an error.
+        let connection = request.extension::<CaptureSmithyConnection>().cloned().unwrap_or_default();
+        request.add_extension(connection.clone());
+
         let response = self.route(request);
         let order = self.order.clone();
         HttpConnectorFuture::new(async move {
-            order.request(response, |error| error.is_timeout() || error.is_io()).await
+            order
+                .request(
+                    response,
+                    |_| connection.get()?.remote_addr(),
+                    |error| error.is_timeout() || error.is_io(),
+                )
+                .await
         })
     }
 }

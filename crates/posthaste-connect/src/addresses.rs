@@ -1,7 +1,8 @@
 //! Chooses among the addresses of a server, so that a silent node does not hide the others.
 //!
 //! A frozen process still accepts TCP connections, so an attempt must include the protocol's handshake. A caller's own
-//! time limit can end the search early, so silent addresses are remembered and tried last.
+//! time limit can end the search early, so silent addresses are remembered and tried last. So are those that refuse
+//! writes, or a replica would hide a primary that was silent once.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How long a silent address is tried last. Afterwards it gets its share of the connections again.
+/// How long a failed address is tried last. Afterwards it gets its share of the connections again.
 const AVOIDED_FOR: Duration = Duration::from_mins(10);
 /// A total time limit is divided among at most this many addresses, so that each has time for a handshake.
 const MAX_SHARES: u32 = 4;
@@ -60,10 +61,12 @@ pub struct AddressOrder(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// When each address last failed to answer.
-    silent_at: HashMap<SocketAddr, Instant>,
-    /// The address that `resolve` last put first, if there was a choice.
+    /// When each address was last silent, or refused a write.
+    failed_at: HashMap<SocketAddr, Instant>,
+    /// The address that an HTTP client probably uses, if it has a choice.
     preferred: Option<SocketAddr>,
+    /// The address that has answered the newest HTTP request, and when that request began.
+    newest_answer: Option<(SocketAddr, Instant)>,
 }
 
 impl AddressOrder {
@@ -142,11 +145,11 @@ impl AddressOrder {
         Err(failures.into_iter().max_by_key(ConnectError::progress).unwrap_or(ConnectError::TimedOut))
     }
 
-    /// Moves the items with silent addresses to the end, with the most recent failure last.
+    /// Moves the items with failed addresses to the end, with the most recent failure last.
     pub fn sort<T>(&self, items: &mut [T], address_of: impl Fn(&T) -> SocketAddr) {
         let mut state = self.state();
-        state.silent_at.retain(|_, at| at.elapsed() < AVOIDED_FOR);
-        items.sort_by_key(|item| state.silent_at.get(&address_of(item)).copied());
+        state.failed_at.retain(|_, at| at.elapsed() < AVOIDED_FOR);
+        items.sort_by_key(|item| state.failed_at.get(&address_of(item)).copied());
     }
 
     /// Runs an attempt to connect. If that is cancelled, as by a timeout, the address counts as silent.
@@ -154,14 +157,14 @@ impl AddressOrder {
         on_cancel(attempt, || self.avoid(address)).await
     }
 
-    /// Records that an address has stopped answering.
+    /// Records that an address has stopped answering, or refuses writes.
     pub fn avoid(&self, address: SocketAddr) {
-        self.state().silent_at.insert(address, Instant::now());
+        self.state().failed_at.insert(address, Instant::now());
     }
 
-    /// Whether an address has recently been silent.
+    /// Whether an address has failed recently.
     pub fn is_avoided(&self, address: SocketAddr) -> bool {
-        self.state().silent_at.get(&address).is_some_and(|at| at.elapsed() < AVOIDED_FOR)
+        self.state().failed_at.get(&address).is_some_and(|at| at.elapsed() < AVOIDED_FOR)
     }
 
     /// Resolves a name for an HTTP client, which opens its connections itself. The addresses have port 0.
@@ -176,29 +179,51 @@ impl AddressOrder {
     }
 
     /// Runs a request of such a client. If it is cancelled, or if `is_unanswered` accepts its error, new connections
-    /// prefer the next address.
+    /// prefer the next address. A response restores the place of its address, which `peer_of` returns.
     ///
     /// # Errors
     /// The request's error.
     pub async fn request<T, E>(
         &self,
         request: impl Future<Output = Result<T, E>>,
+        peer_of: impl FnOnce(&T) -> Option<SocketAddr>,
         is_unanswered: impl FnOnce(&E) -> bool,
     ) -> Result<T, E> {
         let began = Instant::now();
         let result = on_cancel(request, || self.avoid_preferred(began)).await;
-        if result.as_ref().is_err_and(is_unanswered) {
-            self.avoid_preferred(began);
+        match result.as_ref().map(peer_of) {
+            Ok(Some(peer)) => self.record_answer(peer, began),
+            Err(error) if is_unanswered(error) => self.avoid_preferred(began),
+            Ok(None) | Err(_) => {}
         }
         result
+    }
+
+    fn record_answer(&self, mut address: SocketAddr, request_began: Instant) {
+        address.set_port(0);
+        let mut state = self.state();
+        if state.failed_at.remove(&address).is_some() {
+            state.preferred = Some(address);
+        }
+        if state.newest_answer.is_none_or(|(_, began)| began <= request_began) {
+            state.newest_answer = Some((address, request_began));
+        }
     }
 
     fn avoid_preferred(&self, request_began: Instant) {
         let mut state = self.state();
         // A request from before the last change says nothing about the address that is preferred now.
-        let is_outdated = state.silent_at.values().any(|at| *at > request_began);
-        if !is_outdated && let Some(address) = state.preferred.take() {
-            state.silent_at.insert(address, Instant::now());
+        let is_outdated = state.failed_at.values().any(|at| *at > request_began);
+        // A node that has answered a later request is not silent.
+        let is_overtaken = state
+            .newest_answer
+            .is_some_and(|(address, began)| state.preferred == Some(address) && began > request_began);
+
+        if !is_outdated
+            && !is_overtaken
+            && let Some(address) = state.preferred.take()
+        {
+            state.failed_at.insert(address, Instant::now());
         }
     }
 

@@ -95,7 +95,8 @@ impl Transport {
 
     pub(crate) async fn send(&self, request: RequestBuilder) -> reqwest::Result<Response> {
         let is_unanswered = |error: &reqwest::Error| error.is_timeout() || error.is_connect();
-        let result = self.route.address_order.request(request.send(), is_unanswered).await;
+        let result =
+            self.route.address_order.request(request.send(), Response::remote_addr, is_unanswered).await;
         if result.is_err() {
             // This replaces the client unless it is new, so that the host name is resolved again.
             self.client(MAX_POOL_AGE_AFTER_ERROR);

@@ -82,6 +82,16 @@ impl Failure {
         matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::INVALID_SQL_STATEMENT_NAME))
     }
 
+    /// Whether the server refuses writes. A standby refuses `BEGIN READ WRITE` with a code that has other causes too.
+    pub(crate) fn is_read_only(&self) -> bool {
+        let Self::Driver(error) = self else { return false };
+        error.as_db_error().is_some_and(|server| match *server.code() {
+            SqlState::READ_ONLY_SQL_TRANSACTION => true,
+            SqlState::FEATURE_NOT_SUPPORTED => server.routine() == Some("call_bool_check_hook"),
+            _ => false,
+        })
+    }
+
     /// Whether a lock was not granted in time.
     pub(crate) fn is_lock_timeout(&self) -> bool {
         matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))

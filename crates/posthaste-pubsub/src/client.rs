@@ -90,7 +90,10 @@ impl Client {
             })
         };
 
-        let sent = self.address_order.request(request.send(), reqwest::Error::is_connect).await;
+        let sent = self
+            .address_order
+            .request(request.send(), reqwest::Response::remote_addr, reqwest::Error::is_connect)
+            .await;
         let mut response = sent.map_err(unreachable)?;
         // A proxy can answer a request itself only if it is not encrypted.
         if is_plain

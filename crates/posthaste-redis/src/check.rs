@@ -39,6 +39,7 @@ pub(crate) async fn run(
     }
     let mut findings = Vec::new();
     if is_replica && !is_writable {
+        connection.leave_node();
         return Err(PublishError::unavailable(REPLICA));
     } else if is_replica {
         let message = "the server is a writable replica, which loses its own entries when it resynchronizes";
@@ -109,8 +110,7 @@ async fn try_xadd(
         Some(_) => format!("Redis refuses XADD: {text}"),
         None => return Err(connection.unavailable(&error)),
     };
-    // After a failover, the host name may lead to another server.
-    connection.discard();
+    connection.discard_after(&error);
     Err(PublishError::unavailable(reason))
 }
 

@@ -3,6 +3,7 @@
 //! The client's `ConnectionManager` is not used, because `WAIT` covers only the writes of its own connection: after
 //! a transparent reconnect it would confirm nothing.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,9 +24,16 @@ use crate::replication::{Replication, Start};
 
 const MAX_AGE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
+/// The address of a connection, and the order in which it has a place.
+struct Node {
+    address: SocketAddr,
+    order: AddressOrder,
+}
+
 pub(crate) struct Connection {
     client: MultiplexedConnection,
     driver: JoinHandle<()>,
+    node: Node,
     opened: Instant,
     is_discarded: AtomicBool,
     /// Whether `MULTI` and `EXEC` worked when the connection was opened.
@@ -59,7 +67,8 @@ impl Connection {
         let hosts = [(options.host.name.as_str(), options.host.port.unwrap_or(DEFAULT_PORT))];
         let open = |_, address| async move {
             let socket = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
-            Self::handshake(socket, options).await.map_err(ConnectError::Handshake)
+            let node = Node { address, order: order.clone() };
+            Self::handshake(socket, node, options).await.map_err(ConnectError::Handshake)
         };
 
         order.connect(&hosts, Limit::Total(options.publish_timeout), open).await.map_err(|error| {
@@ -76,15 +85,16 @@ impl Connection {
         })
     }
 
-    async fn handshake(socket: TcpStream, options: &RedisOptions) -> RedisResult<Self> {
+    async fn handshake(socket: TcpStream, node: Node, options: &RedisOptions) -> RedisResult<Self> {
         socket.set_nodelay(true)?;
-        let Some(tls) = &options.tls else { return Self::log_in(socket, options).await };
+        let Some(tls) = &options.tls else { return Self::log_in(socket, node, options).await };
         let socket = tls.connector().connect(tls.server_name(&options.host.name)?, socket).await?;
-        Self::log_in(socket, options).await
+        Self::log_in(socket, node, options).await
     }
 
     async fn log_in(
         socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        node: Node,
         options: &RedisOptions,
     ) -> RedisResult<Self> {
         let mut info = RedisConnectionInfo::default().set_db(options.database.into()).set_skip_set_lib_name();
@@ -99,6 +109,7 @@ impl Connection {
         let connection = Self {
             client,
             driver: tokio::spawn(driver),
+            node,
             opened: Instant::now(),
             is_discarded: AtomicBool::new(false),
             has_transactions: false,
@@ -126,9 +137,24 @@ impl Connection {
         }
     }
 
-    /// Reports an outage and discards the connection: after a failover, the host name may lead to another server.
-    pub(crate) fn unavailable(&self, error: &RedisError) -> PublishError {
+    /// Discards the connection, and makes the next one prefer another address.
+    pub(crate) fn leave_node(&self) {
+        self.node.order.avoid(self.node.address);
         self.discard();
+    }
+
+    /// Discards the connection after an error: after a failover, the host name may lead to another server.
+    pub(crate) fn discard_after(&self, error: &RedisError) {
+        match error.code() {
+            // These are the answers of a replica to a write.
+            Some("READONLY" | "MASTERDOWN" | "MOVED") => self.leave_node(),
+            _ => self.discard(),
+        }
+    }
+
+    /// Reports an outage, and discards the connection.
+    pub(crate) fn unavailable(&self, error: &RedisError) -> PublishError {
+        self.discard_after(error);
         PublishError::unavailable(format!("Redis is unavailable: {}", describe(error)))
     }
 

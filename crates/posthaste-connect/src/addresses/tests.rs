@@ -74,13 +74,13 @@ async fn concurrent_timeouts_count_against_one_address() {
     let order = AddressOrder::default();
     let [first, second] = [1, 2].map(|host| SocketAddr::from(([127, 0, 0, host], 0)));
     let time_out = async |after| {
-        timeout(after, order.request(pending::<Result<(), ()>>(), |()| false)).await.unwrap_err();
+        timeout(after, order.request(pending::<Result<(), ()>>(), |()| None, |()| false)).await.unwrap_err();
         order.state().preferred = Some(second);
     };
 
     order.state().preferred = Some(first);
     tokio::join!(time_out(SECOND), time_out(SECOND * 2));
-    assert_eq!(order.state().silent_at.keys().collect::<Vec<_>>(), [&first]);
+    assert_eq!(order.state().failed_at.keys().collect::<Vec<_>>(), [&first]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,5 +99,46 @@ async fn repeated_searches_reach_a_slow_node_beside_a_failing_one() {
         connect(&order, &ports, limit).await.1.unwrap_err();
         let (_, result) = connect(&order, &ports, limit).await;
         assert!(result.is_ok(), "{ports:?}: {result:?}");
+    }
+}
+
+/// An HTTP request that `peer` answers after `latency`, unless that exceeds five seconds.
+async fn request(order: &AddressOrder, peer: SocketAddr, latency: Duration) {
+    let response = async {
+        sleep(latency).await;
+        Ok(SocketAddr::new(peer.ip(), 443))
+    };
+    let _ = timeout(SECOND * 5, order.request(response, |peer| Some(*peer), |()| false)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_restores_only_its_own_address() {
+    let order = AddressOrder::default();
+    let [first, second] = [1, 2].map(|host| SocketAddr::from(([127, 0, 0, host], 0)));
+    order.state().preferred = Some(first);
+
+    for _ in 0..2 {
+        request(&order, first, SECOND * 9).await;
+        request(&order, second, SECOND).await;
+        assert!(order.is_avoided(first));
+
+        request(&order, first, SECOND).await;
+        assert!(!order.is_avoided(first));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_request_does_not_count_if_its_node_answers_a_later_one() {
+    let [first, second] = [1, 2].map(|host| SocketAddr::from(([127, 0, 0, host], 0)));
+    for (answering, is_avoided) in [(first, false), (second, true)] {
+        let order = AddressOrder::default();
+        order.state().preferred = Some(first);
+        let later = async {
+            sleep(SECOND).await;
+            request(&order, answering, SECOND).await;
+        };
+
+        tokio::join!(request(&order, first, SECOND * 9), later);
+        assert_eq!(order.is_avoided(first), is_avoided);
     }
 }

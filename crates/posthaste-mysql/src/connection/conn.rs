@@ -1,6 +1,7 @@
 //! One connection: its session settings, and multi-statement queries.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::connection::engine;
 use crate::connection::isolation::{Isolation, Step, with_level_changes};
-use crate::connection::open::open;
+use crate::connection::open::{Opened, open};
 use crate::connection::row::missing_result;
 use crate::connection::target::Target;
 use crate::error::Failure;
@@ -23,6 +24,8 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A driver connection with the store's session settings.
 pub(super) struct Connection {
     conn: Option<Conn>,
+    /// `None` for a Unix socket.
+    pub(super) address: Option<SocketAddr>,
     /// The session's isolation level. It is unknown after a round trip that did not complete.
     isolation: Option<Isolation>,
     pub(super) server: Server,
@@ -81,10 +84,11 @@ impl Connection {
         timeouts: Timeouts,
         epoch: u32,
     ) -> Result<Self, Failure> {
-        let (conn, revision) = open(source, database, timeouts.connect).await?;
+        let (Opened { conn, address }, revision) = open(source, database, timeouts.connect).await?;
         let server = Server { is_mariadb: false, version: (0, 0) };
         let mut connection = Self {
             conn: Some(conn),
+            address,
             isolation: None,
             server,
             other_engine: None,

@@ -127,7 +127,7 @@ impl Connections {
     /// Opens a driver connection outside the pool, without the store's session settings.
     pub(crate) async fn client(&self) -> Result<Conn, Failure> {
         let timeout = self.pool.connector().timeouts.connect;
-        let (conn, _) = open::open(self.source(), Some(&self.database), timeout).await?;
-        Ok(conn)
+        let (opened, _) = open::open(self.source(), Some(&self.database), timeout).await?;
+        Ok(opened.conn)
     }
 }

@@ -20,13 +20,20 @@ use crate::error::Failure;
 const ACCESS_DENIED: u16 = 1045;
 const SECURE_TRANSPORT_REQUIRED: u16 = 3159;
 
+/// A new connection.
+pub(super) struct Opened {
+    pub(super) conn: Conn,
+    /// `None` for a Unix socket.
+    pub(super) address: Option<SocketAddr>,
+}
+
 /// Connects with the current credentials, and returns their revision. Each address gets the URL's timeout, or else
 /// `default_timeout`.
 pub(super) async fn open(
     source: &Source<Target>,
     database: Option<&str>,
     default_timeout: Duration,
-) -> Result<(Conn, u64), Failure> {
+) -> Result<(Opened, u64), Failure> {
     let attempt = |target: Arc<Target>| async move {
         let mut opts = OptsBuilder::from_opts(target.opts.clone()).db_name(database);
         let host = target.opts.socket().unwrap_or(target.opts.ip_or_hostname());
@@ -42,23 +49,25 @@ pub(super) async fn open(
             return open_any_address(&target, &opts, limit).await;
         }
         let negotiation = Box::pin(negotiate(&target, &opts));
-        tokio::time::timeout(limit, negotiation).await.unwrap_or(Err(Failure::TimedOut))
+        let conn = tokio::time::timeout(limit, negotiation).await.unwrap_or(Err(Failure::TimedOut))?;
+        Ok(Opened { conn, address: None })
     };
     source.connect(attempt).await
 }
 
-async fn open_any_address(target: &Target, opts: &Opts, limit: Duration) -> Result<Conn, Failure> {
+async fn open_any_address(target: &Target, opts: &Opts, limit: Duration) -> Result<Opened, Failure> {
     let open = |_, address: SocketAddr| async move {
         // The driver cannot take the zone of an IPv6 address, so it resolves such a host itself.
         let has_zone = matches!(address, SocketAddr::V6(address) if address.scope_id() != 0);
         let ips = (!has_zone).then(|| [address.ip()]);
         let opts = OptsBuilder::from_opts(opts.clone()).resolved_ips(ips).into();
-        negotiate(target, &opts).await.map_err(|failure| match failure {
+        let conn = negotiate(target, &opts).await.map_err(|failure| match failure {
             Failure::Driver(Driver::Io(IoError::Io(error))) if !is_tls_error(&error) => {
                 ConnectError::Unreachable(error)
             }
             failure => ConnectError::Handshake(failure),
-        })
+        })?;
+        Ok(Opened { conn, address: Some(address) })
     };
 
     let hosts = [(opts.ip_or_hostname(), opts.tcp_port())];

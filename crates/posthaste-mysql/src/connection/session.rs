@@ -7,6 +7,7 @@ use std::time::Duration;
 use mysql_async::Row;
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::{Error, ErrorKind};
+use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::pool::Checkout;
 use tokio::time::Instant;
 
@@ -130,8 +131,11 @@ impl Session {
         is_due
     }
 
-    /// Makes the pool replace each of its connections before the next use.
+    /// Makes the pool replace each of its connections before the next use. The new ones prefer another address.
     fn retire_connections(&self) {
+        if let Some(address) = self.checkout.connection.address {
+            AddressOrder::of_databases().avoid(address);
+        }
         self.failover.epoch.fetch_max(self.epoch().saturating_add(1), Ordering::Relaxed);
     }
 

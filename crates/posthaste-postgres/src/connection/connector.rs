@@ -12,7 +12,7 @@ use tokio_postgres::{Client, Statement};
 
 use super::direct::is_direct_to_primary;
 use super::engine;
-use super::open::open_client;
+use super::open::{Origin, open_client};
 use super::settings::{Timeouts, session_settings};
 use super::statements::StatementCache;
 use super::target::Target;
@@ -29,8 +29,9 @@ pub(crate) struct Connection {
     /// Whether it has the settings of a shared pool.
     pub(super) is_shared: bool,
     server_id: Option<u64>,
-    /// The revision of the credentials.
-    revision: u64,
+    pub(super) origin: Origin,
+    /// Whether its transactions were read-only when it was opened.
+    pub(super) is_read_only: bool,
     task: JoinHandle<()>,
 }
 
@@ -86,14 +87,22 @@ impl Connector for PostgresConnector {
     }
 
     fn is_reusable(&self, connection: &Connection) -> bool {
-        !connection.client.is_closed() && connection.revision == self.source.revision()
+        !connection.client.is_closed() && connection.origin.revision == self.source.revision()
     }
 
     async fn connect(&self, is_shared: bool) -> Result<Connection, Failure> {
-        let (client, task, revision) = open_client(&self.source).await?;
+        let (client, task, origin) = open_client(&self.source).await?;
         let is_pooled = self.is_pooled.clone();
-        let mut connection =
-            Connection { client, prepared: None, is_pooled, is_shared, server_id: None, revision, task };
+        let mut connection = Connection {
+            client,
+            prepared: None,
+            is_pooled,
+            is_shared,
+            server_id: None,
+            origin,
+            is_read_only: false,
+            task,
+        };
 
         let setup = tokio::time::timeout(self.source.current().connect_timeout, async {
             if self.other_engine.get().is_none() {
@@ -103,6 +112,7 @@ impl Connector for PostgresConnector {
                 connection.prepared = Some(Mutex::new(StatementCache::new()));
             }
             self.configure(&mut connection, is_shared).await?;
+            connection.is_read_only = is_read_only(&connection.client).await;
             // Only a shared pool needs to know whether a new connection leads to the same server.
             if is_shared {
                 connection.server_id = server_id(&connection.client).await;
@@ -116,6 +126,11 @@ impl Connector for PostgresConnector {
             _ => failure,
         })
     }
+}
+
+async fn is_read_only(client: &Client) -> bool {
+    let sql = "SELECT WHERE pg_catalog.current_setting('transaction_read_only') = 'on'";
+    client.query_typed(sql, &[]).await.is_ok_and(|rows| !rows.is_empty())
 }
 
 /// Identifies a server until it restarts or recovers from the crash of a backend. Both can lose commits. A restart

@@ -123,7 +123,7 @@ impl Connections {
 
         // The occasional statements of hundreds of outboxes would evict those that run every few seconds.
         let should_cache = !(self.is_shared() && purpose == Purpose::Other);
-        Ok(Session::new(checkout, should_cache))
+        Ok(Session::new(checkout, purpose, should_cache))
     }
 
     /// Waits until the pool has room for a [`client`](Self::client).

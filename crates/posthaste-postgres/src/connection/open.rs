@@ -27,26 +27,50 @@ use crate::error::Failure;
 
 type Connected = (Client, Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>);
 
-/// Connects, and spawns a task that drives the connection until the client is dropped. Also returns the
-/// revision of the credentials.
-pub(super) async fn open_client(source: &Source<Target>) -> Result<(Client, JoinHandle<()>, u64), Failure> {
-    let ((client, connection), revision) = open(source).await?;
+/// How a connection was opened.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin {
+    /// `None` for a Unix socket.
+    address: Option<SocketAddr>,
+    /// The revision of the credentials.
+    pub(crate) revision: u64,
+}
+
+impl Origin {
+    /// Makes new connections try this node last, because it refuses writes.
+    pub(crate) fn avoid(self) {
+        if let Some(address) = self.address {
+            AddressOrder::of_databases().avoid(address);
+        }
+    }
+}
+
+/// Connects, and spawns a task that drives the connection until the client is dropped.
+pub(super) async fn open_client(
+    source: &Source<Target>,
+) -> Result<(Client, JoinHandle<()>, Origin), Failure> {
+    let ((client, connection), origin) = open(source).await?;
     let task = tokio::spawn(async move {
         if let Err(error) = connection.await {
             let error = Failure::from(error).into_error("waiting for the server", "CONNECT");
             tracing::debug!(%error, "a database connection ended");
         }
     });
-    Ok((client, task, revision))
+    Ok((client, task, origin))
 }
 
-/// Connects with the current credentials, and returns their revision. The caller drives the connection.
-pub(crate) async fn open(source: &Source<Target>) -> Result<(Connected, u64), Failure> {
-    source.connect(|target| async move { open_target(&target, source).await }).await
+/// Connects with the current credentials. The caller drives the connection.
+pub(crate) async fn open(source: &Source<Target>) -> Result<(Connected, Origin), Failure> {
+    let ((connected, address), revision) =
+        source.connect(|target| async move { open_target(&target, source).await }).await?;
+    Ok((connected, Origin { address, revision }))
 }
 
-/// Connects to the first suitable server.
-async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connected, Failure> {
+/// Connects to the first suitable server, and returns its address.
+async fn open_target(
+    target: &Target,
+    source: &Source<Target>,
+) -> Result<(Connected, Option<SocketAddr>), Failure> {
     let mut servers: Vec<_> = target.servers.iter().collect();
     if target.shuffle {
         fastrand::shuffle(&mut servers);
@@ -69,24 +93,23 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
         if addresses.is_empty() {
             continue;
         }
-        if may_defer && addresses.iter().all(|address| has_been_silent(server, *address)) {
+        if may_defer && addresses.iter().all(|address| is_avoided(server, *address)) {
             queue.push_back((server, false));
             continue;
         }
 
         let user = target.config.get_user().unwrap_or_default();
         let password = source.password(&server.host, server.port, user).await?;
-        for address in addresses {
+        for ip in addresses {
+            let address = ip.map(|ip| SocketAddr::new(ip, server.port));
             let attempt = Box::pin(async {
-                let login = Box::pin(log_in(target, password.as_ref(), server, address));
+                let login = Box::pin(log_in(target, password.as_ref(), server, ip));
                 let mut connected = match address {
-                    Some(ip) => {
-                        AddressOrder::of_databases().attempt(SocketAddr::new(ip, server.port), login).await?
-                    }
+                    Some(address) => AddressOrder::of_databases().attempt(address, login).await?,
                     None => login.await?,
                 };
                 let is_match = is_suitable(&mut connected, target.session_attrs.query).await?;
-                Ok((is_match, connected))
+                Ok((is_match, (connected, address)))
             });
             match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
                 Ok((true, connected)) => return Ok(connected),
@@ -105,7 +128,7 @@ async fn open_target(target: &Target, source: &Source<Target>) -> Result<Connect
     second_choice.map(|connected| *connected).ok_or(failure)
 }
 
-fn has_been_silent(server: &Server, address: Option<IpAddr>) -> bool {
+fn is_avoided(server: &Server, address: Option<IpAddr>) -> bool {
     address.is_some_and(|ip| AddressOrder::of_databases().is_avoided(SocketAddr::new(ip, server.port)))
 }
 
@@ -122,7 +145,7 @@ fn unavailable(reason: &str) -> Failure {
     Error::new(ErrorKind::Unavailable, format!("connecting: {reason}")).into()
 }
 
-/// The server's addresses, with those last that have been silent. `None` is its Unix socket.
+/// The server's addresses, with those last that have failed recently. `None` is its Unix socket.
 async fn resolve(target: &Target, server: &Server) -> Result<Vec<Option<IpAddr>>, Failure> {
     if server.is_socket() || server.address.is_some() {
         return Ok(vec![server.address]);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
-use posthaste_connect::pool::Checkout;
+use posthaste_connect::pool::{Checkout, Purpose};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row, RowStream, Statement};
 
@@ -25,13 +25,14 @@ pub(crate) type Query<'a> = (&'a str, Params<'a>);
 /// back any open transaction.
 pub(crate) struct Session {
     checkout: Checkout<PostgresConnector>,
+    purpose: Purpose,
     /// Whether its statements are worth a place in the connection's cache.
     should_cache: bool,
 }
 
 impl Session {
-    pub(super) fn new(checkout: Checkout<PostgresConnector>, should_cache: bool) -> Self {
-        Self { checkout, should_cache }
+    pub(super) fn new(checkout: Checkout<PostgresConnector>, purpose: Purpose, should_cache: bool) -> Self {
+        Self { checkout, purpose, should_cache }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -141,11 +142,16 @@ impl Session {
 
     /// Returns the connection to the pool, unless the result leaves its state uncertain.
     pub(crate) fn finish<T>(self, result: Result<T, Failure>) -> Result<T, Failure> {
+        let connection = &self.checkout.connection;
         if result.as_ref().is_err_and(Failure::is_missing_statement) {
-            self.checkout.connection.is_pooled.store(true, Ordering::Relaxed);
+            connection.is_pooled.store(true, Ordering::Relaxed);
         }
 
-        if !result.as_ref().is_err_and(Failure::is_fatal) {
+        // A copy with `default_transaction_read_only` refuses no read, so a relay's reads would stay there.
+        let reads_copy = connection.is_read_only && self.purpose == Purpose::Read;
+        if reads_copy || result.as_ref().is_err_and(Failure::is_read_only) {
+            connection.origin.avoid();
+        } else if !result.as_ref().is_err_and(Failure::is_fatal) {
             self.checkout.release(result.is_ok());
         }
         result

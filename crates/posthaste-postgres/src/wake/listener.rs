@@ -167,7 +167,7 @@ impl Listener {
 
     /// Listens on one connection until it fails, or until the test shows that it receives nothing.
     async fn listen(&self) -> Result<Ended, Failure> {
-        let ((client, mut connection), revision) = open(&self.source).await?;
+        let ((client, mut connection), origin) = open(&self.source).await?;
         // A unique payload identifies the test notification, which producers' notifications may follow immediately.
         let test_payload = RelayId::random().to_string();
         let test_received = Notify::new();
@@ -196,7 +196,7 @@ impl Listener {
             }
 
             tracing::debug!("listening for producers");
-            while revision == self.source.revision() {
+            while origin.revision == self.source.revision() {
                 self.report(&Status::Listening, |channel| channels.contains(channel));
                 let changed = tokio::time::timeout(HEALTH_CHECK_INTERVAL, self.channels_changed.notified());
                 if changed.await.is_err() {
@@ -207,10 +207,14 @@ impl Listener {
             Ok(Ended::Outdated)
         };
 
-        tokio::select! {
+        let ended = tokio::select! {
             ended = receive => ended,
             ended = serve => ended,
+        };
+        if ended.as_ref().is_err_and(Failure::is_read_only) {
+            origin.avoid();
         }
+        ended
     }
 
     fn wake(&self, channel: &str) {

@@ -1,5 +1,7 @@
 //! A DNS name with several addresses, whose nodes are frozen or slow. `nss_wrapper` gives the binary its own hosts file.
 
+mod recovery;
+
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -71,13 +73,7 @@ async fn check_slow_destination(url: &str) {
     let ips = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"];
     let port = reserve_port();
     for ip in ips {
-        let listener = tokio::net::TcpListener::bind((ip, port)).await.unwrap();
-        let server = server_of(url).to_owned();
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(forward_late(client, server.clone()));
-            }
-        });
+        forward(ip, port, server_of(url).to_owned(), Duration::from_millis(2600)).await;
     }
 
     let fixture = Fixture::new();
@@ -90,8 +86,18 @@ async fn check_slow_destination(url: &str) {
     run(doctor, b"").succeeded();
 }
 
-async fn forward_late(mut client: TcpStream, server: String) -> std::io::Result<()> {
-    tokio::time::sleep(Duration::from_millis(2600)).await;
+/// Listens on an address, and forwards each connection after a delay.
+async fn forward(ip: &str, port: u16, server: String, delay: Duration) {
+    let listener = tokio::net::TcpListener::bind((ip, port)).await.unwrap();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(forward_late(client, server.clone(), delay));
+        }
+    });
+}
+
+async fn forward_late(mut client: TcpStream, server: String, delay: Duration) -> std::io::Result<()> {
+    tokio::time::sleep(delay).await;
     copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await.map(drop)
 }
 

@@ -18,7 +18,7 @@ mod rewriting_proxy;
 mod search_path;
 mod shards;
 mod side_tables;
-mod twin_servers;
+pub(super) mod twin_servers;
 mod typed_keys;
 mod velmie;
 

@@ -15,7 +15,7 @@ fn assert_warns(fixture: &Fixture, url: &str, sign: &str) {
     assert!(relay.code == 0 && relay.stderr.matches(sign).count() == 1, "{relay:?}");
 }
 
-pub(super) struct Server(pub(super) Child);
+pub(crate) struct Server(pub(super) Child);
 
 impl Drop for Server {
     fn drop(&mut self) {

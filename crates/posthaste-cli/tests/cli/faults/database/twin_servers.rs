@@ -21,7 +21,7 @@ fn query(url: &str, sql: &str) -> Result<Option<u64>, mysql_async::Error> {
 }
 
 /// Starts a server with an outbox, and moves its folder away so that the next server can have the same path.
-fn start(fixture: &Fixture, host: &str, port: u16) -> (Server, String) {
+pub(crate) fn start(fixture: &Fixture, host: &str, port: u16) -> (Server, String) {
     let folder = fixture.path("server");
     let mut command = Command::new(server_script("mariadb"));
     command.args(["run", &port.to_string()]).arg(&folder).arg(format!("--bind-address={host}"));
