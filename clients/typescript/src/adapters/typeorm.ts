@@ -1,8 +1,9 @@
-import { type AsyncAdapter, type Statement, dialectNamed, hasMethod, mysqlResult, nativeSql } from "../adapter.js";
+import { type AsyncAdapter, dialectNamed, hasMethod, mysqlResult, nativeSql } from "../adapter.js";
 import { executeAtOnce, executeInTurn } from "../queue.js";
 import { betterSqlite3Guard } from "./better-sqlite3.js";
 import { mysql2Guard } from "./mysql2.js";
 import { pgGuard } from "./pg.js";
+import { queryInOrder } from "./typeorm-sqlite.js";
 
 export interface TypeOrmTransaction {
   query(sql: string, values?: unknown[]): Promise<unknown>;
@@ -15,13 +16,16 @@ interface DataSource {
 }
 
 interface EntityManager {
-  queryRunner?: { isTransactionActive: boolean; isReleased: boolean; databaseConnection?: unknown };
+  queryRunner?: {
+    stmtCache?: unknown;
+    isTransactionActive: boolean;
+    isReleased: boolean;
+    databaseConnection?: unknown;
+  };
   dataSource?: DataSource;
   /** The name of `dataSource` before TypeORM 1.0. */
   connection?: DataSource;
 }
-
-let sqliteStatements = 0;
 
 /** Adapts the `manager` of `dataSource.transaction()`, or a query runner. */
 export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
@@ -37,8 +41,12 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
     },
 
     async execute(statement) {
-      const prefix = dialect === "sqlite" ? sqlitePrefix(statement) : "";
-      const result = await transaction.query(prefix + nativeSql(statement, dialect), statement.values);
+      const sql = nativeSql(statement, dialect);
+      const query = (text: string): Promise<unknown> => transaction.query(text, statement.values);
+      const mayOvertake = dialect === "sqlite" && statement.returnsRows;
+      const result = await (mayOvertake
+        ? queryInOrder(sql, partsOf(transaction).runner?.stmtCache, query)
+        : query(sql));
 
       if (dialect === "mysql") return mysqlResult(statement, result);
       return { rows: statement.returnsRows ? (result as unknown[]) : [] };
@@ -62,14 +70,6 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
       return use(fromTypeOrm(borrowed ?? transaction)).finally(() => borrowed?.release());
     },
   };
-}
-
-/**
- * TypeORM's driver for node-sqlite3 discards the rows of a statement that starts with INSERT.
- * With better-sqlite3, a cached statement overtakes one that is not, so the number makes each one miss the cache.
- */
-function sqlitePrefix({ returnsRows }: Statement): string {
-  return returnsRows ? `/* posthaste ${++sqliteStatements} */ ` : "";
 }
 
 function partsOf(transaction: TypeOrmTransaction): { source: DataSource; runner: EntityManager["queryRunner"] } {
