@@ -1,4 +1,5 @@
-# Runs .ci/run, with Apache Kafka for the cluster:: tests. The release and nightly workflows call this one.
+# Runs .ci/run and further parts of ./test full as parallel jobs, with Apache Kafka for the cluster:: tests.
+# The release and nightly workflows call this one.
 name: Tests
 
 on:
@@ -8,7 +9,7 @@ on:
   workflow_call:
     inputs:
       full:
-        description: Run ./test full instead of .ci/run
+        description: Run all of ./test full in one job
         type: boolean
         default: false
 
@@ -26,6 +27,13 @@ defaults:
 
 jobs:
   tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        # "ci" is .ci/run, and "all" is the whole of ./test full. The others are parts of it.
+        part: >-
+          ${{ fromJSON(inputs.full && '["all"]'
+          || '["ci", "fault-repeats", "client-repeats", "features", "traces", "kafka", "cloud"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.full && 360 || 180 }}
     # ./test installs its servers and Chromium as root from Debian's packages, so it runs in a container.
@@ -80,12 +88,14 @@ jobs:
         run: ci/github/prepare
       - run: ci/lints/workflows
       # An entry cannot be replaced. It is saved only after a successful run, which has compiled every dependency.
-      - if: ${{ !inputs.full }}
+      - if: matrix.part == 'ci'
         uses: actions/cache@v5
         with:
           path: ~/.cache/posthaste-dependencies
           key: ${{ steps.prepare.outputs.cache-key }}
-      - if: ${{ !inputs.full }}
+      - if: matrix.part == 'ci'
         run: .ci/run
-      - if: inputs.full
+      - if: matrix.part != 'ci' && matrix.part != 'all'
+        run: ./test full ${{ matrix.part }}
+      - if: matrix.part == 'all'
         run: ./test full

@@ -4,6 +4,10 @@
 slow='test(/\bslow\b/)'
 extended='(test(/\bextended\b/) | binary(simulation) | binary(cli) & test(/^(faults|releases)::/))'
 
+# The faults that another database also has. CI keeps MySQL for the crashes, and for the faults that only MySQL has.
+fault_repeats='(binary(cli) & (test(/^faults::(database|injection)::.*::on_mariadb\b/)
+  | test(/^faults::database::.*::on_mysql\b/) - test(/^faults::database::(character_sets|engines|velmie)::/)))'
+
 # The parts that use the full build.
 declare -A optional=(
   [features]='package(posthaste-cli) & (test(/\bfeatures\b/) | kind(bin) - test(/\btraces\b/))'

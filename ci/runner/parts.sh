@@ -50,7 +50,29 @@ main_tests() {
 
 extended_tests() {
   compile default
-  run_tests "extended tests" "$extended - $slow" --test-threads "$threads"
+  run_tests "extended tests" "$extended - $fault_repeats - $slow" --test-threads "$threads"
+}
+
+repeated_faults() {
+  compile default
+  run_tests "fault repeats" "$fault_repeats - $slow" --test-threads "$threads"
+}
+
+documentation_tests() { # default|full
+  step "documentation tests: $1 build"
+  use_build "$1"
+  cargo test "${build[@]}" --doc --quiet
+}
+
+readme_example() {
+  step "the README's example in a new project"
+  ci/releases/unlocked readme
+}
+
+unlocked() {
+  step "crates, features and version ranges without a lock file"
+  need_kafka_toolchain
+  ci/releases/unlocked ranges features crates
 }
 
 optional_tests() { # PART
@@ -83,9 +105,7 @@ every_test_has_a_part() {
 
 features() {
   optional_tests features
-  step "features: documentation tests"
-  select_build full
-  cargo test "${build[@]}" --doc --quiet
+  documentation_tests full
   every_test_has_a_part
   core_features
 }
@@ -143,6 +163,10 @@ python_client_tests() { # PYTEST_ARGUMENT…
   with_binary_and_servers "$client_packages/bin/python" -m pytest -q -p no:cacheprovider clients/python "$@"
 }
 
+typescript_client_tests() {
+  with_binary_and_servers node --test --test-reporter dot --test-timeout 1200000 clients/typescript/tests/*.test.mjs
+}
+
 clients() {
   prepare_clients "clients"
   step "clients: formatting and types"
@@ -151,13 +175,25 @@ clients() {
   ci/api/clients
   step "clients: Python, and both examples"
   python_client_tests
-  step "clients: SQLAlchemy 2.0"
-  PYTHONPATH=$client_packages/previous python_client_tests -k 'sqlalchemy and not mysql and not mariadb'
   step "clients: TypeScript"
-  with_binary_and_servers node --test --test-reporter dot --test-timeout 1200000 clients/typescript/tests/*.test.mjs
+  typescript_client_tests
+}
+
+client_repeats() {
+  local -x POSTHASTE_TEST_REPEATS=1
+  prepare_clients "client repeats"
+  step "client repeats: build"
+  PATH=$client_packages/node_modules/.bin:$PATH npm run --silent --prefix clients/typescript build
+  step "client repeats: Python"
+  python_client_tests
+  step "client repeats: SQLAlchemy 2.0"
+  PYTHONPATH=$client_packages/previous python_client_tests -k 'sqlalchemy and not mysql and not mariadb'
+  step "client repeats: TypeScript"
+  typescript_client_tests
 }
 
 old_clients() {
+  local -x POSTHASTE_TEST_REPEATS=1
   prepare_clients "old clients"
   step "old clients"
   PYTHONPATH=$client_packages/previous python_client_tests -k 'sqlalchemy or alembic or django or celery'
@@ -234,6 +270,10 @@ run_part() { # PART
     tests) main_tests ;;
     lints) lints ;;
     extended) extended_tests ;;
+    fault-repeats) repeated_faults ;;
+    docs) documentation_tests default ;;
+    readme) readme_example ;;
+    unlocked) unlocked ;;
     features) features ;;
     api) public_api ;;
     traces | kafka | cloud) optional_tests "$1" ;;
@@ -243,6 +283,7 @@ run_part() { # PART
     old-drivers) drivers compat ;;
     producers) producers ;;
     clients) clients ;;
+    client-repeats) client_repeats ;;
     old-clients) old_clients ;;
     install) installation ;;
     frameworks) frameworks ;;
