@@ -25,6 +25,7 @@ mod rate_limit;
 pub mod recommended;
 mod routing;
 mod runner;
+mod scope;
 mod settings;
 mod single;
 mod snapshot;

@@ -134,7 +134,7 @@ impl Engine {
                     self.fetcher.poll_soon(now);
                 }
             }
-            Input::AblePeer(dest, exists) => self.dispatcher.health_mut(dest).has_able_peer = exists,
+            Input::AblePeer(dest, exists) => self.dispatcher.health_mut(dest).set_able_peer(exists),
             Input::Reconfigured(dest) => self.dispatcher.health_mut(dest).reconfigured(now),
             Input::Notified => self.fetcher.notify(now),
             Input::Drain if matches!(self.lifecycle, Lifecycle::Running) => {
@@ -246,7 +246,7 @@ impl Engine {
         self.actions.push(Action::Report(notice));
     }
 
-    /// Checks the invariants. That visits every record and deferred key, so it skips steps in proportion to their number.
+    /// Checks the invariants. That visits every record, deferred key and circuit, so it skips steps in proportion to their number.
     fn check(&mut self) {
         if self.steps_until_check > 0 && !self.config.settings.limits.check_every_step {
             self.steps_until_check -= 1;
@@ -255,7 +255,12 @@ impl Engine {
 
         self.buffer.check();
         self.fetcher.check();
-        self.steps_until_check = (self.buffer.len() + self.fetcher.deferred_keys()) / CHECKED_PER_STEP;
+        self.destinations().for_each(|dest| self.dispatcher.health(dest).circuits().check());
+
+        let circuits: usize =
+            self.destinations().map(|dest| self.dispatcher.health(dest).circuits().len()).sum();
+        self.steps_until_check =
+            (self.buffer.len() + self.fetcher.deferred_keys() + circuits) / CHECKED_PER_STEP;
     }
 
     // Lifecycle
@@ -272,7 +277,7 @@ impl Engine {
         let timeout = self.config.settings.drain_timeout;
         let is_rejected = self.settler.rejected_since().is_some_and(|since| now >= since + timeout);
         let is_paused = |dest| self.dispatcher.is_paused(dest);
-        let is_down = |dest, group| self.dispatcher.health(dest).is_blocked(group);
+        let is_down = |dest, group| self.dispatcher.health(dest).circuits().is_blocked(group);
         match self.lifecycle {
             Lifecycle::Draining(_) | Lifecycle::Round(_) if is_rejected => self.stop(now),
             Lifecycle::Draining(_) if self.destinations().all(is_paused) => self.stop(now + timeout),
@@ -859,5 +864,5 @@ impl Engine {
 
 /// Whether a drain may end while a group has records. It waits for an outage, but not for a pause or for failed attempts.
 fn is_left_by_drain(dispatcher: &Dispatcher, dest: usize, group: Group) -> bool {
-    dispatcher.is_paused(dest) || dispatcher.health(dest).is_refused(group)
+    dispatcher.is_paused(dest) || dispatcher.health(dest).circuits().is_refused(group)
 }

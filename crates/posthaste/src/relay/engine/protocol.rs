@@ -1,6 +1,5 @@
 //! The messages between the engine and its driver.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +8,7 @@ use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
 use crate::publisher::{FailureClass, PublishError};
 use crate::record::{Lane, Record};
+use crate::relay::scope::Scope;
 use crate::store::{Hold, Leases, RecordRef, SettleReport, Settlement};
 
 /// When a run ends.
@@ -70,36 +70,11 @@ pub(crate) struct Ticket {
     pub(crate) serial: u64,
 }
 
-/// A hash of a target's name. Two targets with the same hash would only share their health.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub(crate) struct TargetId(u64);
-
-impl TargetId {
-    /// The destination as a whole.
-    pub(crate) const NONE: Self = Self(0);
-
-    pub(crate) fn of(name: &str) -> Self {
-        let mut hasher = DefaultHasher::new();
-        name.hash(&mut hasher);
-        Self(hasher.finish().max(1))
-    }
-
-    /// The part of this target that only a record's key uses, or only the record if it has no key.
-    pub(crate) fn of_key(self, record: &Record) -> Self {
-        let mut hasher = DefaultHasher::new();
-        (self.0, record.key().ok_or(record.id)).hash(&mut hasher);
-        Self(hasher.finish().max(1))
-    }
-
-    pub(crate) fn get(self) -> u64 {
-        self.0
-    }
-}
-
 /// Records of one destination that start under the same conditions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Group {
-    pub(crate) target: TargetId,
+    /// The smallest scope whose circuit they must pass.
+    pub(crate) scope: Scope,
     /// The records have failed before, so they are weaker evidence of an outage than the others.
     pub(crate) is_repeat: bool,
 }

@@ -14,12 +14,13 @@ pub(super) use self::held::Allowance;
 use self::held::Held;
 pub(super) use self::quota::Quota;
 use super::invariant::ensure;
-use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
+use super::protocol::{Attempt, Group, Start, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
 use crate::relay::group::Order;
+use crate::relay::scope::Scope;
 
 /// Which of the waiting records to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,7 +137,7 @@ struct Share {
     in_flight: usize,
     /// The number of records in those requests, without the first of each.
     batched: usize,
-    in_flight_by_target: HashMap<TargetId, usize>,
+    in_flight_by_target: HashMap<Scope, usize>,
 }
 
 impl Share {
@@ -154,7 +155,7 @@ impl Share {
             }
             Stage::InFlight => {
                 self.in_flight -= 1;
-                let count = self.in_flight_by_target.entry(group.target);
+                let count = self.in_flight_by_target.entry(group.scope);
                 count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
             }
             Stage::Batched => self.batched -= 1,
@@ -273,12 +274,11 @@ impl Buffer {
         self.shares[dest].in_flight
     }
 
-    pub(super) fn in_flight_at(&self, dest: usize, target: TargetId) -> usize {
+    pub(super) fn in_flight_at(&self, dest: usize, scope: Scope) -> usize {
         let share = &self.shares[dest];
-        if target == TargetId::NONE {
-            share.in_flight
-        } else {
-            share.in_flight_by_target.get(&target).copied().unwrap_or(0)
+        match scope {
+            Scope::Destination => share.in_flight,
+            Scope::Target(_) => share.in_flight_by_target.get(&scope).copied().unwrap_or(0),
         }
     }
 
@@ -556,8 +556,8 @@ impl Buffer {
             }
             Stage::InFlight => {
                 share.in_flight += 1;
-                if group.target != TargetId::NONE {
-                    *share.in_flight_by_target.entry(group.target).or_default() += 1;
+                if group.scope.is_target() {
+                    *share.in_flight_by_target.entry(group.scope).or_default() += 1;
                 }
             }
             Stage::Batched => share.batched += 1,

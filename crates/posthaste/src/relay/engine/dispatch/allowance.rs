@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use crate::relay::capacity::Capacity;
 use crate::relay::engine::buffer::{Allowance, Buffer};
 use crate::relay::engine::health::HealthTracker;
-use crate::relay::engine::protocol::{Group, TargetId};
+use crate::relay::engine::protocol::Group;
+use crate::relay::scope::Scope;
 
 /// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
 pub(crate) const TARGET_CURSORS: usize = 4;
@@ -28,9 +29,9 @@ pub(super) fn allowance(
         return None;
     }
 
-    let groups = buffer.held(dest).len().max(health.failing_targets()).max(2);
-    let may_delay_others = || buffer.quota(dest).is_congested() || health.is_failing(group.target);
-    let takes_one = match health.probe_at(group) {
+    let groups = buffer.held(dest).len().max(health.circuits().failing_targets()).max(2);
+    let may_delay_others = || buffer.quota(dest).is_congested() || health.circuits().is_failing(group.scope);
+    let takes_one = match health.circuits().probe_at(group) {
         Some(probe_at) => now >= probe_at,
         None if keeps_newest || may_delay_others() && buffer.held_size(dest, group).rows > 0 => true,
         None => return None,
@@ -45,21 +46,21 @@ pub(super) fn allowance(
 
 /// The targets that have a cursor, and when each last accepted a record.
 #[derive(Debug, Default)]
-pub(super) struct TargetCursors([Option<(TargetId, Instant)>; TARGET_CURSORS]);
+pub(super) struct TargetCursors([Option<(Scope, Instant)>; TARGET_CURSORS]);
 
 impl TargetCursors {
-    pub(super) fn owner(&self, index: usize) -> Option<TargetId> {
+    pub(super) fn owner(&self, index: usize) -> Option<Scope> {
         self.0[index].map(|(target, _)| target)
     }
 
-    pub(super) fn of(&self, target: TargetId) -> Option<usize> {
+    pub(super) fn of(&self, target: Scope) -> Option<usize> {
         (0..TARGET_CURSORS).find(|index| self.owner(*index) == Some(target))
     }
 
     /// Renews the cursor of a target that accepted a record, or gives it one if it `has_backlog`.
-    pub(super) fn accepted(&mut self, target: TargetId, has_backlog: bool, now: Instant) {
+    pub(super) fn accepted(&mut self, target: Scope, has_backlog: bool, now: Instant) {
         let is_free = |cursor: &Option<(_, Instant)>| cursor.is_none_or(|(_, at)| now >= at + CURSOR_IDLE);
-        let needs_cursor = has_backlog && target != TargetId::NONE;
+        let needs_cursor = has_backlog && target.is_target();
 
         let mut index = self.of(target);
         if index.is_none() && needs_cursor {

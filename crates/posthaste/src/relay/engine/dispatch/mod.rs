@@ -13,12 +13,13 @@ use self::batch::Batch;
 use self::recovery::Recovery;
 use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
 use super::health::HealthTracker;
-use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
+use super::protocol::{Attempt, DestinationStatus, Group};
 use crate::id::MessageId;
 use crate::record::Record;
 use crate::relay::config::Config;
 use crate::relay::group::Place;
 use crate::relay::rate_limit::RateLimiter;
+use crate::relay::scope::Scope;
 
 /// Everything that can keep attempts to one destination from starting.
 #[derive(Debug)]
@@ -142,7 +143,7 @@ impl Dispatcher {
             let Waiting { record, group, .. } = buffer.waiting(id)?;
             let name = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
             let health = &mut self.gates[dest].health;
-            if !health.adopt_pause(group.target, name, now) && !health.adopt_recovery(group.target, now) {
+            if !health.learn_from_group(group.scope, name, now) {
                 return Some(id);
             }
         }
@@ -204,9 +205,9 @@ impl Dispatcher {
         if let Some(batching) = &self.config.destinations[dest].batching
             && self.recovery.allows_batches()
             && let Some(first) = buffer.waiting(first)
-            && !health.is_blocked(first.group)
+            && !health.circuits().is_blocked(first.group)
         {
-            let limit = health.batch_limit(first.group.target);
+            let limit = health.batch_limit(first.group.scope);
             let batching = batching.max_bytes(batching.max_bytes.min(limit.bytes));
             let max_rows = |waiting: Waiting<'_>| limit_of(waiting).min(limit.rows);
             return Batch::fill(first, &batching, (buffer, dest), max_rows, limiter, now);
@@ -261,14 +262,13 @@ impl Dispatcher {
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         let gate = &mut self.gates[attempt.dest];
         let has_backlog = gate.health.accepted(attempt, now);
-        gate.cursors.accepted(attempt.group.target, has_backlog, now);
+        gate.cursors.accepted(attempt.group.scope, has_backlog, now);
         has_backlog
     }
 
     pub(super) fn group(&self, dest: usize, record: &Record) -> Group {
         let name = self.config.destinations[dest].targets.of(record);
-        let target = name.as_deref().map_or(TargetId::NONE, TargetId::of);
-        self.gates[dest].health.group(target, record)
+        self.gates[dest].health.group(Scope::of(name.as_deref()), record)
     }
 
     /// The held records that must return to the table.
@@ -303,20 +303,20 @@ impl Dispatcher {
         let gate = &mut self.gates[dest];
         if !group.is_repeat
             && !is_scheduled
-            && let Some(cursor) = gate.cursors.of(group.target)
+            && let Some(cursor) = gate.cursors.of(group.scope)
         {
             return Some(dest * TARGET_CURSORS + cursor);
         }
 
-        gate.health.swept(group.target, now);
+        gate.health.swept(group.scope, now);
         None
     }
 
     /// How many rows a target cursor should read now.
     pub(super) fn demand(&self, cursor: usize, buffer: &Buffer, now: Instant) -> usize {
         let dest = cursor / TARGET_CURSORS;
-        let Some(target) = self.gates[dest].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
-        let group = Group { target, is_repeat: false };
+        let Some(scope) = self.gates[dest].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
+        let group = Group { scope, is_repeat: false };
         match self.allowance(dest, group, buffer, now) {
             Some(allowance) => allowance.demand(buffer.held_size(dest, group)),
             None => usize::MAX,

@@ -9,7 +9,8 @@ use crate::id::MessageId;
 use crate::publisher::{FailureClass, PublishError};
 use crate::record::{Key, Record};
 use crate::relay::capacity::Capacity;
-use crate::relay::engine::protocol::{Attempt, TargetId};
+use crate::relay::engine::protocol::Attempt;
+use crate::relay::scope::Scope;
 
 const MAX_ACCEPTS_TO_GROW: u32 = 1_024;
 const MAX_TARGETS: usize = 4_096;
@@ -21,7 +22,7 @@ pub(super) struct Batches {
     /// Bounds what remains of messages that were cancelled, or delivered by another relay.
     capacity: usize,
     /// The limits of each target, in rows and in bytes.
-    targets: HashMap<TargetId, [Ceiling; 2]>,
+    targets: HashMap<Scope, [Ceiling; 2]>,
 }
 
 #[derive(Debug)]
@@ -49,21 +50,21 @@ impl Batches {
         self.messages.get(&id).map_or(usize::MAX, |split| split.limit)
     }
 
-    pub(super) fn target_limit(&self, target: TargetId) -> Capacity {
+    pub(super) fn target_limit(&self, target: Scope) -> Capacity {
         match self.targets.get(&target) {
             Some([rows, bytes]) => Capacity { rows: rows.limit, bytes: bytes.limit },
             None => Capacity { rows: usize::MAX, bytes: usize::MAX },
         }
     }
 
-    fn ceilings(&mut self, target: TargetId) -> &mut [Ceiling; 2] {
+    fn ceilings(&mut self, target: Scope) -> &mut [Ceiling; 2] {
         if self.targets.len() >= MAX_TARGETS {
             self.targets.clear();
         }
         self.targets.entry(target).or_default()
     }
 
-    pub(super) fn accepted(&mut self, target: TargetId, request: &Attempt) {
+    pub(super) fn accepted(&mut self, target: Scope, request: &Attempt) {
         let is_batch = !request.followers.is_empty();
         if is_batch || (!self.targets.is_empty() && self.targets.contains_key(&target)) {
             let [request_rows, request_bytes] = size(request);
@@ -75,7 +76,7 @@ impl Batches {
 
     /// Lowers the limits after a batch has failed. After a slow failure its messages go alone, because each halving would
     /// cost them another timeout.
-    pub(super) fn split(&mut self, target: TargetId, batch: &Attempt, error: &PublishError, is_slow: bool) {
+    pub(super) fn split(&mut self, target: Scope, batch: &Attempt, error: &PublishError, is_slow: bool) {
         let [batch_rows, batch_bytes] = size(batch);
         let [rows, bytes] = self.ceilings(target);
         if error.class() == FailureClass::Rejected {
@@ -100,7 +101,7 @@ impl Batches {
     /// Notes that a message failed alone, and returns the start of the failed batch that this explains.
     ///
     /// The rest of its key then has no earlier failure. Otherwise an outage would be blamed on each of them in turn.
-    pub(super) fn explain(&mut self, target: TargetId, record: &Record) -> Option<u64> {
+    pub(super) fn explain(&mut self, target: Scope, record: &Record) -> Option<u64> {
         self.targets.remove(&target);
         let began = self.messages.get_mut(&record.id)?.unexplained.take()?;
 
@@ -174,14 +175,14 @@ mod tests {
     #[test]
     fn the_first_failure_of_a_batch_is_explained_once_for_each_key() {
         let mut batches = Batches::new(16);
-        let target = TargetId::of("a");
+        let target = Scope::of("a");
         let rows = ["a1", "a2", "b3", "b4"];
         let records = rows.map(record);
         let error = PublishError::failed("500").with_scope(FailureScope::Unknown);
         batches.split(target, &batch(7, &rows), &error, false);
         batches.split(target, &batch(9, &rows[..2]), &error, false);
         assert_eq!(records.each_ref().map(|record| batches.message_limit(record.id)), [1, 1, 2, 2]);
-        assert_eq!([target, TargetId::NONE].map(|it| batches.target_limit(it).rows), [1, usize::MAX]);
+        assert_eq!([target, Scope::Destination].map(|it| batches.target_limit(it).rows), [1, usize::MAX]);
         assert_eq!(records.each_ref().map(|it| batches.explain(target, it)), [Some(7), None, Some(7), None]);
         batches.remove(records[0].id);
         assert_eq!(

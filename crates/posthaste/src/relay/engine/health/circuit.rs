@@ -6,7 +6,8 @@ use super::breaker::{Basis, Breaker};
 use super::concurrency::{Bounds, Concurrency};
 use super::decision::FAILURES_FOR_OUTAGE;
 use crate::relay::engine::buffer::Pick;
-use crate::relay::engine::protocol::{Attempt, TargetId, Ticket};
+use crate::relay::engine::protocol::{Attempt, Ticket};
+use crate::relay::scope::Scope;
 
 #[derive(Debug)]
 pub(super) struct Circuit {
@@ -18,7 +19,7 @@ pub(super) struct Circuit {
     /// The failures of any kind since it accepted a record. Only a shared endpoint and its targets count them.
     pub(super) failures: usize,
     /// The target that it is a part of, if only one key uses it.
-    pub(super) parent: Option<TargetId>,
+    pub(super) parent: Option<Scope>,
     /// Set during an outage.
     pub(super) breaker: Option<Breaker>,
     /// Whether rows were left to the next sweep since a record was accepted.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::internal::backoff::exponential;
 use crate::relay::engine::buffer::Pick;
+use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::Start;
 
 /// After this long without a response, one more publish may start, and another whenever the silence has doubled.
@@ -66,6 +67,10 @@ impl Concurrency {
 
     pub(super) fn limit(&self) -> usize {
         self.limit
+    }
+
+    pub(super) fn check(&self, bounds: Bounds) {
+        ensure((1..=bounds.max).contains(&self.limit), "a concurrency limit is between 1 and max_in_flight");
     }
 
     /// Which record may start now, if any. Beyond the limit, the newest tests whether only the records in flight are slow.

@@ -74,7 +74,7 @@ pub(super) struct TargetFacts {
 
 /// What must wait after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum Impact {
     Key,
     Target(Basis, Blocks),
     Destination,
@@ -96,7 +96,7 @@ pub(super) enum RetryDelay {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Decision {
-    pub(super) scope: Scope,
+    pub(super) impact: Impact,
     /// The attempts to count.
     pub(super) cost: u32,
     pub(super) delay: RetryDelay,
@@ -190,7 +190,7 @@ pub(super) fn decide(
     let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
     let delay = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
-    let free = Decision { scope: Scope::Key, cost: 0, delay, charge: Charge::Message, class, divisor: 1 };
+    let free = Decision { impact: Impact::Key, cost: 0, delay, charge: Charge::Message, class, divisor: 1 };
 
     if symptom.is_blamed(message, target) {
         let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
@@ -220,7 +220,7 @@ pub(super) fn decide(
 
     let Some(scope) = symptom.scope else {
         return Decision {
-            scope: Scope::Destination,
+            impact: Impact::Destination,
             delay: RetryDelay::Outage,
             charge: Charge::Target,
             ..free
@@ -247,7 +247,7 @@ pub(super) fn decide(
 
     let is_overload = policy.is_adaptive && is_outage && !symptom.is_denied && !is_selective;
     Decision {
-        scope: Scope::Target(basis, blocks),
+        impact: Impact::Target(basis, blocks),
         cost: counts.into(),
         delay: if is_outage { RetryDelay::Outage } else { delay },
         charge: if is_deferred { Charge::Deferred } else { Charge::Target },

@@ -6,8 +6,8 @@ use hashbrown::HashMap;
 
 use super::decision::Charge;
 use crate::id::MessageId;
-use crate::relay::engine::protocol::TargetId;
 use crate::relay::group::Failure;
+use crate::relay::scope::Scope;
 
 const MAX_MESSAGES: usize = 65_536;
 const POISON_MEMORY: Duration = Duration::from_secs(30);
@@ -16,7 +16,8 @@ const REFUSAL_MEMORY: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct History {
-    pub(super) target: TargetId,
+    /// What its latest failure was charged to.
+    pub(super) scope: Scope,
     pub(super) failures: u32,
     /// The latest failure as the destination and as the target judged it.
     pub(super) latest: [Failure; 2],
@@ -29,7 +30,7 @@ pub(super) struct Histories {
     /// How many messages were blamed for a repeated failure, and when the last one was.
     poison: Option<(usize, Instant)>,
     /// The first and the latest failure of each target that had a grace period of the publisher.
-    refusals: HashMap<TargetId, (Instant, Instant)>,
+    refusals: HashMap<Scope, (Instant, Instant)>,
 }
 
 impl Histories {
@@ -55,12 +56,12 @@ impl Histories {
         {
             self.poison = None;
             // Only a message that had failed ends the period, because a target may accept some and never others.
-            self.refusals.remove(&history.target);
+            self.refusals.remove(&history.scope);
         }
     }
 
     /// Records a failure with a grace period of the publisher. Returns how long the target has had those.
-    pub(super) fn refused(&mut self, target: TargetId, now: Instant) -> Duration {
+    pub(super) fn refused(&mut self, target: Scope, now: Instant) -> Duration {
         if self.refusals.len() >= MAX_MESSAGES {
             self.refusals.clear();
         }

@@ -3,12 +3,15 @@
 //! A failure is charged to the smallest scope that explains it: the message, its target, or the destination. The
 //! destination and each target have a [`Circuit`] with a concurrency limit and, during an outage, a breaker.
 //!
-//! What a target accepts and refuses, and the pauses that it asks for, are in the group's [`Ledger`].
-//! The circuits belong to one relay, because the failures behind them may be those of one outbox's messages.
+//! The [`Judge`] keeps the evidence and decides about a failure, and [`Circuits`] applies that decision. What a target
+//! accepts and refuses, and the pauses that it asks for, are in the group's [`Ledger`]. The circuits belong to one relay,
+//! because the failures behind them may be those of one outbox's messages.
 
 mod batches;
+mod blame;
 mod breaker;
 mod circuit;
+mod circuits;
 mod concurrency;
 mod decision;
 mod endpoint;
@@ -20,77 +23,51 @@ mod standby;
 mod targets;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use self::batches::Batches;
+use self::blame::{Judge, Judgement};
 pub(super) use self::breaker::requested_delay;
-use self::breaker::{Basis, Breaker};
 use self::circuit::Circuit;
+use self::circuits::Circuits;
 use self::concurrency::Bounds;
-use self::decision::FAILURES_FOR_OUTAGE;
-use self::endpoint::{Endpoint, has_spare_slot};
+use self::decision::{FAILURES_FOR_OUTAGE, Impact, Policy, may_be_busy};
+use self::endpoint::{Endpoint, concerns_endpoint, has_spare_slot};
+use self::failure::Incident;
 pub(super) use self::failure::Verdict;
-use self::history::Histories;
-use self::refusals::RefusalLog;
-use self::shedding::Shedding;
 use self::standby::Standby;
-use self::targets::Targets;
 use super::buffer::{Buffer, Pick};
-use super::protocol::{Attempt, Group, Notice, Start, TargetId};
-use crate::health::{DestinationReport, Outage, Reach};
+use super::protocol::{Attempt, Group, Notice, Start};
+use crate::health::{DestinationReport, Reach};
 use crate::id::MessageId;
+use crate::publisher::{FailureClass, PublishError};
 use crate::record::Record;
 use crate::refusals::Refusals;
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
-use crate::relay::group::{Evidence, Ledger};
+use crate::relay::destination::DestinationConfig;
+use crate::relay::group::{Blame, Ledger};
+use crate::relay::scope::Scope;
+use crate::retry::RetryPolicy;
 
-/// The first concurrency of an adaptive target. A destination with several endpoints starts with twice as much, so that one
-/// that hangs leaves slots for the others.
+/// The first concurrency of an adaptive target.
 const INITIAL_CONCURRENCY: usize = 8;
-/// A target that recovers ends the pauses of this many others.
-const PROBES_PER_RECOVERY: usize = 4;
-/// The breaker of an outage that nothing has tested for this long is dropped: its messages are gone.
-const OUTAGE_EXPIRY: Duration = Duration::from_mins(2);
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct HealthTracker {
     dest: usize,
-    bounds: Bounds,
-    grace_period: Duration,
-    whole: Circuit,
-    targets: Targets,
+    relay: Arc<Config>,
+    ledger: Arc<Ledger>,
+    circuits: Circuits,
+    judge: Judge,
     /// Set if the targets share one endpoint.
     endpoint: Option<Endpoint>,
-    messages: Histories,
-    refusals: RefusalLog,
-    /// What all targets together have accepted from this relay.
-    evidence: Evidence,
     batches: Batches,
-    publish_timeout: Duration,
-    shedding: Shedding,
     standby: Standby,
-    ledger: Arc<Ledger>,
-    /// Identifies this relay in the ledger.
-    relay: u64,
-    /// The ledger's count of lifted pauses, when it was last applied.
-    lifted: u64,
-    /// The number of the latest start or result.
-    events: u64,
-    last_accepted: Option<(TargetId, Instant)>,
-    /// The number of targets that began to fail since a record was last accepted.
-    newly_failing: usize,
-    /// The latest outage is the destination's own request to wait, which any other relay would get too.
-    is_asked_to_wait: bool,
-    /// Whether another relay reports that it can deliver.
-    pub(super) has_able_peer: bool,
-    expire_at: Instant,
-    notices: Vec<Notice>,
 }
 
 impl HealthTracker {
-    pub(super) fn new(dest: usize, relay: &Config, now: Instant) -> Self {
+    pub(super) fn new(dest: usize, relay: &Arc<Config>, now: Instant) -> Self {
         let config = &relay.destinations[dest];
         let ledger = relay.member.ledger(&config.name, config.instance);
         let max = config.max_in_flight;
@@ -99,54 +76,50 @@ impl HealthTracker {
 
         Self {
             dest,
-            bounds,
-            grace_period: config.grace_period,
-            whole: Circuit::new(bounds, now),
-            targets: Targets::new(bounds),
-            endpoint: config.has_one_endpoint.then(Endpoint::default),
-            messages: Histories::default(),
-            refusals: RefusalLog::default(),
-            evidence: Evidence::default(),
-            batches: Batches::new(relay.settings.window_rows),
-            publish_timeout: config.publish_timeout,
-            shedding: Shedding::default(),
-            standby: Standby::default(),
-            relay: ledger.next_event(),
-            lifted: ledger.lifted(),
+            relay: relay.clone(),
+            circuits: Circuits::new(dest, bounds, ledger.clone(), now),
+            judge: Judge::new(ledger.clone()),
             ledger,
-            events: 0,
-            last_accepted: None,
-            newly_failing: 0,
-            is_asked_to_wait: false,
-            has_able_peer: false,
-            expire_at: now + EXPIRY_INTERVAL,
-            notices: Vec::new(),
+            endpoint: config.has_one_endpoint.then(Endpoint::default),
+            batches: Batches::new(relay.settings.window_rows),
+            standby: Standby::default(),
         }
+    }
+
+    fn config(&self) -> &DestinationConfig {
+        &self.relay.destinations[self.dest]
+    }
+
+    /// The scope of the endpoint, if all targets share one.
+    fn shared_endpoint(&self) -> Option<Scope> {
+        self.config().has_one_endpoint.then_some(Scope::Destination)
+    }
+
+    pub(super) fn circuits(&self) -> &Circuits {
+        &self.circuits
     }
 
     pub(super) fn take_notices(&mut self) -> std::vec::Drain<'_, Notice> {
-        self.notices.drain(..)
+        self.circuits.take_notices()
     }
 
-    /// The group of a record of a target. It waits apart from the target's other keys while its own part of it fails.
-    pub(super) fn group(&self, target: TargetId, record: &Record) -> Group {
-        let history = self.messages.get(record.id);
-        let is_repeat = history.is_some();
+    /// The group of a record in a scope.
+    pub(super) fn group(&self, scope: Scope, record: &Record) -> Group {
+        let failed_at = self.judge.failed_at(record.id);
         // A failure that was charged to a shared endpoint is repeated at that endpoint's pace.
-        if self.endpoint.is_some() && history.is_some_and(|history| history.target == TargetId::NONE) {
-            return Group { target: TargetId::NONE, is_repeat };
+        let endpoint = self.shared_endpoint().filter(|endpoint| failed_at == Some(*endpoint));
+        Group {
+            scope: endpoint.unwrap_or_else(|| self.narrow(scope, record)),
+            is_repeat: failed_at.is_some(),
         }
-        self.group_within(target, record, is_repeat)
     }
 
-    fn group_within(&self, target: TargetId, record: &Record, is_repeat: bool) -> Group {
-        if target != TargetId::NONE && self.targets.failing() > 0 {
-            let part = target.of_key(record);
-            if self.targets.is_failing(part) {
-                return Group { target: part, is_repeat };
-            }
+    /// The part of a scope that a record's key uses, while that part fails. Otherwise the scope itself.
+    fn narrow(&self, scope: Scope, record: &Record) -> Scope {
+        if self.circuits.failing_targets() == 0 {
+            return scope;
         }
-        Group { target, is_repeat }
+        scope.of_key(record).filter(|part| self.circuits.is_failing(*part)).unwrap_or(scope)
     }
 
     /// The rows of the largest batch that a message may join.
@@ -154,60 +127,22 @@ impl HealthTracker {
         self.batches.message_limit(id)
     }
 
-    /// The largest batch that a target takes.
-    pub(super) fn batch_limit(&self, target: TargetId) -> Capacity {
-        self.batches.target_limit(target)
-    }
-
-    pub(super) fn failing_targets(&self) -> usize {
-        self.targets.failing()
-    }
-
-    pub(super) fn is_failing(&self, target: TargetId) -> bool {
-        self.targets.is_failing(target)
-    }
-
-    fn circuit(&self, target: TargetId) -> Option<&Circuit> {
-        if target == TargetId::NONE { Some(&self.whole) } else { self.targets.get(target) }
-    }
-
-    fn circuit_mut(&mut self, target: TargetId, now: Instant) -> &mut Circuit {
-        if target == TargetId::NONE { &mut self.whole } else { self.targets.entry(target, now) }
+    /// The largest batch that a scope takes.
+    pub(super) fn batch_limit(&self, scope: Scope) -> Capacity {
+        self.batches.target_limit(scope)
     }
 
     // What may start
 
-    fn blocker(&self, group: Group) -> Option<&Breaker> {
-        self.circuit(group.target)?.blocker(group.is_repeat)
-    }
-
-    /// When a group may probe, if an outage of its own target makes it wait.
-    pub(super) fn probe_at(&self, group: Group) -> Option<Instant> {
-        Some(self.blocker(group)?.probe_at(group.is_repeat))
-    }
-
     /// Whether only the newest records of a group may succeed.
     pub(super) fn needs_newest(&self, group: Group) -> bool {
-        let at_endpoint = self.endpoint.is_some() && self.whole.needs_newest();
-        !group.is_repeat && (at_endpoint || self.circuit(group.target).is_some_and(Circuit::needs_newest))
+        let needs_newest = |scope| self.circuits.get(scope).is_some_and(Circuit::needs_newest);
+        !group.is_repeat && (self.shared_endpoint().is_some_and(needs_newest) || needs_newest(group.scope))
     }
 
     /// Whether a shared endpoint is to be tested with the newest record of all its targets.
     pub(super) fn tests_endpoint(&self, buffer: &Buffer, now: Instant) -> bool {
-        self.endpoint.is_some() && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
-    }
-
-    /// Whether an outage makes a group wait.
-    pub(super) fn is_blocked(&self, group: Group) -> bool {
-        self.blocker(group).is_some() || self.blocker(Group::default()).is_some()
-    }
-
-    /// Whether a group is blocked by an outage that a drain does not wait for.
-    pub(super) fn is_refused(&self, group: Group) -> bool {
-        [group, Group::default()]
-            .into_iter()
-            .filter_map(|group| self.blocker(group))
-            .any(Breaker::is_refusing)
+        self.shared_endpoint().is_some() && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
     }
 
     /// Whether a group starts only if no healthy record can.
@@ -215,19 +150,19 @@ impl HealthTracker {
         self.endpoint.as_ref().is_some_and(Endpoint::prefers_healthy) && self.keeps_failing(group)
     }
 
-    fn keeps_failing(&self, group: Group) -> bool {
-        match self.targets.get(group.target) {
-            Some(circuit) => circuit.failures >= FAILURES_FOR_OUTAGE,
-            None => group.is_repeat && self.is_blocking_all(group.target),
+    fn keeps_failing(&self, Group { scope, is_repeat }: Group) -> bool {
+        match scope {
+            Scope::Destination => is_repeat && self.circuits.is_blocking_all(scope),
+            Scope::Target(_) => self.circuits.get(scope).is_some_and(|it| it.failures >= FAILURES_FOR_OUTAGE),
         }
     }
 
     /// Which record of a group may start now, if any.
     pub(super) fn permit(&self, group: Group, buffer: &Buffer, now: Instant) -> Option<Pick> {
         let dest = self.dest;
-        let is_in_flight = |ticket| buffer.is_in_flight(ticket);
-        let has_target = group.target != TargetId::NONE;
-        if group.is_repeat && self.is_blocking_all(group.target) {
+        let Group { scope, is_repeat } = group;
+        let has_target = scope.is_target();
+        if is_repeat && self.circuits.is_blocking_all(scope) {
             // A record that has not failed yet is a better probe.
             let first_tries = buffer.held_size(dest, Group { is_repeat: false, ..group }).rows;
             if first_tries > 0 || (!has_target && buffer.has_ready(dest)) {
@@ -235,264 +170,199 @@ impl HealthTracker {
             }
         }
 
+        let destination = self.circuits.whole();
         let in_flight = buffer.in_flight_to(dest);
-        if has_target && self.yields(group) && !has_spare_slot(in_flight, self.whole.concurrency.limit()) {
+        if has_target && self.yields(group) && !has_spare_slot(in_flight, destination.concurrency.limit()) {
             return None;
         }
 
-        let is_repeat = group.is_repeat;
-        let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
+        let is_in_flight = |ticket| buffer.is_in_flight(ticket);
+        let whole = destination.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
         let mut own = Pick::Oldest;
-        if has_target && let Some(target) = self.targets.get(group.target) {
-            own = target.permit(is_repeat, buffer.in_flight_at(dest, group.target), is_in_flight, now)?;
+        if has_target && let Some(target) = self.circuits.get(scope) {
+            own = target.permit(is_repeat, buffer.in_flight_at(dest, scope), is_in_flight, now)?;
         }
 
         // A repeat is likely to be slow again, so it gets no slot beyond a limit. During an outage of the destination,
         // the repeat of a target may still serve as the probe.
-        let may_probe = has_target && self.whole.breaker.is_some();
+        let may_probe = has_target && destination.breaker.is_some();
         let is_extra = own == Pick::Newest || (whole == Pick::Newest && !may_probe);
         if is_repeat && is_extra { None } else { Some(own.max(whole)) }
     }
 
-    fn is_blocking_all(&self, target: TargetId) -> bool {
-        self.circuit(target).is_some_and(|circuit| circuit.blocker(false).is_some())
-    }
-
-    /// Takes on a pause that the target or the whole destination has asked another relay for. Returns whether there was a
-    /// new one. `name` names the target.
-    pub(super) fn adopt_pause(
+    /// Applies a pause or a recovery that another relay of the group has seen. Returns whether there was one. `name` names
+    /// the target.
+    pub(super) fn learn_from_group(
         &mut self,
-        target: TargetId,
+        scope: Scope,
         name: impl FnOnce() -> String,
         now: Instant,
     ) -> bool {
-        let new_pause = |target: TargetId| {
-            let pause = self.ledger.pause(target.get(), now).filter(|pause| pause.relay != self.relay)?;
-            let own = self.circuit(target).and_then(|circuit| circuit.breaker.as_ref());
-            own.is_none_or(|own| !own.knows(&pause)).then_some((target, pause))
-        };
-        let of_target = || if target == TargetId::NONE { None } else { new_pause(target) };
-        let Some((target, pause)) = new_pause(TargetId::NONE).or_else(of_target) else { return false };
-        if target != TargetId::NONE && !self.targets.open(target, name) {
-            return false;
-        }
-
-        self.is_asked_to_wait = true;
-        self.circuit_mut(target, now).breaker = Some(Breaker::adopt(&pause));
-        self.report_opened(target, pause.until - now, pause.reason);
-        true
+        self.circuits.adopt_pause(scope, name, now) || self.circuits.adopt_recovery(scope, now)
     }
 
-    /// Ends an inferred outage if the target has since accepted a record of another relay. Returns whether it did.
-    pub(super) fn adopt_recovery(&mut self, target: TargetId, now: Instant) -> bool {
-        if !self.circuit(target).is_some_and(Circuit::probes_newest) {
-            return false;
-        }
-
-        let began = self.ledger.with_evidence(target.get(), now, |evidence| evidence.newest_accepted());
-        let bounds = if target == TargetId::NONE { self.bounds } else { self.targets.bounds() };
-        let Some(closed) = self.circuit_mut(target, now).close(began, bounds) else { return false };
-        self.report_closed(target, Some(closed));
-        true
-    }
-
-    pub(super) fn next_start(&mut self, now: Instant) -> Start {
-        self.events = self.ledger.next_event();
-        Start { number: self.events, at: now }
+    pub(super) fn next_start(&self, now: Instant) -> Start {
+        Start { number: self.ledger.next_event(), at: now }
     }
 
     pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer) {
-        let Group { target, is_repeat } = attempt.group;
-        let dest = self.dest;
-        let has_target = target != TargetId::NONE;
-
-        // The first record with a target doubles the destination's initial concurrency. See `INITIAL_CONCURRENCY`.
-        let may_double =
-            self.bounds.initial == self.targets.bounds().initial && self.bounds.initial < self.bounds.max;
-        if has_target && may_double && self.endpoint.is_none() {
-            self.bounds.initial = (self.bounds.initial * 2).min(self.bounds.max);
-            self.whole.concurrency.restart(self.bounds.initial.max(self.whole.concurrency.limit()));
-        }
-
         let is_failing = self.endpoint.is_some() && self.keeps_failing(attempt.group);
         if let Some(endpoint) = &mut self.endpoint {
             endpoint.started(is_failing);
         }
-
-        self.whole.started(attempt, is_repeat && !has_target, buffer.in_flight_to(dest));
-        if has_target {
-            let circuit = self.targets.entry(target, attempt.start.at);
-            circuit.started(attempt, is_repeat, buffer.in_flight_at(dest, target));
-            self.targets.prune(|target| buffer.in_flight_at(dest, target) > 0);
-        }
+        self.circuits.started(attempt, buffer, self.shared_endpoint().is_some());
     }
 
     pub(super) fn timeouts(&self, buffer: &Buffer) -> impl Iterator<Item = Instant> {
-        let dest = self.dest;
-        let of_group = move |group: Group| {
-            self.circuit(group.target)?.timeout(group.is_repeat, buffer.in_flight_at(dest, group.target))
-        };
-        let held = buffer.held(dest).filter_map(move |(group, _)| of_group(group));
-        held.chain(self.whole.timeout(false, buffer.in_flight_to(dest))).chain(self.standby.timeout())
+        let groups = buffer.held(self.dest).map(|(group, _)| group).chain([Group::default()]);
+        let of_groups = groups.filter_map(move |Group { scope, is_repeat }| {
+            self.circuits.get(scope)?.timeout(is_repeat, buffer.in_flight_at(self.dest, scope))
+        });
+        of_groups.chain(self.standby.timeout())
     }
 
     // Results
 
-    /// Notes that rows of a target were left to the next sweep.
-    pub(super) fn swept(&mut self, target: TargetId, now: Instant) {
-        self.circuit_mut(target, now).has_swept_rows = true;
+    /// Notes that rows of a scope were left to the next sweep.
+    pub(super) fn swept(&mut self, scope: Scope, now: Instant) {
+        self.circuits.swept(scope, now);
     }
 
     /// Forgets the failures of a message.
     pub(super) fn published(&mut self, record: &Record) {
-        self.messages.accepted(record.id);
+        self.judge.published(record);
         self.batches.remove(record.id);
-        self.refusals.accepted(record);
     }
 
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
-        self.events = self.ledger.next_event();
-        let target = attempt.group.target;
-        let began = attempt.start.number;
-        let ended = self.events;
-        let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
-
-        self.ledger.add_acceptance(parent.get(), (began, ended), now);
-        if self.endpoint.is_some() {
-            self.ledger.add_acceptance(TargetId::NONE.get(), (began, ended), now);
-        }
-        self.ledger.lift(target.get(), began, now);
-        if target != TargetId::NONE && self.whole.breaker.is_some() {
-            self.ledger.lift(TargetId::NONE.get(), began, now);
-        }
-
-        self.evidence.accepted(began, ended);
-        self.batches.accepted(parent, attempt);
-        self.shedding.accepted(attempt);
+        let scope = self.circuits.parent(attempt.group.scope);
+        self.judge.accepted([scope].into_iter().chain(self.shared_endpoint()), attempt.start.number, now);
+        self.batches.accepted(scope, attempt);
         self.standby.reset_trials();
-        self.last_accepted = Some((target, now));
-        self.newly_failing = 0;
+        self.circuits.accepted(attempt, now)
+    }
 
-        let accept = |circuit: &mut Circuit, bounds| {
-            let closed = circuit.accepted(attempt, bounds, now);
-            let has_rows = circuit.breaker.is_none() && std::mem::take(&mut circuit.has_swept_rows);
-            (has_rows, closed)
-        };
-        let (mut has_rows, closed) = accept(&mut self.whole, self.bounds);
-        self.report_closed(TargetId::NONE, closed);
+    /// Records a failure and returns what it means for the record. `name` is that of the record's target.
+    ///
+    /// A batch is judged like its first record, but that costs no attempt. It is split, to find out whether one of its
+    /// messages is at fault.
+    pub(super) fn failed(
+        &mut self,
+        attempt: &mut Attempt,
+        error: &PublishError,
+        retry: &RetryPolicy,
+        name: Option<String>,
+        (now, random): (Instant, &mut fastrand::Rng),
+    ) -> Verdict {
+        let number = self.ledger.next_event();
+        let scope = self.charge(Scope::of(name.as_deref()), attempt, error, now);
+        attempt.group.scope = self.failed_part(scope, &attempt.record, error, now);
+        let incident = Incident { attempt, scope, error, number, now };
 
-        if target != TargetId::NONE {
-            let bounds = self.targets.bounds();
-            let (has_own_rows, closed) = accept(self.targets.entry(target, now), bounds);
-            has_rows |= has_own_rows;
-            if closed.is_some() {
-                // The targets may have failed for one reason, and would otherwise recover one probe at a time.
-                has_rows |= self.targets.end_pauses(PROBES_PER_RECOVERY, now);
-            }
-            self.report_closed(target, closed);
+        let config = self.config();
+        let policy =
+            Policy { retry, grace_period: config.grace_period, is_adaptive: config.latency_limit.is_some() };
+        let in_batch = self.split_batch(incident);
+        let Judgement { decision, message, rules_out_overload } =
+            self.judge.failed(incident, in_batch, &self.circuits, policy);
+
+        if may_be_busy(error, policy) {
+            self.circuits.shed_load(incident);
         }
-        has_rows
-    }
-
-    fn report_closed(&mut self, target: TargetId, breaker: Option<Breaker>) {
-        let Some(breaker) = breaker else { return };
-        let notice = match self.targets.closed(target) {
-            Some(target) => {
-                Notice::TargetRecovered { dest: self.dest, target, failing: self.targets.failing() }
-            }
-            None => Notice::CircuitClosed(self.dest),
-        };
-        if breaker.is_confirmed() {
-            self.notices.push(notice);
+        if incident.needs_evidence() && decision.impact == Impact::Key {
+            self.circuits.explain_outage(incident.part(), usize::from(message.blame == Blame::None), now);
         }
+        if rules_out_overload {
+            self.circuits.rule_out_overload(scope, now);
+        }
+        let name = error.key_target().map(str::to_owned).or(name).unwrap_or_default();
+        self.circuits.failed(incident, decision, name, random);
+
+        incident.verdict(decision, message.failures.saturating_add(1), retry, random)
     }
 
-    fn report_opened(&mut self, target: TargetId, pause: Duration, reason: String) {
-        let dest = self.dest;
-        let notice = if target == TargetId::NONE {
-            Notice::CircuitOpened { dest, pause, reason }
-        } else {
-            Notice::TargetFailing {
-                dest,
-                target: self.targets.name(target),
-                failing: self.targets.failing(),
-                reason,
-            }
+    /// Decides whether a failure is charged to its own scope, or to an endpoint that all targets share.
+    fn charge(&mut self, scope: Scope, attempt: &Attempt, error: &PublishError, now: Instant) -> Scope {
+        let Some(endpoint) = self.shared_endpoint() else { return scope };
+        let keeps_failing = self.circuits.count_failure(scope, error.class(), now);
+        if concerns_endpoint(error, keeps_failing && !self.circuits.is_blocking_all(endpoint)) {
+            return endpoint;
+        }
+
+        // An ordinary error shows that the endpoint takes requests again.
+        if error.class() == FailureClass::Failed {
+            self.circuits.close(endpoint, attempt.start.number, now);
+        }
+        scope
+    }
+
+    /// What has failed within a scope. An error can name the address of a single key.
+    fn failed_part(&mut self, scope: Scope, record: &Record, error: &PublishError, now: Instant) -> Scope {
+        let names_key = error.key_target().is_some() && error.scope().is_some();
+        let Some(part) = scope.of_key(record).filter(|_| names_key) else {
+            return self.narrow(scope, record);
         };
-        self.notices.push(notice);
+        self.circuits.add_part(part, scope, now);
+        part
     }
 
-    /// Allows every breaker to probe now, at an operator's request.
-    pub(super) fn end_pauses(&mut self, now: Instant) {
-        self.end_pauses_if(|_, _| true, now);
+    /// Splits a batch that has failed. For a single record, returns the start of the failed batch that it explains.
+    fn split_batch(&mut self, incident: Incident<'_>) -> Option<u64> {
+        let Incident { attempt, scope, error, now, .. } = incident;
+        if !incident.is_batch() {
+            return self.batches.explain(scope, &attempt.record);
+        }
+
+        let is_slow = now - attempt.start.at >= self.config().publish_timeout / 4;
+        self.batches.split(scope, attempt, error, is_slow);
+        None
     }
 
-    /// Applies new settings of the publisher, under which the earlier failures may not recur.
-    pub(super) fn reconfigured(&mut self, now: Instant) {
-        self.refusals = RefusalLog::default();
-        self.end_pauses(now);
-    }
-
-    fn end_pauses_if(&mut self, has_ended: impl Fn(TargetId, &Breaker) -> bool, now: Instant) {
-        let whole = self.whole.breaker.as_mut().map(|breaker| (TargetId::NONE, breaker));
-        for (target, breaker) in self.targets.breakers().chain(whole) {
-            if has_ended(target, breaker) {
-                breaker.end_pause(now);
-            }
+    pub(super) fn dead_lettered(&mut self, attempt: &Attempt, now: Instant) {
+        self.batches.remove(attempt.record.id);
+        if self.judge.dead_lettered(attempt.record.id) {
+            self.circuits.explain_outage(attempt.group.scope, 1, now);
         }
     }
 
     // The destination as a whole
 
-    /// Whether the failing targets are assumed to represent all of them.
-    fn are_targets_down(&self) -> bool {
-        if self.targets.failing() == 0 || self.newly_failing == 0 {
-            return false;
-        }
+    /// Allows every breaker to probe now, at an operator's request.
+    pub(super) fn end_pauses(&mut self, now: Instant) {
+        self.circuits.end_pauses_if(|_, _| true, now);
+    }
 
-        let is_last_failing = || self.last_accepted.is_none_or(|(target, _)| self.targets.is_failing(target));
-        self.newly_failing >= FAILURES_FOR_OUTAGE || is_last_failing()
+    /// Applies new settings of the publisher, under which the earlier failures may not recur.
+    pub(super) fn reconfigured(&mut self, now: Instant) {
+        self.judge.forget_refusals();
+        self.end_pauses(now);
+    }
+
+    /// Notes whether another relay reports that it can deliver.
+    pub(super) fn set_able_peer(&mut self, exists: bool) {
+        self.judge.set_able_peer(exists);
     }
 
     /// Expires old outages and updates the reach. Returns whether to probe the destination.
     pub(super) fn tick(&mut self, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
-        let lifted = self.ledger.lifted();
-        if self.lifted != lifted {
-            self.lifted = lifted;
-            let relay = self.relay;
-            let ledger = self.ledger.clone();
-            let is_lifted = |target: TargetId, breaker: &Breaker| {
-                breaker.requested_pause(relay).is_some() && ledger.pause(target.get(), now).is_none()
-            };
-            self.end_pauses_if(is_lifted, now);
+        let was_standby = self.standby.is_active();
+        self.circuits.end_lifted_pauses(now);
+        if !was_standby {
+            self.circuits.expire_outages(now);
         }
 
-        if now >= self.expire_at && !self.standby.is_active() {
-            self.expire_at = now + EXPIRY_INTERVAL;
-            let is_old = |breaker: &Breaker| {
-                breaker.basis() != Basis::Destination && now >= breaker.probe_at(true) + OUTAGE_EXPIRY
-            };
-            self.targets.forget(is_old);
-            let expired = self.whole.breaker.take_if(|breaker| is_old(breaker));
-            self.report_closed(TargetId::NONE, expired);
-        }
-
-        let was_active = self.standby.is_active();
-        let is_down = !self.is_asked_to_wait && (self.whole.breaker.is_some() || self.are_targets_down());
-        let probes = self.standby.update(is_down, has_lanes, now);
-        if self.standby.is_active() && !was_active {
-            self.notices.push(Notice::Standby(self.dest));
+        let probes = self.standby.update(self.circuits.is_down(), has_lanes, now);
+        if self.standby.is_active() && !was_standby {
+            self.circuits.notify(Notice::Standby(self.dest));
         }
         probes
     }
 
     pub(super) fn probed(&mut self, succeeded: bool, now: Instant) {
         if self.standby.probed(succeeded, now) {
-            self.notices.push(Notice::Rejoining(self.dest));
-            self.targets.forget(|_| true);
-            let closed = std::mem::replace(&mut self.whole, Circuit::new(self.bounds, now)).breaker;
-            self.report_closed(TargetId::NONE, closed);
+            self.circuits.notify(Notice::Rejoining(self.dest));
+            self.circuits.forget_outages(now);
         }
     }
 
@@ -505,49 +375,22 @@ impl HealthTracker {
 
     /// Whether the other relays should learn of a new kind of failure now.
     pub(super) fn take_announcement(&mut self, now: Instant) -> bool {
-        self.refusals.take_announcement(now)
+        self.judge.take_announcement(now)
     }
 
     pub(super) fn succeeded_at(&self) -> Option<Instant> {
-        self.last_accepted.map(|(_, at)| at)
+        self.circuits.succeeded_at()
     }
 
     pub(super) fn report(&self, now: Instant) -> DestinationReport {
-        // A trial drops the breakers, but only an acceptance ends an outage.
-        let outage = |target: TargetId, breaker: &Breaker| {
-            let parent = self.circuit(target).and_then(|circuit| circuit.parent).unwrap_or(target);
-            let since = self.ledger.with_evidence(parent.get(), now, |evidence| evidence.failing_since(now));
-            breaker.report(since, now)
-        };
-        let targets = self.targets.report(outage);
-        let confirmed = self.whole.breaker.as_ref().filter(|breaker| breaker.is_confirmed());
-        let whole = confirmed.map(|breaker| outage(TargetId::NONE, breaker));
-        let endpoint = self.endpoint.as_ref().map(|_| TargetId::NONE.get());
-        let of_targets = || -> Option<Outage> {
-            let outage = &targets.first()?.outage;
-            let are_several_down = targets.len() > 1 && self.are_targets_down();
-            let is_down = are_several_down
-                || (self.targets.is_confirmed()
-                    && self.ledger.is_down(endpoint, now.checked_sub(outage.duration)?, now));
-            is_down.then(|| outage.clone())
-        };
-
         // Without a connection, the relay fails whatever it sends.
-        let refusals = if self.is_unreachable() {
-            Refusals::default()
-        } else {
-            self.refusals.report(self.evidence.newest_accepted(), now)
-        };
-
+        let refusals =
+            if self.circuits.is_unreachable() { Refusals::default() } else { self.judge.refusals(now) };
         DestinationReport {
-            outage: whole.or_else(of_targets),
-            failing_targets: self.targets.failing(),
             reach: self.reach(),
             is_standby: self.standby.is_active(),
-            concurrency: self.whole.concurrency.limit(),
-            targets,
             refusals: Some(refusals),
-            ..DestinationReport::default()
+            ..self.circuits.report(self.shared_endpoint(), now)
         }
     }
 

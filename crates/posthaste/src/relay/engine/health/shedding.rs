@@ -2,7 +2,8 @@
 //!
 //! Both throttle some requests and accept others, but only a busy receiver accepts the retries.
 
-use crate::relay::engine::protocol::{Attempt, Group, TargetId};
+use crate::relay::engine::protocol::{Attempt, Group};
+use crate::relay::scope::Scope;
 
 /// After this many throttled retries in a row, the refusals are not attributed to load.
 const MAX_FAILED_RETRIES: usize = 3;
@@ -19,7 +20,7 @@ pub(super) enum Hint {
 
 #[derive(Debug, Default)]
 pub(super) struct Shedding {
-    last: Option<TargetId>,
+    last: Option<Scope>,
     failed_retries: usize,
 }
 
@@ -31,7 +32,7 @@ impl Shedding {
     }
 
     pub(super) fn throttled(&mut self, attempt: &Attempt) -> Hint {
-        let Group { target, is_repeat } = attempt.group;
+        let Group { scope: target, is_repeat } = attempt.group;
         self.failed_retries = self.failed_retries.saturating_add(usize::from(is_repeat));
         let previous = self.last.replace(target);
         let is_other_target = previous.is_some_and(|previous| previous != target);
@@ -54,7 +55,7 @@ mod tests {
     fn refusals_suggest_load_until_retries_keep_failing() {
         let mut shedding = Shedding::default();
         let attempt = |number, target, is_repeat| Attempt {
-            group: Group { target: TargetId::of(target), is_repeat },
+            group: Group { scope: Scope::of(Some(target)), is_repeat },
             ..Attempt::numbered(number)
         };
         let first = attempt(1, "a", false);

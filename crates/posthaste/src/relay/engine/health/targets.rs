@@ -11,7 +11,8 @@ use super::circuit::Circuit;
 use super::concurrency::Bounds;
 use crate::health::{Outage, RelayReport, TargetReport};
 use crate::internal::truncate::truncate_chars;
-use crate::relay::engine::protocol::TargetId;
+use crate::relay::engine::invariant::ensure;
+use crate::relay::scope::TargetId;
 
 /// The most failing targets that are tracked. The failure of a further one counts against the whole destination.
 const MAX_FAILING: usize = 65_536;
@@ -38,7 +39,7 @@ impl Targets {
             bounds,
             circuits: HashMap::new(),
             failing: BTreeMap::new(),
-            last_hurried: TargetId::NONE,
+            last_hurried: TargetId::default(),
             prune_at: MIN_KEPT,
         }
     }
@@ -53,6 +54,24 @@ impl Targets {
 
     pub(super) fn entry(&mut self, target: TargetId, now: Instant) -> &mut Circuit {
         self.circuits.entry(target).or_insert_with(|| Circuit::new(self.bounds, now))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.circuits.len()
+    }
+
+    pub(super) fn check(&self) {
+        let mut open = 0;
+        for (target, circuit) in &self.circuits {
+            circuit.concurrency.check(self.bounds);
+            ensure(
+                circuit.breaker.is_some() == self.is_failing(*target),
+                "exactly the failing targets have a breaker",
+            );
+            open += usize::from(circuit.breaker.is_some());
+        }
+        ensure(open == self.failing.len(), "each failing target has a circuit");
+        ensure(open <= MAX_FAILING, "the number of failing targets is limited");
     }
 
     pub(super) fn failing(&self) -> usize {

@@ -1,17 +1,17 @@
 //! The rows of the tables in `docs/retries.md` and `docs/outages.md`, and their exceptions.
 
 use super::Blocks::{All, Nothing, Repeats};
-use super::Scope::{Destination, Key};
+use super::Impact::{Destination, Key};
 use super::*;
 use crate::publisher::FailureScope::{Target, Unknown};
 
 const DAY: Duration = Duration::from_hours(24);
 const MINUTES: Duration = Duration::from_mins(5);
 const BACKOFF: RetryDelay = RetryDelay::Backoff { is_awaited: true };
-const REFUSED: Scope = Scope::Target(Basis::Target, All);
+const REFUSED: Impact = Impact::Target(Basis::Target, All);
 
-fn inferred(blocks: Blocks) -> Scope {
-    Scope::Target(Basis::Inferred, blocks)
+fn inferred(blocks: Blocks) -> Impact {
+    Impact::Target(Basis::Inferred, blocks)
 }
 
 fn unclear() -> PublishError {
@@ -71,10 +71,10 @@ impl Case {
 }
 
 #[track_caller]
-fn check<const N: usize>(rows: [(PublishError, Case, (Scope, u32, RetryDelay)); N]) {
+fn check<const N: usize>(rows: [(PublishError, Case, (Impact, u32, RetryDelay)); N]) {
     for (row, (error, case, expected)) in rows.into_iter().enumerate() {
-        let Decision { scope, cost, delay, .. } = case.decide(&error);
-        assert_eq!((scope, cost, delay), expected, "row {row}: {error}");
+        let Decision { impact, cost, delay, .. } = case.decide(&error);
+        assert_eq!((impact, cost, delay), expected, "row {row}: {error}");
     }
 }
 
