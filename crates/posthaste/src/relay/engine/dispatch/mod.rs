@@ -249,7 +249,7 @@ impl Dispatcher {
             })
         };
         let better = |first, second| {
-            if health.tests_endpoint(buffer, now) {
+            if health.tests_with_newest(buffer, now) {
                 std::cmp::max_by_key(first, second, |id| buffer.position(*id))
             } else {
                 buffer.earlier(first, second)

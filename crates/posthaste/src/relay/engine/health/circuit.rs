@@ -3,19 +3,14 @@
 use std::time::Instant;
 
 use super::breaker::{Basis, Breaker};
-use super::concurrency::{Bounds, Concurrency};
-use super::decision::FAILURES_FOR_OUTAGE;
+use super::concurrency::{Bounds, Controller};
 use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::protocol::{Attempt, Ticket};
 use crate::relay::scope::Scope;
 
 #[derive(Debug)]
 pub(super) struct Circuit {
-    pub(super) concurrency: Concurrency,
-    /// The latest start of an attempt that was accepted.
-    newest_accepted: u64,
-    /// The timeouts since it accepted a record that was not chosen for being the newest.
-    pub(super) timeouts: usize,
+    pub(super) concurrency: Controller,
     /// The failures of any kind since it accepted a record. Only a shared endpoint and its targets count them.
     pub(super) failures: usize,
     /// The target that it is a part of, if only one key uses it.
@@ -28,16 +23,8 @@ pub(super) struct Circuit {
 
 impl Circuit {
     pub(super) fn new(bounds: Bounds, now: Instant) -> Self {
-        let concurrency = Concurrency::new(bounds, now);
-        Self {
-            concurrency,
-            newest_accepted: 0,
-            timeouts: 0,
-            failures: 0,
-            parent: None,
-            breaker: None,
-            has_swept_rows: false,
-        }
+        let concurrency = Controller::new(bounds, now);
+        Self { concurrency, failures: 0, parent: None, breaker: None, has_swept_rows: false }
     }
 
     /// The breaker, if it blocks repeats or first tries, as `is_repeat` selects.
@@ -70,23 +57,14 @@ impl Circuit {
 
     /// Whether only the newest records may succeed.
     pub(super) fn needs_newest(&self) -> bool {
-        self.probes_newest() || self.timeouts >= FAILURES_FOR_OUTAGE
-    }
-
-    /// Whether an attempt that began after this one was accepted.
-    pub(super) fn has_overtaken(&self, attempt: &Attempt) -> bool {
-        self.newest_accepted > attempt.start.number
+        self.probes_newest() || self.concurrency.is_timing_out()
     }
 
     /// Records a success. Returns the breaker of the outage that it ends.
-    pub(super) fn accepted(&mut self, attempt: &Attempt, bounds: Bounds, now: Instant) -> Option<Breaker> {
-        self.newest_accepted = self.newest_accepted.max(attempt.start.number);
+    pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> Option<Breaker> {
         self.failures = 0;
-        if !self.probes_newest() && !self.concurrency.is_extra(attempt.start) {
-            self.timeouts = 0;
-        }
-        self.concurrency.accepted(attempt.start, bounds, now);
-        self.close(attempt.start.number, bounds)
+        self.concurrency.on_accept(attempt, self.probes_newest(), now);
+        self.close(attempt.start.number)
     }
 
     /// When `permit` may change without any input.
@@ -97,25 +75,17 @@ impl Circuit {
         }
     }
 
-    pub(super) fn started(&mut self, attempt: &Attempt, is_repeat: bool, in_flight: usize) {
-        self.concurrency.started(attempt.start, in_flight);
+    pub(super) fn started(&mut self, attempt: &Attempt, is_repeat: bool, in_flight: usize, owns_queue: bool) {
+        self.concurrency.on_start(attempt.start, in_flight, owns_queue);
         if let Some(breaker) = &mut self.breaker {
             breaker.started(attempt.ticket, is_repeat);
         }
     }
 
     /// Ends the outage if an attempt that `began` then is recent enough, and returns its breaker.
-    pub(super) fn close(&mut self, began: u64, bounds: Bounds) -> Option<Breaker> {
+    pub(super) fn close(&mut self, began: u64) -> Option<Breaker> {
         let breaker = self.breaker.take_if(|breaker| breaker.is_closed_by(began))?;
-        match breaker.basis() {
-            // A queue that was full is probably still nearly full.
-            Basis::Target => self.concurrency.restart(1),
-            Basis::Destination => self.concurrency.restart(bounds.initial),
-            Basis::Inferred if breaker.is_confirmed() => {
-                self.concurrency.restart(self.concurrency.limit().min(bounds.initial));
-            }
-            Basis::Inferred => {}
-        }
+        self.concurrency.on_recovery(&breaker);
         Some(breaker)
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::breaker::{Basis, Blocks, Breaker, Trip};
 use super::circuit::Circuit;
-use super::concurrency::Bounds;
+use super::concurrency::{Bounds, Congestion};
 use super::decision::{Decision, FAILURES_FOR_OUTAGE, Impact};
 use super::failure::Incident;
 use super::shedding::{Hint, Shedding};
@@ -47,7 +47,6 @@ struct Recent {
 #[derive(Debug)]
 pub(crate) struct Circuits {
     dest: usize,
-    bounds: Bounds,
     whole: Circuit,
     targets: Targets,
     shedding: Shedding,
@@ -61,7 +60,6 @@ impl Circuits {
     pub(super) fn new(dest: usize, bounds: Bounds, ledger: Arc<Ledger>, now: Instant) -> Self {
         Self {
             dest,
-            bounds,
             whole: Circuit::new(bounds, now),
             targets: Targets::new(bounds),
             shedding: Shedding::default(),
@@ -78,7 +76,7 @@ impl Circuits {
 
     pub(crate) fn check(&self) {
         ensure(self.whole.parent.is_none(), "the destination is not a part of a target");
-        self.whole.concurrency.check(self.bounds);
+        self.whole.concurrency.check();
         self.targets.check();
     }
 
@@ -171,17 +169,17 @@ impl Circuits {
         let Group { scope, is_repeat } = attempt.group;
         let in_flight = |scope| buffer.in_flight_at(attempt.dest, scope);
 
-        // With several endpoints, one that hangs must leave slots for the others.
-        let may_double =
-            self.bounds.initial == self.targets.bounds().initial && self.bounds.initial < self.bounds.max;
-        if scope.is_target() && may_double && !has_one_endpoint {
-            self.bounds.initial = (self.bounds.initial * 2).min(self.bounds.max);
-            self.whole.concurrency.restart(self.bounds.initial.max(self.whole.concurrency.limit()));
+        let is_separate = scope.is_target() && !has_one_endpoint;
+        if is_separate {
+            self.whole.concurrency.on_separate_endpoint();
         }
 
-        self.whole.started(attempt, is_repeat && !scope.is_target(), in_flight(Scope::Destination));
+        // A queue that one endpoint has filled must not lower the limit for the others.
+        let total = in_flight(Scope::Destination);
+        let owns_queue = is_separate && in_flight(scope) * 4 > total * 3;
+        self.whole.started(attempt, is_repeat && !scope.is_target(), total, !owns_queue);
         if scope.is_target() {
-            self.entry(scope, attempt.start.at).started(attempt, is_repeat, in_flight(scope));
+            self.entry(scope, attempt.start.at).started(attempt, is_repeat, in_flight(scope), owns_queue);
             self.targets.prune(|target| in_flight(Scope::Target(target)) > 0);
         }
     }
@@ -211,9 +209,8 @@ impl Circuits {
     }
 
     fn accepted_at(&mut self, scope: Scope, attempt: &Attempt, now: Instant) -> bool {
-        let bounds = self.bounds_of(scope);
         let circuit = self.entry(scope, now);
-        let closed = circuit.accepted(attempt, bounds, now);
+        let closed = circuit.accepted(attempt, now);
         let mut has_rows = circuit.breaker.is_none() && std::mem::take(&mut circuit.has_swept_rows);
 
         if closed.is_some() && scope.is_target() {
@@ -222,10 +219,6 @@ impl Circuits {
         }
         self.report_closed(scope, closed);
         has_rows
-    }
-
-    fn bounds_of(&self, scope: Scope) -> Bounds {
-        if scope.is_target() { self.targets.bounds() } else { self.bounds }
     }
 
     /// Gives the part of a target that one key uses its own circuit.
@@ -249,50 +242,46 @@ impl Circuits {
 
     /// Whether the concurrency of an attempt's scope can be lower than when it started.
     pub(super) fn can_shed(&self, attempt: &Attempt) -> bool {
-        let can_reduce = match self.get(attempt.group.scope) {
-            Some(circuit) => circuit.concurrency.can_reduce(attempt.start),
-            None => self.targets.bounds().initial > 1,
-        };
+        let can_reduce =
+            self.get(attempt.group.scope).is_none_or(|it| it.concurrency.can_reduce(attempt.start));
         can_reduce && self.blocker(attempt.group).is_none()
     }
 
     /// Adapts the destination's concurrency to overload that no single target shows.
-    pub(super) fn shed_load(&mut self, Incident { attempt, number, now, .. }: Incident<'_>) {
+    pub(super) fn shed_load(&mut self, Incident { attempt, now, .. }: Incident<'_>) {
         let concurrency = &mut self.whole.concurrency;
         match self.shedding.throttled(attempt) {
-            Hint::Busy => concurrency.reduce(attempt.start, 2, number, now),
-            Hint::NotBusy if attempt.group.scope.is_target() => {
-                concurrency.restart(concurrency.limit().max(self.bounds.initial));
-            }
+            Hint::Busy => concurrency.on_congestion(attempt, Congestion::Refusal, now),
+            Hint::NotBusy if attempt.group.scope.is_target() => concurrency.on_spurious_congestion(),
             _ => {}
         }
     }
 
     /// Notes that the recent failures were those of single messages.
     pub(super) fn rule_out_overload(&mut self, scope: Scope, now: Instant) {
-        let initial = self.targets.bounds().initial;
         for scope in [Scope::Destination, scope] {
-            let concurrency = &mut self.entry(scope, now).concurrency;
-            concurrency.restart(concurrency.limit().max(initial));
+            self.entry(scope, now).concurrency.on_spurious_congestion();
         }
     }
 
     fn reduce_load(&mut self, incident: Incident<'_>, decision: Decision) {
-        let Incident { attempt, error, number, now, .. } = incident;
-        let Decision { class, divisor, .. } = decision;
-        self.whole.concurrency.end_silence(now);
-        let circuit = self.entry(incident.part(), now);
-        circuit.concurrency.end_silence(now);
-        let is_timeout = class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
-        circuit.timeouts += usize::from(is_timeout);
+        let Incident { attempt, error, now, .. } = incident;
+        let part = incident.part();
+        let is_timeout =
+            decision.class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
+        self.entry(part, now).concurrency.on_failure(attempt, is_timeout, now);
+        if part.is_target() {
+            self.whole.concurrency.on_failure(attempt, is_timeout, now);
+        }
 
         // A failed probe does not reduce the concurrency, because its outage is known already.
-        if divisor > 1 && self.blocker(attempt.group).is_none() {
-            self.entry(incident.part(), now).concurrency.reduce(attempt.start, divisor, number, now);
-            // Targets usually share a server, whose queue delays them all.
-            if divisor > 2 && !self.whole.has_overtaken(attempt) {
-                self.whole.concurrency.reduce(attempt.start, divisor, number, now);
-            }
+        let Some(congestion) = decision.congestion.filter(|_| self.blocker(attempt.group).is_none()) else {
+            return;
+        };
+        self.entry(part, now).concurrency.on_congestion(attempt, congestion, now);
+        // Targets usually share a server, whose queue delays them all.
+        if part.is_target() && congestion != Congestion::Refusal {
+            self.whole.concurrency.on_congestion(attempt, congestion, now);
         }
     }
 
@@ -393,8 +382,7 @@ impl Circuits {
 
     /// Ends an outage if an attempt that `began` then is recent enough. Returns whether it did.
     pub(super) fn close(&mut self, scope: Scope, began: u64, now: Instant) -> bool {
-        let bounds = self.bounds_of(scope);
-        let closed = self.entry(scope, now).close(began, bounds);
+        let closed = self.entry(scope, now).close(began);
         let has_closed = closed.is_some();
         self.report_closed(scope, closed);
         has_closed
@@ -464,7 +452,7 @@ impl Circuits {
 
     pub(super) fn forget_outages(&mut self, now: Instant) {
         self.targets.forget(|_| true);
-        let closed = std::mem::replace(&mut self.whole, Circuit::new(self.bounds, now)).breaker;
+        let closed = std::mem::replace(&mut self.whole, Circuit::new(self.targets.bounds(), now)).breaker;
         self.report_closed(Scope::Destination, closed);
     }
 

@@ -1,67 +1,121 @@
-//! The number of publishes that may be in flight to a destination or a target.
+//! The controller of the number of publishes that may be in flight to a destination or a target.
 //!
-//! It works like TCP's congestion window: it doubles with each round of prompt responses, is cut after overload, and then
-//! grows slowly. Unlike in TCP, growth stops when responses are late, because a timeout wastes the receiver's work.
+//! Its owner reports what happens, and only the controller changes the limit. The limit works like TCP's congestion window:
+//! it doubles with each round trip of prompt responses, is cut after a queue, a timeout or throttling, and then grows slowly.
+//! `docs/adr/concurrency.md` gives the reasons.
+
+mod queue;
+mod round;
+mod silence;
+#[cfg(test)]
+mod tests;
 
 use std::time::{Duration, Instant};
 
-use crate::internal::backoff::exponential;
+use self::queue::{Advice, QueueDetector, exceeds};
+use self::silence::Silence;
+use super::breaker::{Basis, Breaker};
+use super::decision::FAILURES_FOR_OUTAGE;
 use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::invariant::ensure;
-use crate::relay::engine::protocol::Start;
+use crate::relay::engine::protocol::{Attempt, Start};
 
-/// After this long without a response, one more publish may start, and another whenever the silence has doubled.
-const MIN_SILENCE: Duration = Duration::from_secs(1);
-const MAX_EXTRAS: u32 = 8;
-/// The minimum number of accepted records that earn one more slot after overload, which bounds the share of refusals.
+/// The first limit of an adaptive target.
+const INITIAL_LIMIT: usize = 8;
+/// Slow growth takes at least this many accepted requests for a slot, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
-/// Growth is slow for this long after overload.
-const SLOW_GROWTH_PERIOD: Duration = Duration::from_secs(30);
+/// Growth is slow for this long after a cut, and for at least this many round trips.
+const CAUTION_PERIOD: Duration = Duration::from_secs(30);
+const CAUTION_ROUND_TRIPS: u32 = 16;
+/// After this long without a request, the next ones belong to another burst.
+const IDLE_AFTER: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
-    pub(super) initial: usize,
-    pub(super) max: usize,
-    /// The deadline for responses, if latency is to limit growth.
-    pub(super) timeout: Option<Duration>,
+    initial: usize,
+    max: usize,
+    /// The deadline for responses. Without one, latency has no effect.
+    timeout: Option<Duration>,
+}
+
+impl Bounds {
+    pub(super) fn new(max: usize, timeout: Option<Duration>) -> Self {
+        Self { initial: if timeout.is_some() { INITIAL_LIMIT.min(max) } else { max }, max, timeout }
+    }
+}
+
+/// What a failure says about the load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Congestion {
+    Refusal,
+    Timeout,
+    /// A timeout that the evidence blames on the message. It counts only if several requests time out together.
+    BlamedTimeout,
+}
+
+/// A period of slow growth after a cut.
+#[derive(Debug, Clone, Copy)]
+struct Caution {
+    /// Growth is slow from this limit.
+    from: usize,
+    until: Instant,
+    /// The latency at which the receiver's capacity was found. `None` after a refusal, which does not depend on it.
+    latency: Option<Duration>,
 }
 
 #[derive(Debug)]
-pub(super) struct Concurrency {
+pub(super) struct Controller {
+    bounds: Bounds,
     limit: usize,
-    /// The limit from which growth is slow, and until when.
-    slow_growth: Option<(usize, Instant)>,
-    accepts: usize,
-    fastest: Option<Duration>,
-    /// The attempt that last used up the limit. A limit that is not used does not grow.
-    exhausted_by: u64,
-    /// Failures of attempts up to this one belong to the overload that was already handled.
-    reduced_at: u64,
-    silent_since: Instant,
-    /// The publishes that this silence has admitted beyond the limit.
-    extras: u32,
-    /// The latest attempt beyond the limit. If it is accepted promptly, the next one needs no silence.
-    latest_extra: u64,
-    may_start_extra: bool,
+    /// A lower limit for records that have failed before, while those time out together. They may just hang, so the
+    /// other records keep their slots.
+    repeat_limit: Option<usize>,
+    /// The part of a further slot that responses have earned.
+    credit: f64,
+    caution: Option<Caution>,
     /// Until then, an eighth of the slots stays free for the records that overtake slow ones.
     reserved_until: Option<Instant>,
+    marks: Marks,
+    /// The requests in flight at the latest start.
+    load: usize,
+    /// The timeouts since a record was accepted that was not chosen for being the newest.
+    timeouts: usize,
+    /// The fastest response since the last timeout that cut the limit.
+    fastest: Option<Duration>,
+    silence: Silence,
+    /// Created once requests overlap, because a destination can have thousands of targets with one key each.
+    queue: Option<Box<QueueDetector>>,
 }
 
-impl Concurrency {
+/// The numbers of the latest attempts of each kind.
+#[derive(Debug, Default)]
+struct Marks {
+    started: u64,
+    /// It used up the limit. A limit that is not used does not grow.
+    exhausting: u64,
+    /// It was answered about as fast as any.
+    fast: u64,
+    /// It was accepted without waiting in a queue, so earlier attempts are not waiting in one either.
+    prompt: u64,
+    /// Failures up to this attempt belong to the overload that was already handled.
+    cut: u64,
+}
+
+impl Controller {
     pub(super) fn new(bounds: Bounds, now: Instant) -> Self {
-        let limit = bounds.initial;
         Self {
-            limit,
-            slow_growth: None,
-            accepts: 0,
-            fastest: None,
-            exhausted_by: 0,
-            reduced_at: 0,
-            silent_since: now,
-            extras: 0,
-            latest_extra: 0,
-            may_start_extra: false,
+            bounds,
+            limit: bounds.initial,
+            repeat_limit: None,
+            credit: 0.0,
+            caution: None,
             reserved_until: None,
+            marks: Marks::default(),
+            load: 0,
+            timeouts: 0,
+            fastest: None,
+            silence: Silence::new(now),
+            queue: None,
         }
     }
 
@@ -69,187 +123,266 @@ impl Concurrency {
         self.limit
     }
 
-    pub(super) fn check(&self, bounds: Bounds) {
-        ensure((1..=bounds.max).contains(&self.limit), "a concurrency limit is between 1 and max_in_flight");
+    pub(super) fn check(&self) {
+        ensure(
+            (1..=self.bounds.max).contains(&self.limit),
+            "a concurrency limit is between 1 and max_in_flight",
+        );
+        ensure(
+            self.queue.is_none() || self.bounds.timeout.is_some(),
+            "latency counts only with a latency limit",
+        );
     }
 
     /// Which record may start now, if any. Beyond the limit, the newest tests whether only the records in flight are slow.
     pub(super) fn permit(&self, in_flight: usize, now: Instant) -> Option<Pick> {
         if in_flight < self.limit {
-            return Some(Pick::Oldest);
+            Some(Pick::Oldest)
+        } else {
+            self.silence.allows_extra(now).then_some(Pick::Newest)
         }
+    }
 
-        let allows_extra = self.may_start_extra || self.next_extra(in_flight).is_some_and(|at| now >= at);
-        allows_extra.then_some(Pick::Newest)
+    pub(super) fn admits_repeat(&self, in_flight: usize) -> bool {
+        self.repeat_limit.is_none_or(|limit| in_flight < limit)
     }
 
     /// When a publish beyond the limit may start, if no response arrives.
     pub(super) fn next_extra(&self, in_flight: usize) -> Option<Instant> {
-        if in_flight < self.limit || self.extras >= MAX_EXTRAS {
-            return None;
-        }
-
-        let silence = exponential(self.silence(), self.extras, Duration::MAX);
-        self.silent_since.checked_add(silence)
+        (in_flight >= self.limit).then(|| self.silence.next_extra())?
     }
 
-    /// Whether this is the latest attempt beyond the limit.
-    pub(super) fn is_extra(&self, start: Start) -> bool {
-        start.number == self.latest_extra
-    }
-
-    fn silence(&self) -> Duration {
-        MIN_SILENCE.max(self.fastest.unwrap_or_default() * 2)
-    }
-
-    /// `in_flight` includes the new attempt.
-    pub(super) fn started(&mut self, start: Start, in_flight: usize) {
-        if in_flight == 1 {
-            self.silent_since = start.at;
-            self.extras = 0;
-            self.may_start_extra = false;
-        }
-        if in_flight > self.limit {
-            if !self.may_start_extra {
-                self.extras += 1;
-            }
-            self.may_start_extra = false;
-            self.latest_extra = start.number;
-        }
-        if in_flight >= self.limit {
-            self.exhausted_by = start.number;
-        }
-    }
-
-    pub(super) fn accepted(&mut self, start: Start, bounds: Bounds, now: Instant) {
-        let latency = now - start.at;
-        let has_overtaken = start.at >= self.silent_since + self.silence();
-        let fastest = self.fastest.map_or(latency, |fastest| fastest.min(latency));
-        self.fastest = Some(fastest);
-        self.end_silence(now);
-
-        // Whether the response took at most this many quarters of the range from the fastest response to the timeout.
-        let is_within = |quarters: u32| {
-            bounds
-                .timeout
-                .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
-        };
-        if self.is_extra(start) && is_within(1) {
-            self.may_start_extra = true;
-            if has_overtaken {
-                // The slots are taken by slow records, not by a queue.
-                self.reserved_until = Some(now + SLOW_GROWTH_PERIOD);
-                self.grow(self.limit, bounds, now);
-            }
-            return;
-        }
-
-        if !is_within(2) || self.exhausted_by < start.number {
-            return;
-        }
-
-        self.accepts += 1;
-        let accepts_per_slot = match self.slow_growth {
-            Some((from, until)) if self.limit >= from && now < until => self.limit.max(MIN_ACCEPTS_PER_SLOT),
-            // A response shows the receiver's queue one round trip ago. Only a prompt one shows that the load can double.
-            _ if is_within(1) => 1,
-            _ => MIN_ACCEPTS_PER_SLOT,
-        };
-        if self.accepts >= accepts_per_slot {
-            self.grow(1, bounds, now);
-        }
-    }
-
-    fn grow(&mut self, slots: usize, bounds: Bounds, now: Instant) {
-        let reserved = if self.reserved_until > Some(now) { bounds.max / 8 } else { 0 };
-        self.limit = (self.limit + slots).min(bounds.max - reserved).max(self.limit);
-        self.accepts = 0;
-    }
-
-    /// Records a result that is evidence of the load.
-    pub(super) fn end_silence(&mut self, now: Instant) {
-        self.silent_since = now;
-        self.extras = 0;
+    /// Whether the oldest records keep timing out.
+    pub(super) fn is_timing_out(&self) -> bool {
+        self.timeouts >= FAILURES_FOR_OUTAGE
     }
 
     /// Whether the limit can be lower than when an attempt started.
     pub(super) fn can_reduce(&self, start: Start) -> bool {
-        start.number <= self.reduced_at || self.limit > 1
+        start.number <= self.marks.cut || self.limit > 1
     }
 
-    /// Divides the limit, once for all attempts that were in flight together. `latest` is the number of the latest event.
-    pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) {
-        if start.number > self.reduced_at {
-            self.limit = (self.limit / divisor).max(1);
-            self.slow_growth = Some((self.limit, now + SLOW_GROWTH_PERIOD));
-            self.accepts = 0;
-            self.reduced_at = latest;
+    // Events
+
+    /// `in_flight` includes the new attempt. Unless it `owns_queue`, another controller answers for the latency.
+    pub(super) fn on_start(&mut self, start: Start, in_flight: usize, owns_queue: bool) {
+        // An experiment needs steady traffic. A pause after timeouts is no end of the traffic.
+        let was_idle = in_flight == 1 && start.at >= self.silence.since() + IDLE_AFTER;
+        if was_idle && !self.is_timing_out() {
+            let advice = self.interrupt();
+            self.follow(advice, start.at);
+        }
+
+        self.load = in_flight;
+        self.marks.started = start.number;
+        if in_flight >= self.limit {
+            self.marks.exhausting = start.number;
+        }
+        self.silence.started(start, in_flight, self.limit);
+
+        if self.queue.is_none() && in_flight >= self.limit.min(2) {
+            self.queue = self.bounds.timeout.map(|timeout| Box::new(QueueDetector::new(timeout)));
+        }
+        if let Some(queue) = &mut self.queue {
+            queue.started(start, if owns_queue { in_flight } else { 0 }, self.limit);
+        }
+    }
+
+    /// `is_newest`: the record was chosen for being the newest, as the probe of an outage.
+    pub(super) fn on_accept(&mut self, attempt: &Attempt, is_newest: bool, now: Instant) {
+        let start = attempt.start;
+        let latency = now - start.at;
+        self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
+        self.note_response(attempt, now);
+        self.repeat_limit = self.repeat_limit.map(|limit| limit + 1).filter(|limit| *limit < self.limit);
+
+        let is_delayed =
+            self.bounds.timeout.is_some_and(|timeout| exceeds(latency, self.baseline(), timeout));
+        if !is_delayed && self.is_within(latency, 2) {
+            self.marks.prompt = self.marks.prompt.max(start.number);
+        }
+
+        let is_extra = self.silence.is_extra(start);
+        let is_prompt_extra = is_extra && self.is_within(latency, 1);
+        if !is_extra && !is_newest {
+            self.timeouts = 0;
+        }
+
+        if is_prompt_extra && (self.silence.covers(start) || self.is_timing_out()) {
+            // The slots are taken by slow records, not by a queue.
+            self.reserved_until = Some(now + CAUTION_PERIOD);
+            self.grow(self.limit, now);
+        } else if start.number <= self.marks.exhausting.min(self.marks.prompt) {
+            self.credit += self.growth(start, now);
+            if self.credit >= 1.0 {
+                self.credit -= 1.0;
+                self.grow(1, now);
+            }
+        }
+
+        self.silence.accepted(latency, is_prompt_extra, now);
+        self.measure(start, Some(latency), now);
+    }
+
+    pub(super) fn on_failure(&mut self, attempt: &Attempt, is_timeout: bool, now: Instant) {
+        if is_timeout {
+            self.timeouts += 1;
+        } else {
+            self.note_response(attempt, now);
+        }
+        self.silence.end(now);
+        self.measure(attempt.start, None, now);
+    }
+
+    /// Halves the limit, once for all attempts that were in flight together.
+    pub(super) fn on_congestion(&mut self, attempt: &Attempt, congestion: Congestion, now: Instant) {
+        let start = attempt.start;
+        let is_handled = start.number <= self.marks.cut;
+        let is_crowded = self.load >= FAILURES_FOR_OUTAGE;
+        match congestion {
+            Congestion::Refusal if is_handled => {}
+            Congestion::Refusal => {
+                self.cut(self.limit / 2);
+                self.slow_down(self.limit, None, now);
+            }
+            // A later request cannot overtake one that waits in a queue.
+            _ if self.marks.fast > start.number => {}
+            Congestion::BlamedTimeout if !is_crowded => {}
+            Congestion::BlamedTimeout if attempt.group.is_repeat => {
+                self.repeat_limit = Some(self.repeat_limit.map_or(self.load / 2, without_abandoned));
+            }
+            _ if is_handled => self.limit = without_abandoned(self.limit),
+            _ => {
+                let load = if is_crowded { self.limit.min(self.load) } else { self.limit };
+                self.cut(load / 2);
+                self.slow_down(load * 3 / 4, Some(self.baseline()), now);
+                self.fastest = None;
+            }
         }
     }
 
     /// Ramps up again after an outage.
-    pub(super) fn restart(&mut self, from: usize) {
-        self.limit = from;
+    pub(super) fn on_recovery(&mut self, outage: &Breaker) {
+        self.limit = match outage.basis() {
+            // A queue that was full is probably still nearly full.
+            Basis::Target => 1,
+            Basis::Destination => self.bounds.initial,
+            Basis::Inferred if outage.is_confirmed() => self.limit.min(self.bounds.initial),
+            Basis::Inferred => return,
+        };
+        // The receiver may have another speed now.
+        self.queue = None;
+        self.fastest = None;
+    }
+
+    /// The recent failures have turned out to be those of single messages or targets.
+    pub(super) fn on_spurious_congestion(&mut self) {
+        self.limit = self.limit.max(self.bounds.initial);
+    }
+
+    /// A destination with several endpoints starts with twice the limit, so that one that hangs leaves slots for the others.
+    pub(super) fn on_separate_endpoint(&mut self) {
+        let initial = (INITIAL_LIMIT * 2).min(self.bounds.max);
+        if self.bounds.initial < initial {
+            self.bounds.initial = initial;
+            self.limit = self.limit.max(initial);
+        }
+    }
+
+    // Latency
+
+    fn baseline(&self) -> Duration {
+        self.queue.as_ref().and_then(|queue| queue.baseline()).or(self.fastest).unwrap_or_default()
+    }
+
+    /// Whether a latency is at most this many quarters of the way from the fastest response to the timeout.
+    fn is_within(&self, latency: Duration, quarters: u32) -> bool {
+        let fastest = self.fastest.unwrap_or_default();
+        self.bounds
+            .timeout
+            .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
+    }
+
+    /// A fast response shows that the requests before it do not wait in a queue.
+    fn note_response(&mut self, attempt: &Attempt, now: Instant) {
+        if self.is_within(now - attempt.start.at, 1) {
+            self.marks.fast = self.marks.fast.max(attempt.start.number);
+            self.repeat_limit.take_if(|_| !attempt.group.is_repeat);
+        }
+    }
+
+    fn measure(&mut self, start: Start, latency: Option<Duration>, now: Instant) {
+        let Some(queue) = &mut self.queue else { return };
+        let Some(sample) = queue.ended(start, latency) else { return };
+        self.silence.expect(sample.fastest);
+        let advice = queue.judge(sample, self.limit, now);
+        self.follow(advice, now);
+    }
+
+    fn interrupt(&mut self) -> Option<Advice> {
+        self.queue.as_mut()?.interrupt()
+    }
+
+    // The limit
+
+    fn follow(&mut self, advice: Option<Advice>, now: Instant) {
+        let Some(Advice::Use(limit) | Advice::Capacity(limit)) = advice else { return };
+        self.limit = limit.min(self.bounds.max);
+        if matches!(advice, Some(Advice::Capacity(_))) {
+            self.slow_down(limit, Some(self.baseline()), now);
+        }
+    }
+
+    fn cut(&mut self, limit: usize) {
+        self.limit = limit.max(1);
+        self.marks.cut = self.marks.started;
+        self.interrupt();
+    }
+
+    fn slow_down(&mut self, from: usize, latency: Option<Duration>, now: Instant) {
+        let period = CAUTION_PERIOD.max(latency.unwrap_or_default() * CAUTION_ROUND_TRIPS);
+        self.caution = Some(Caution { from, until: now + period, latency });
+        self.credit = 0.0;
+    }
+
+    /// The part of a slot that a response earns if it has not waited in a queue.
+    fn growth(&self, start: Start, now: Instant) -> f64 {
+        if self.queue.as_ref().is_some_and(|queue| queue.is_experimenting()) {
+            return 0.0;
+        }
+
+        let latency = now - start.at;
+        let ratio =
+            |part: Duration, whole: Duration| if part < whole { part.div_duration_f64(whole) } else { 1.0 };
+        let accepts_per_slot = self.limit.max(MIN_ACCEPTS_PER_SLOT);
+        let rate = match self.caution.filter(|it| now < it.until && self.limit >= it.from) {
+            Some(Caution { latency: None, .. }) => 1.0 / accepts_per_slot as f64,
+            // A fast message says little about the capacity for the slow ones. At twice that capacity, it is outdated.
+            Some(Caution { latency: Some(usual), from, .. }) if self.limit <= from * 2 => {
+                ratio(latency, usual) / accepts_per_slot.min(MIN_ACCEPTS_PER_SLOT * 2) as f64
+            }
+            // The baseline can include a queue of other clients, so only a response far from the timeout doubles the load.
+            _ if start.number == self.marks.prompt && !self.is_within(latency, 1) => {
+                1.0 / MIN_ACCEPTS_PER_SLOT as f64
+            }
+            _ => 1.0,
+        };
+
+        // If every worker is busy, the latency grows with the load, and must still stay below the timeout.
+        let baseline = self.baseline();
+        self.bounds
+            .timeout
+            .map_or(rate, |timeout| ratio(timeout.saturating_sub(baseline), baseline).min(rate))
+    }
+
+    fn grow(&mut self, slots: usize, now: Instant) {
+        let max = self.bounds.max;
+        let reserved = if self.reserved_until > Some(now) { max / 8 } else { 0 };
+        self.limit = self.limit.saturating_add(slots).min(max - reserved).max(self.limit);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const BOUNDS: Bounds = Bounds { initial: 8, max: 100, timeout: Some(Duration::from_secs(10)) };
-
-    /// Runs rounds of up to `demand` simultaneous attempts that take `latencies`. Returns the limit after each.
-    fn rounds(concurrency: &mut Concurrency, demand: usize, latencies: &[u64]) -> Vec<usize> {
-        let mut number = concurrency.exhausted_by.max(concurrency.reduced_at);
-        let round = |millis: &u64| {
-            let at = concurrency.silent_since;
-            let count = concurrency.limit.min(demand);
-            let starts: Vec<_> = (1..=count as u64).map(|n| Start { number: number + n, at }).collect();
-            number += count as u64;
-            starts.iter().zip(1..).for_each(|(start, in_flight)| concurrency.started(*start, in_flight));
-            starts
-                .iter()
-                .for_each(|start| concurrency.accepted(*start, BOUNDS, at + Duration::from_millis(*millis)));
-            concurrency.limit
-        };
-        latencies.iter().map(round).collect()
-    }
-
-    #[test]
-    fn the_limit_doubles_while_it_is_used_and_responses_are_prompt() {
-        let new = || Concurrency::new(BOUNDS, crate::clock::test_instant());
-        assert_eq!(rounds(&mut new(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
-        assert_eq!(rounds(&mut new(), 20, &[10; 4]), [16, 32, 32, 32]);
-        assert_eq!(rounds(&mut new(), 1_000, &[500, 2_000, 4_000, 6_000, 9_000]), [16, 32, 36, 36, 36]);
-        assert_eq!(rounds(&mut new(), 1_000, &[6_000; 2]), [16, 32], "slow, but not because of a queue");
-    }
-
-    #[test]
-    fn one_overload_cuts_the_limit_once_and_growth_is_then_slow() {
-        let at = crate::clock::test_instant();
-        let mut concurrency = Concurrency::new(Bounds { initial: 64, ..BOUNDS }, at);
-        (1..=64).for_each(|number| concurrency.reduce(Start { number, at }, 4, 64, at));
-        assert_eq!(rounds(&mut concurrency, 1_000, &[10; 3]), [17, 18, 19]);
-    }
-
-    #[test]
-    fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
-        let at = crate::clock::test_instant();
-        let seconds = Duration::from_secs;
-        let mut concurrency = Concurrency::new(BOUNDS, at);
-        let permits = |concurrency: &Concurrency, cases: [(usize, u64); 2]| {
-            cases.map(|(in_flight, after)| concurrency.permit(in_flight, at + seconds(after)))
-        };
-        assert_eq!(permits(&concurrency, [(7, 0), (8, 0)]), [Some(Pick::Oldest), None]);
-        assert_eq!(permits(&concurrency, [(8, 0), (8, 1)]), [None, Some(Pick::Newest)]);
-        let extra = Start { number: 9, at: at + seconds(1) };
-        concurrency.started(extra, 9);
-        assert_eq!(permits(&concurrency, [(9, 1), (9, 2)]), [None, Some(Pick::Newest)]);
-
-        concurrency.accepted(extra, BOUNDS, extra.at);
-        assert_eq!(permits(&concurrency, [(15, 1), (16, 1)]), [Some(Pick::Oldest), Some(Pick::Newest)]);
-        concurrency.started(Start { number: 20, ..extra }, 17);
-        assert_eq!(permits(&concurrency, [(17, 1), (17, 2)]), [None, Some(Pick::Newest)]);
-    }
+/// A limit after a further timeout. The receiver still works on the abandoned request, so its slot is not free.
+fn without_abandoned(limit: usize) -> usize {
+    if limit > 2 { limit - 1 } else { limit }
 }

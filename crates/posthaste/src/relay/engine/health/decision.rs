@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::breaker::{Basis, Blocks};
+use super::concurrency::Congestion;
 use crate::publisher::{FailureClass, FailureHint, FailureScope, PublishError};
 use crate::relay::group::Blame;
 use crate::retry::RetryPolicy;
@@ -103,8 +104,7 @@ pub(super) struct Decision {
     pub(super) charge: Charge,
     /// The class that the error is treated as.
     pub(super) class: FailureClass,
-    /// What the target's concurrency is divided by.
-    pub(super) divisor: usize,
+    pub(super) congestion: Option<Congestion>,
 }
 
 /// Whether an error may only mean that there are too many requests at once.
@@ -190,7 +190,10 @@ pub(super) fn decide(
     let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
     let delay = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
-    let free = Decision { impact: Impact::Key, cost: 0, delay, charge: Charge::Message, class, divisor: 1 };
+    let may_be_load = policy.is_adaptive && is_outage && !symptom.is_denied;
+    let is_timeout = class == FailureClass::Unavailable && symptom.scope == Some(FailureScope::Unknown);
+    let congestion = (may_be_load && is_timeout).then_some(Congestion::BlamedTimeout);
+    let free = Decision { impact: Impact::Key, cost: 0, delay, charge: Charge::Message, class, congestion };
 
     if symptom.is_blamed(message, target) {
         let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
@@ -245,17 +248,16 @@ pub(super) fn decide(
         _ => (Basis::Inferred, Blocks::Repeats),
     };
 
-    let is_overload = policy.is_adaptive && is_outage && !symptom.is_denied && !is_selective;
     Decision {
         impact: Impact::Target(basis, blocks),
         cost: counts.into(),
         delay: if is_outage { RetryDelay::Outage } else { delay },
         charge: if is_deferred { Charge::Deferred } else { Charge::Target },
         class,
-        divisor: match scope {
-            FailureScope::Unknown if is_overload && class == FailureClass::Unavailable => 4,
-            FailureScope::Unknown if !is_overload => 1,
-            _ => 2,
+        congestion: match scope {
+            FailureScope::Unknown if !may_be_load || is_selective => congestion,
+            _ if is_timeout => Some(Congestion::Timeout),
+            _ => Some(Congestion::Refusal),
         },
     }
 }

@@ -50,9 +50,6 @@ use crate::relay::group::{Blame, Ledger};
 use crate::relay::scope::Scope;
 use crate::retry::RetryPolicy;
 
-/// The first concurrency of an adaptive target.
-const INITIAL_CONCURRENCY: usize = 8;
-
 #[derive(Debug)]
 pub(super) struct HealthTracker {
     dest: usize,
@@ -70,9 +67,7 @@ impl HealthTracker {
     pub(super) fn new(dest: usize, relay: &Arc<Config>, now: Instant) -> Self {
         let config = &relay.destinations[dest];
         let ledger = relay.member.ledger(&config.name, config.instance);
-        let max = config.max_in_flight;
-        let initial = if config.latency_limit.is_some() { INITIAL_CONCURRENCY.min(max) } else { max };
-        let bounds = Bounds { initial, max, timeout: config.latency_limit };
+        let bounds = Bounds::new(config.max_in_flight, config.latency_limit);
 
         Self {
             dest,
@@ -140,9 +135,10 @@ impl HealthTracker {
         !group.is_repeat && (self.shared_endpoint().is_some_and(needs_newest) || needs_newest(group.scope))
     }
 
-    /// Whether a shared endpoint is to be tested with the newest record of all its targets.
-    pub(super) fn tests_endpoint(&self, buffer: &Buffer, now: Instant) -> bool {
-        self.shared_endpoint().is_some() && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
+    /// Whether the destination is to be tested with the newest record of all its targets.
+    pub(super) fn tests_with_newest(&self, buffer: &Buffer, now: Instant) -> bool {
+        let fails_as_one = self.shared_endpoint().is_some() || self.circuits.whole().needs_newest();
+        fails_as_one && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
     }
 
     /// Whether a group starts only if no healthy record can.
@@ -168,6 +164,15 @@ impl HealthTracker {
             if first_tries > 0 || (!has_target && buffer.has_ready(dest)) {
                 return None;
             }
+        }
+
+        let admits_repeat = |scope| {
+            self.circuits
+                .get(scope)
+                .is_none_or(|it| it.concurrency.admits_repeat(buffer.in_flight_at(dest, scope)))
+        };
+        if is_repeat && !(admits_repeat(scope) && admits_repeat(Scope::Destination)) {
+            return None;
         }
 
         let destination = self.circuits.whole();

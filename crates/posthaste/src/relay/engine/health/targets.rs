@@ -63,7 +63,7 @@ impl Targets {
     pub(super) fn check(&self) {
         let mut open = 0;
         for (target, circuit) in &self.circuits {
-            circuit.concurrency.check(self.bounds);
+            circuit.concurrency.check();
             ensure(
                 circuit.breaker.is_some() == self.is_failing(*target),
                 "exactly the failing targets have a breaker",

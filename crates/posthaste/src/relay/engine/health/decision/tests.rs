@@ -129,9 +129,13 @@ fn a_request_that_was_overtaken_before_an_outage_is_not_charged_for_that_outage(
 }
 
 #[test]
-fn overload_divides_the_concurrency() {
-    let divisors = [timeout(), throttled(Unknown), throttled(Target), unclear()];
-    assert_eq!(divisors.map(|error| Case::default().decide(&error).divisor), [4, 2, 2, 1]);
+fn overload_is_congestion_and_so_is_a_blamed_timeout() {
+    use Congestion::{BlamedTimeout, Refusal, Timeout};
+    let congestion = |case: Case| {
+        [timeout(), throttled(Unknown), throttled(Target), unclear()].map(|it| case.decide(&it).congestion)
+    };
+    assert_eq!(congestion(Case::default()), [Some(Timeout), Some(Refusal), Some(Refusal), None]);
+    assert_eq!(congestion(Case::overtaken()), [Some(BlamedTimeout), None, Some(Refusal), None]);
 }
 
 #[test]

@@ -1,0 +1,191 @@
+//! Tells a queue at the receiver from messages that are slow.
+//!
+//! A queue delays even the fastest response of a round. So does a run of slow messages, which makes a cut an experiment:
+//! only a queue gets shorter when the load is halved.
+
+use std::time::{Duration, Instant};
+
+use super::round::{Round, Sample};
+use crate::relay::engine::protocol::Start;
+
+/// A shorter delay harms nobody, and a broker needs some queue to reach its rate.
+const MIN_MARGIN: Duration = Duration::from_millis(100);
+/// A lower load is not worth an experiment.
+const MIN_LOAD: usize = 4;
+/// A queue counts as recent for this many round trips.
+const QUEUE_MEMORY_ROUND_TRIPS: u32 = 120;
+/// After a needless cut, the same latency raises no suspicion for this many round trips.
+const TOLERATED_ROUND_TRIPS: u32 = 30;
+
+/// What the latency says about the concurrency limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Advice {
+    /// Use this limit, to begin or to undo an experiment.
+    Use(usize),
+    /// The receiver handles about this many requests at once.
+    Capacity(usize),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Experiment {
+    /// The round before the latest cut.
+    before: Sample,
+    /// What applies if that cut does not help.
+    fallback: Advice,
+}
+
+#[derive(Debug)]
+pub(super) struct QueueDetector {
+    timeout: Duration,
+    round: Round,
+    /// The median latency without a queue.
+    baseline: Option<Duration>,
+    /// The latest round whose median was near the baseline.
+    calm: Option<Sample>,
+    /// A latency that an experiment has shown to be the messages' own, and until when that is believed.
+    tolerated: Option<(Duration, Instant)>,
+    /// A latency that a further cut did not lower, after a queue had been found.
+    floor: Duration,
+    /// Until then, a queue counts as recent.
+    queued_until: Option<Instant>,
+    experiment: Option<Experiment>,
+}
+
+impl QueueDetector {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            round: Round::default(),
+            baseline: None,
+            calm: None,
+            tolerated: None,
+            floor: Duration::ZERO,
+            queued_until: None,
+            experiment: None,
+        }
+    }
+
+    pub(super) fn baseline(&self) -> Option<Duration> {
+        self.baseline
+    }
+
+    pub(super) fn is_experimenting(&self) -> bool {
+        self.experiment.is_some()
+    }
+
+    pub(super) fn started(&mut self, start: Start, load: usize, limit: usize) {
+        // A cancelled request never gets a result.
+        if self.round.awaits_since().is_some_and(|since| (start.at - since) / 2 > self.timeout) {
+            self.round.restart();
+        }
+        self.round.started(start, load, limit);
+    }
+
+    pub(super) fn ended(&mut self, start: Start, latency: Option<Duration>) -> Option<Sample> {
+        self.round.ended(start, latency)
+    }
+
+    /// Discards the current round, because the load has changed for another reason. Returns how to undo an experiment.
+    pub(super) fn interrupt(&mut self) -> Option<Advice> {
+        self.round.restart();
+        self.experiment.take().map(|experiment| experiment.fallback)
+    }
+
+    pub(super) fn judge(&mut self, sample: Sample, limit: usize, now: Instant) -> Option<Advice> {
+        let baseline = self.baseline.map_or(sample.median, |baseline| baseline.min(sample.median));
+        self.baseline = Some(baseline);
+        let is_delayed = exceeds(sample.fastest, baseline, self.timeout);
+        if let Some(experiment) = self.experiment.take() {
+            return Some(self.conclude(experiment, sample, is_delayed, now));
+        }
+        if is_near(sample.median, baseline) {
+            self.calm = Some(sample);
+        }
+        if !is_delayed {
+            return None;
+        }
+
+        let tolerated =
+            self.tolerated.filter(|(it, until)| now < *until && !exceeds(sample.fastest, *it, self.timeout));
+        if let Some((latency, _)) = tolerated {
+            self.rebase(latency.min(sample.median), now);
+            None
+        } else if sample.load < MIN_LOAD {
+            self.rebase(sample.median, now);
+            None
+        } else {
+            Some(self.cut(sample, Advice::Use(limit)))
+        }
+    }
+
+    /// Takes a latency as the messages' own. Soon after a queue, a moderate rise is rather the load of another relay.
+    fn rebase(&mut self, median: Duration, now: Instant) {
+        let may_be_peer = self.queued_until > Some(now) && self.baseline > Some(median / 4);
+        if !may_be_peer {
+            self.baseline = Some(median);
+        }
+    }
+
+    fn cut(&mut self, before: Sample, fallback: Advice) -> Advice {
+        self.experiment = Some(Experiment { before, fallback });
+        Advice::Use(before.load.div_ceil(2))
+    }
+
+    fn conclude(&mut self, experiment: Experiment, after: Sample, is_delayed: bool, now: Instant) -> Advice {
+        let Experiment { before, fallback } = experiment;
+        let percent = after.median.as_micros() * 100 / before.median.as_micros().max(1);
+        let percent = usize::try_from(percent).unwrap_or(usize::MAX);
+        let may_cut = after.load >= MIN_LOAD && after.median > MIN_MARGIN;
+        let calm = self.calm.take().filter(|calm| calm.load * 10 >= before.load * 9);
+
+        // The queue was still forming during the earlier round.
+        if percent >= 125 && may_cut && is_delayed {
+            return self.cut(after, fallback);
+        }
+
+        // The cut has not helped.
+        if percent >= 90 {
+            self.rebase(after.median, now);
+            match fallback {
+                Advice::Use(_) => self.tolerate(after.median, now),
+                Advice::Capacity(_) => self.floor = after.median,
+            }
+            return fallback;
+        }
+
+        // The receiver has been as fast without the cut, so a run of slow messages has ended.
+        if calm.is_some_and(|calm| is_near(after.median, calm.median)) {
+            self.tolerate(before.median, now);
+            return fallback;
+        }
+
+        // Halving the load cannot explain a larger gain. A few workers answer in waves, which makes the ratio coarse.
+        let least_percent = if before.load <= 16 { 25 } else { 38 };
+        if percent < least_percent {
+            return fallback;
+        }
+
+        // There was a queue. By Little's law, this load gives the earlier throughput at the new latency.
+        self.queued_until = Some(now + after.median * QUEUE_MEMORY_ROUND_TRIPS);
+        let capacity = Advice::Capacity((before.load * percent).div_ceil(100).max(after.load + 1));
+
+        // If the latency has fallen as much as the load, every worker is still busy, and some of the queue may be left.
+        let is_saturated =
+            percent < 65 && after.fastest > after.median / 2 && !is_near(after.median, self.floor);
+        if may_cut && (is_delayed || is_saturated) { self.cut(after, capacity) } else { capacity }
+    }
+
+    fn tolerate(&mut self, latency: Duration, now: Instant) {
+        self.tolerated = Some((latency, now + latency * TOLERATED_ROUND_TRIPS));
+    }
+}
+
+/// Whether a latency is clearly above a baseline. The margin shrinks as the baseline nears the timeout.
+pub(super) fn exceeds(latency: Duration, baseline: Duration, timeout: Duration) -> bool {
+    let margin = (baseline * 3 / 4).max(MIN_MARGIN).min(timeout.saturating_sub(baseline) / 3);
+    latency > baseline + margin
+}
+
+fn is_near(latency: Duration, other: Duration) -> bool {
+    latency.abs_diff(other) <= other / 4
+}

@@ -1,0 +1,76 @@
+//! A sample of the latency: the next few requests that start.
+//!
+//! The next few that *end* would be the fast ones, and would have been sent under an earlier limit.
+
+use std::time::{Duration, Instant};
+
+use crate::relay::engine::protocol::Start;
+
+const MIN_REQUESTS: usize = 8;
+const MAX_REQUESTS: usize = 32;
+
+/// The result of a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Sample {
+    pub(super) fastest: Duration,
+    pub(super) median: Duration,
+    /// The median number of requests in flight when its own were sent.
+    pub(super) load: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Round {
+    size: usize,
+    /// The load at the start of each request.
+    loads: Vec<usize>,
+    /// The requests without a result, in order.
+    awaited: Vec<Start>,
+    latencies: Vec<Duration>,
+}
+
+impl Round {
+    pub(super) fn started(&mut self, start: Start, load: usize, limit: usize) {
+        if self.loads.is_empty() {
+            self.size = limit.clamp(MIN_REQUESTS, MAX_REQUESTS);
+        }
+        if self.loads.len() < self.size {
+            self.loads.push(load);
+            self.awaited.push(start);
+        }
+    }
+
+    /// When the oldest request without a result started.
+    pub(super) fn awaits_since(&self) -> Option<Instant> {
+        self.awaited.first().map(|start| start.at)
+    }
+
+    /// Records a result, with its latency if it is a success. Once three quarters have a result, the next round begins.
+    pub(super) fn ended(&mut self, start: Start, latency: Option<Duration>) -> Option<Sample> {
+        let index = self.awaited.binary_search_by_key(&start.number, |it| it.number).ok()?;
+        self.awaited.remove(index);
+        self.latencies.extend(latency);
+        if (self.loads.len() - self.awaited.len()) * 4 < self.size * 3 {
+            return None;
+        }
+
+        let sample = self.sample();
+        self.restart();
+        sample
+    }
+
+    fn sample(&mut self) -> Option<Sample> {
+        self.latencies.sort_unstable();
+        self.loads.sort_unstable();
+        Some(Sample {
+            fastest: *self.latencies.first()?,
+            median: self.latencies[(self.latencies.len() - 1) / 2],
+            load: self.loads[self.loads.len() / 2],
+        })
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.loads.clear();
+        self.awaited.clear();
+        self.latencies.clear();
+    }
+}

@@ -1,0 +1,136 @@
+use super::round::Sample;
+use super::*;
+use crate::clock::test_instant;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+fn adaptive() -> Controller {
+    Controller::new(Bounds::new(100, Some(TIMEOUT)), test_instant())
+}
+
+/// Starts this many attempts at once.
+fn start(controller: &mut Controller, count: usize) -> Vec<Attempt> {
+    let at = controller.silence.since();
+    let attempt = |in_flight| {
+        let start = Start { number: controller.marks.started + 1, at };
+        controller.on_start(start, in_flight, true);
+        Attempt { start, ..Attempt::numbered(start.number) }
+    };
+    (1..=count).map(attempt).collect()
+}
+
+/// Runs waves of up to `demand` attempts that take `latencies`. Returns the limit after each.
+fn waves(controller: &mut Controller, demand: usize, latencies: &[u64]) -> Vec<usize> {
+    let wave = |millis: &u64| {
+        for attempt in start(controller, controller.limit.min(demand)) {
+            controller.on_accept(&attempt, false, attempt.start.at + Duration::from_millis(*millis));
+        }
+        controller.limit
+    };
+    latencies.iter().map(wave).collect()
+}
+
+fn fail(controller: &mut Controller, attempts: &[Attempt], congestion: Congestion) -> usize {
+    for attempt in attempts {
+        controller.on_congestion(attempt, congestion, attempt.start.at + TIMEOUT);
+    }
+    controller.limit
+}
+
+#[test]
+fn the_limit_doubles_while_it_is_used_and_responses_are_prompt() {
+    assert_eq!(waves(&mut adaptive(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
+    assert_eq!(waves(&mut adaptive(), 20, &[10; 4]), [16, 32, 32, 32]);
+    assert_eq!(waves(&mut adaptive(), 1_000, &[1, 30, 60, 90]), [16, 32, 64, 100], "a broker's short queue");
+    assert_eq!(waves(&mut adaptive(), 1_000, &[8_000; 2]), [10, 12], "near the timeout");
+}
+
+#[test]
+fn latency_cuts_nothing_without_a_latency_limit() {
+    let mut controller = Controller::new(Bounds::new(100, None), test_instant());
+    assert_eq!(waves(&mut controller, 1_000, &[10, 9_000, 4_500]), [100; 3]);
+}
+
+#[test]
+fn one_overload_cuts_the_limit_once_and_growth_is_then_slow() {
+    let mut controller = Controller { limit: 32, ..adaptive() };
+    let attempts = start(&mut controller, 32);
+    assert_eq!(fail(&mut controller, &attempts, Congestion::Refusal), 16);
+    assert_eq!(waves(&mut controller, 1_000, &[10]), [17]);
+}
+
+#[test]
+fn timeouts_cut_the_load_that_was_sent_unless_they_were_overtaken() {
+    let mut controller = Controller { limit: 100, ..adaptive() };
+    let attempts = start(&mut controller, 40);
+    controller.on_accept(&attempts[10], false, attempts[10].start.at);
+    assert_eq!(fail(&mut controller, &attempts[..10], Congestion::Timeout), 100);
+    assert_eq!(fail(&mut controller, &attempts[11..12], Congestion::BlamedTimeout), 20);
+    assert_eq!(fail(&mut controller, &attempts[12..], Congestion::Timeout), 2);
+}
+
+#[test]
+fn repeats_that_time_out_together_limit_only_the_repeats() {
+    let mut controller = Controller { limit: 100, ..adaptive() };
+    let mut attempts = start(&mut controller, 40);
+    attempts.iter_mut().for_each(|attempt| attempt.group.is_repeat = true);
+    assert_eq!(fail(&mut controller, &attempts, Congestion::BlamedTimeout), 100);
+    assert!(controller.admits_repeat(1) && !controller.admits_repeat(2));
+
+    waves(&mut controller, 1, &[10]);
+    assert!(controller.admits_repeat(99));
+}
+
+#[test]
+fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
+    let mut controller = adaptive();
+    let at = controller.silence.since();
+    let permits = |controller: &Controller, cases: [(usize, u64); 2]| {
+        cases.map(|(in_flight, after)| controller.permit(in_flight, at + Duration::from_secs(after)))
+    };
+    assert_eq!(permits(&controller, [(7, 0), (8, 0)]), [Some(Pick::Oldest), None]);
+    assert_eq!(permits(&controller, [(8, 0), (8, 1)]), [None, Some(Pick::Newest)]);
+
+    let start = Start { number: 9, at: at + Duration::from_secs(1) };
+    controller.on_start(start, 9, true);
+    assert_eq!(permits(&controller, [(9, 1), (9, 2)]), [None, Some(Pick::Newest)]);
+
+    controller.on_accept(&Attempt { start, ..Attempt::numbered(9) }, false, start.at);
+    assert_eq!(permits(&controller, [(15, 1), (16, 1)]), [Some(Pick::Oldest), Some(Pick::Newest)]);
+    controller.on_start(Start { number: 20, ..start }, 17, true);
+    assert_eq!(permits(&controller, [(17, 1), (17, 2)]), [None, Some(Pick::Newest)]);
+}
+
+#[test]
+fn an_experiment_tells_a_queue_from_slow_messages() {
+    use Advice::{Capacity, Use};
+
+    // The load and latency of each round, and the advice after it.
+    for (name, rounds) in [
+        (
+            "a queue",
+            [
+                (8, 300, None),
+                (40, 600, Some(Use(20))),
+                (20, 300, Some(Use(10))),
+                (10, 300, Some(Capacity(21))),
+            ],
+        ),
+        (
+            "slow messages",
+            [(8, 300, None), (40, 600, Some(Use(20))), (20, 600, Some(Use(50))), (50, 600, None)],
+        ),
+        (
+            "a run that ends",
+            [(40, 300, None), (40, 600, Some(Use(20))), (20, 300, Some(Use(50))), (50, 600, None)],
+        ),
+        ("little traffic", [(2, 300, None), (2, 900, None), (8, 900, None), (40, 900, None)]),
+    ] {
+        let mut detector = QueueDetector::new(TIMEOUT);
+        for (load, millis, advice) in rounds {
+            let median = Duration::from_millis(millis);
+            let sample = Sample { fastest: median, median, load };
+            assert_eq!(detector.judge(sample, 50, test_instant()), advice, "{name}: {sample:?}");
+        }
+    }
+}
