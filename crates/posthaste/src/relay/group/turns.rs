@@ -19,9 +19,11 @@ pub(crate) struct Turns(Mutex<Queue>);
 struct Queue {
     places: usize,
     in_flight: usize,
+    /// How many of those requests go to targets that keep failing.
+    failing: usize,
     /// The state of the rate limit, once a publish has started.
     limiter: Option<RateLimiter>,
-    /// The relays that wait, each with its number of requests in flight.
+    /// The relays that wait, each with its number of requests in flight to healthy targets.
     waiting: BTreeMap<Rank, (usize, Arc<Notify>)>,
     tickets: u64,
 }
@@ -34,6 +36,7 @@ pub(crate) struct Place {
     max_in_flight: usize,
     has_rate_limit: bool,
     in_flight: usize,
+    failing: usize,
     /// Set while it waits.
     rank: Option<Rank>,
     /// When the rate limit lets it start, if it is next.
@@ -48,7 +51,16 @@ impl Place {
         has_rate_limit: bool,
     ) -> Self {
         turns.lock().places += 1;
-        Self { turns, wake, max_in_flight, has_rate_limit, in_flight: 0, rank: None, starts_at: None }
+        Self {
+            turns,
+            wake,
+            max_in_flight,
+            has_rate_limit,
+            in_flight: 0,
+            failing: 0,
+            rank: None,
+            starts_at: None,
+        }
     }
 
     /// If it is this relay's turn, calls `start` with the group's rate limiter, which is `unused` at first. `start` returns
@@ -92,6 +104,14 @@ impl Place {
         }
     }
 
+    /// Reports the requests in flight to targets that keep failing. Returns their number in the whole group.
+    pub(crate) fn set_failing(&mut self, failing: usize) -> usize {
+        let mut queue = self.turns.lock();
+        queue.failing = queue.failing - self.failing + failing;
+        self.failing = failing;
+        queue.failing
+    }
+
     fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
         queue.in_flight = queue.in_flight - self.in_flight + in_flight;
         queue.tickets += 1;
@@ -107,7 +127,7 @@ impl Place {
             let load = if self.has_rate_limit { 0 } else { in_flight };
             let rank = (load, ticket);
             self.rank = Some(rank);
-            queue.waiting.insert(rank, (in_flight, self.wake.clone()));
+            queue.waiting.insert(rank, (in_flight.saturating_sub(self.failing), self.wake.clone()));
         }
     }
 
@@ -142,6 +162,7 @@ impl Turns {
 
 impl Drop for Place {
     fn drop(&mut self) {
+        self.set_failing(0);
         self.update(0, false);
         self.turns.lock().places -= 1;
     }

@@ -274,6 +274,11 @@ impl Buffer {
         self.shares[dest].in_flight
     }
 
+    /// The targets that have requests in flight, with their number.
+    pub(super) fn busy_targets(&self, dest: usize) -> impl Iterator<Item = (Scope, usize)> {
+        self.shares[dest].in_flight_by_target.iter().map(|(scope, count)| (*scope, *count))
+    }
+
     pub(super) fn in_flight_at(&self, dest: usize, scope: Scope) -> usize {
         let share = &self.shares[dest];
         match scope {

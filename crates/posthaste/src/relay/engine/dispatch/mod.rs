@@ -91,7 +91,10 @@ impl Dispatcher {
 
     /// Starts the next attempt, with its batch, if one may start. `may_linger`: more records may still be read.
     pub(super) fn start(&mut self, buffer: &mut Buffer, may_linger: bool, now: Instant) -> Option<Attempt> {
-        self.gates.iter_mut().for_each(|gate| gate.awaits_turn = false);
+        for (gate, place) in self.gates.iter_mut().zip(&mut self.places) {
+            gate.awaits_turn = false;
+            gate.health.count_failing_requests(buffer, place);
+        }
         self.recovery.reset();
 
         // Suspects go first. Nothing else starts while more of them are being collected.

@@ -11,7 +11,7 @@ use crate::relay::scope::Scope;
 #[derive(Debug)]
 pub(super) struct Circuit {
     pub(super) concurrency: Controller,
-    /// The failures of any kind since it accepted a record. Only a shared endpoint and its targets count them.
+    /// The failures of any kind since it accepted a record. They are counted only if the targets share their slots.
     pub(super) failures: usize,
     /// The target that it is a part of, if only one key uses it.
     pub(super) parent: Option<Scope>,

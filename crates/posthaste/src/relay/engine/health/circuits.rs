@@ -11,7 +11,7 @@ use super::failure::Incident;
 use super::shedding::{Hint, Shedding};
 use super::targets::Targets;
 use crate::health::{DestinationReport, Outage};
-use crate::publisher::{FailureClass, FailureScope};
+use crate::publisher::{FailureClass, FailureScope, PublishError};
 use crate::relay::engine::buffer::Buffer;
 use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::{Attempt, Group, Notice};
@@ -226,16 +226,19 @@ impl Circuits {
         self.entry(part, now).parent = Some(parent);
     }
 
-    /// Counts a failure of a target that shares its slots. Returns whether the target keeps failing.
-    pub(super) fn count_failure(&mut self, scope: Scope, class: FailureClass, now: Instant) -> bool {
-        // If many targets fail, three failures of each would delay the healthy ones for too long.
-        let is_widespread = self.whole.failures >= FAILURES_FOR_OUTAGE && class == FailureClass::Failed;
+    /// Counts a failure of a target that shares its slots.
+    pub(super) fn count_failure(&mut self, scope: Scope, error: &PublishError, now: Instant) {
+        // If many targets fail, or a handler hangs, three failures of each would delay the healthy ones for too long.
+        let is_costly = self.whole.failures >= FAILURES_FOR_OUTAGE || error.is_timeout();
+        let weight = if is_costly && error.class() == FailureClass::Failed { FAILURES_FOR_OUTAGE } else { 1 };
         self.whole.failures = self.whole.failures.saturating_add(1);
 
         let circuit = self.entry(scope, now);
-        circuit.failures =
-            circuit.failures.saturating_add(if is_widespread { FAILURES_FOR_OUTAGE } else { 1 });
-        circuit.failures >= FAILURES_FOR_OUTAGE
+        circuit.failures = circuit.failures.saturating_add(weight);
+    }
+
+    pub(super) fn keeps_failing(&self, scope: Scope) -> bool {
+        self.get(scope).is_some_and(|circuit| circuit.failures >= FAILURES_FOR_OUTAGE)
     }
 
     // Load

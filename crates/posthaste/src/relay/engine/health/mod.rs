@@ -19,6 +19,7 @@ mod failure;
 mod history;
 mod refusals;
 mod shedding;
+mod slots;
 mod standby;
 mod targets;
 
@@ -31,10 +32,11 @@ pub(super) use self::breaker::requested_delay;
 use self::circuit::Circuit;
 use self::circuits::Circuits;
 use self::concurrency::Bounds;
-use self::decision::{FAILURES_FOR_OUTAGE, Impact, Policy, may_be_busy};
-use self::endpoint::{Endpoint, concerns_endpoint, has_spare_slot};
+use self::decision::{Impact, Policy, may_be_busy};
+use self::endpoint::concerns_endpoint;
 use self::failure::Incident;
 pub(super) use self::failure::Verdict;
+use self::slots::SharedSlots;
 use self::standby::Standby;
 use super::buffer::{Buffer, Pick};
 use super::protocol::{Attempt, Group, Notice, Start};
@@ -46,7 +48,7 @@ use crate::refusals::Refusals;
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
 use crate::relay::destination::DestinationConfig;
-use crate::relay::group::{Blame, Ledger};
+use crate::relay::group::{Blame, Ledger, Place};
 use crate::relay::scope::Scope;
 use crate::retry::RetryPolicy;
 
@@ -57,8 +59,8 @@ pub(super) struct HealthTracker {
     ledger: Arc<Ledger>,
     circuits: Circuits,
     judge: Judge,
-    /// Set if the targets share one endpoint.
-    endpoint: Option<Endpoint>,
+    /// Set if the targets compete for the slots of one endpoint, or for the few that their publisher allows.
+    slots: Option<SharedSlots>,
     batches: Batches,
     standby: Standby,
 }
@@ -75,7 +77,8 @@ impl HealthTracker {
             circuits: Circuits::new(dest, bounds, ledger.clone(), now),
             judge: Judge::new(ledger.clone()),
             ledger,
-            endpoint: config.has_one_endpoint.then(Endpoint::default),
+            slots: (config.has_one_endpoint || config.has_own_limit)
+                .then(|| SharedSlots::new(config.max_in_flight)),
             batches: Batches::new(relay.settings.window_rows),
             standby: Standby::default(),
         }
@@ -143,14 +146,21 @@ impl HealthTracker {
 
     /// Whether a group starts only if no healthy record can.
     pub(super) fn yields(&self, group: Group) -> bool {
-        self.endpoint.as_ref().is_some_and(Endpoint::prefers_healthy) && self.keeps_failing(group)
+        self.slots.as_ref().is_some_and(SharedSlots::prefers_healthy) && self.keeps_failing(group)
     }
 
     fn keeps_failing(&self, Group { scope, is_repeat }: Group) -> bool {
         match scope {
             Scope::Destination => is_repeat && self.circuits.is_blocking_all(scope),
-            Scope::Target(_) => self.circuits.get(scope).is_some_and(|it| it.failures >= FAILURES_FOR_OUTAGE),
+            Scope::Target(_) => self.circuits.keeps_failing(scope),
         }
+    }
+
+    /// Tells the group how many slots the failing targets hold, and learns the total.
+    pub(super) fn count_failing_requests(&mut self, buffer: &Buffer, place: &mut Place) {
+        let Some(slots) = &mut self.slots else { return };
+        let failing = buffer.busy_targets(self.dest).filter(|(scope, _)| self.circuits.keeps_failing(*scope));
+        slots.set_failing(place.set_failing(failing.map(|(_, requests)| requests).sum()));
     }
 
     /// Which record of a group may start now, if any.
@@ -177,7 +187,11 @@ impl HealthTracker {
 
         let destination = self.circuits.whole();
         let in_flight = buffer.in_flight_to(dest);
-        if has_target && self.yields(group) && !has_spare_slot(in_flight, destination.concurrency.limit()) {
+        if let Some(slots) = &self.slots
+            && has_target
+            && !slots.admits_failing(in_flight, destination.concurrency.limit())
+            && self.keeps_failing(group)
+        {
             return None;
         }
 
@@ -211,9 +225,9 @@ impl HealthTracker {
     }
 
     pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer) {
-        let is_failing = self.endpoint.is_some() && self.keeps_failing(attempt.group);
-        if let Some(endpoint) = &mut self.endpoint {
-            endpoint.started(is_failing);
+        let is_failing = self.slots.is_some() && self.keeps_failing(attempt.group);
+        if let Some(slots) = &mut self.slots {
+            slots.started(is_failing);
         }
         self.circuits.started(attempt, buffer, self.shared_endpoint().is_some());
     }
@@ -289,9 +303,15 @@ impl HealthTracker {
 
     /// Decides whether a failure is charged to its own scope, or to an endpoint that all targets share.
     fn charge(&mut self, scope: Scope, attempt: &Attempt, error: &PublishError, now: Instant) -> Scope {
+        if self.slots.is_some() {
+            self.circuits.count_failure(scope, error, now);
+        }
+
         let Some(endpoint) = self.shared_endpoint() else { return scope };
-        let keeps_failing = self.circuits.count_failure(scope, error.class(), now);
-        if concerns_endpoint(error, keeps_failing && !self.circuits.is_blocking_all(endpoint)) {
+        if concerns_endpoint(
+            error,
+            self.circuits.keeps_failing(scope) && !self.circuits.is_blocking_all(endpoint),
+        ) {
             return endpoint;
         }
 
