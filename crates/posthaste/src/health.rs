@@ -24,6 +24,8 @@ pub struct RelayReport {
     pub(crate) has_routes: bool,
     /// How the relay routes the messages of this outbox. `None` if it does not say.
     pub(crate) routing: Option<RouteSummary>,
+    /// Whether it only finishes what is in flight, and wants no lanes.
+    pub(crate) is_stopping: bool,
 }
 
 /// One destination, as one relay sees it.
@@ -170,6 +172,12 @@ impl RelayReport {
         self.destinations.iter().find(|destination| destination.name == name)
     }
 
+    /// Marks the relay as stopping. Relays up to 0.1.6 ignore that mark, but take the lanes of one that cannot deliver.
+    pub(crate) fn mark_stopping(&mut self) {
+        self.is_stopping = true;
+        self.destinations.iter_mut().for_each(|destination| destination.reach = Reach::Unreachable);
+    }
+
     /// Adds the report of the same relay on another branch.
     pub(crate) fn append(&mut self, other: Self) {
         self.destinations.extend(other.destinations);
@@ -183,17 +191,23 @@ impl RelayReport {
     /// `others` has the destinations and the stored report of every other live relay. Relays that find the destination
     /// [unreachable](Reach::Unreachable) get no lanes while another can reach it. That requires all relays that compete
     /// for the lanes to report on it, because the rest would not take more than an equal share. A relay keeps its
-    /// share if the others fail the same messages.
+    /// share if the others fail the same messages. A relay that is stopping has no share.
     pub fn share<'a>(
         &self,
         destination: &str,
         lanes: usize,
         others: impl IntoIterator<Item = (&'a [String], Option<&'a Self>)>,
     ) -> usize {
+        if self.is_stopping {
+            return 0;
+        }
+
         let competes = |served: &String| {
             served == destination || [served.as_str(), destination].contains(&DEFAULT_DESTINATION)
         };
-        let others = others.into_iter().filter(|(served, _)| served.iter().any(competes));
+        let others = others.into_iter().filter(|(served, report)| {
+            served.iter().any(competes) && !report.is_some_and(|it| it.is_stopping)
+        });
         let mut all = vec![self.destination(destination)];
         all.extend(others.map(|(_, report)| report?.destination(destination)));
         let equal_share = lanes.div_ceil(all.len());

@@ -58,6 +58,7 @@ impl LiveRelay {
                 .map(read_destination)
                 .collect::<Option<_>>()?,
             unsettled: list(&json["unsettled"]).filter_map(read_unsettled).collect(),
+            is_stopping: json["stopping"] == true,
             has_routes: json["routes"] == true,
             routing: Deserialize::deserialize(&json["routing"]).ok().flatten(),
             retention: json["retention_ms"].as_u64().map(|millis| match millis {
@@ -110,6 +111,7 @@ impl Encoder {
         let unsettled = report.unsettled.iter().take(self.listed);
         json!({
             "lease_ms": to_millis(lease),
+            "stopping": report.is_stopping,
             "routes": report.has_routes,
             "routing": report.routing,
             "retention_ms": report.retention.map(to_millis),

@@ -185,6 +185,7 @@ impl EventLoop {
             Action::Settle(settlements) => self.settle(settlements),
             Action::Release(holds) => self.heartbeat.release(&holds),
             Action::RenewLease => self.heartbeat.renew_soon(),
+            Action::AnnounceStop => self.heartbeat.announce_stop(),
             Action::SetIdle(idle) => {
                 let store = self.shared.store.clone();
                 let relay = self.relay;

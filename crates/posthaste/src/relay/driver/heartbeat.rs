@@ -1,5 +1,6 @@
 //! Lease renewal, on its own task so that nothing delays it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub(super) struct Grant {
 pub(super) struct Heartbeat {
     relay: RelayId,
     releases: Mutex<Vec<Hold>>,
+    is_stopping: AtomicBool,
     renew_now: Notify,
     /// Held during every lease call, even if its caller was cancelled. The value is whether the last call failed, in
     /// which case it may still have acquired lanes.
@@ -42,7 +44,14 @@ pub(super) struct Heartbeat {
 impl Heartbeat {
     pub(super) fn new(relay: RelayId) -> Self {
         let (grant, _) = watch::channel(Grant::default());
-        Self { relay, releases: Mutex::default(), renew_now: Notify::new(), call_lock: Arc::default(), grant }
+        Self {
+            relay,
+            releases: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            renew_now: Notify::new(),
+            call_lock: Arc::default(),
+            grant,
+        }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Grant> {
@@ -53,6 +62,12 @@ impl Heartbeat {
     pub(super) fn release(&self, holds: &[Hold]) {
         self.pending_releases().extend_from_slice(holds);
         self.renew_now.notify_one();
+    }
+
+    /// Gives up the relay's share of the lanes, with a renewal that is made at once.
+    pub(super) fn announce_stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.renew_soon();
     }
 
     /// Renews the lease at once.
@@ -112,7 +127,11 @@ impl Heartbeat {
         failpoint::hit(failpoint::BEFORE_LEASE);
         let mut failed = self.call_lock.clone().lock_owned().await;
         let store = shared.store.clone();
-        let report = shared.report();
+        let mut report = shared.report();
+        if self.is_stopping.load(Ordering::Relaxed) {
+            report.mark_stopping();
+        }
+
         let sent = Instant::now();
         let result = store_call(async move {
             let failed_before = std::mem::replace(&mut *failed, true);

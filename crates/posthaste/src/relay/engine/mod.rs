@@ -141,7 +141,7 @@ impl Engine {
                 self.lifecycle = Lifecycle::Draining(Box::default());
             }
             Input::Lease(..) | Input::Drain => {}
-            Input::Stop => self.stop(now + self.config.settings.drain_timeout),
+            Input::Stop => self.stop_gracefully(now),
             Input::Abort => self.stop(now),
         }
     }
@@ -273,6 +273,14 @@ impl Engine {
         self.reset_all_lanes();
     }
 
+    /// Stops after the attempts in flight. They can be slow, so the other lanes go to the other relays meanwhile.
+    fn stop_gracefully(&mut self, now: Instant) {
+        if self.buffer.in_flight() > 0 {
+            self.actions.push(Action::AnnounceStop);
+        }
+        self.stop(now + self.config.settings.drain_timeout);
+    }
+
     fn advance_lifecycle(&mut self, now: Instant) {
         let timeout = self.config.settings.drain_timeout;
         let is_rejected = self.settler.rejected_since().is_some_and(|since| now >= since + timeout);
@@ -316,8 +324,10 @@ impl Engine {
             }
 
             let reach = health.reach();
-            // A relay without a lease has not left its lanes to others, so it does not go on standby.
-            let has_lanes = || self.ownership.serves(dest) || self.ownership.deadline().is_none();
+            // A relay that is stopping, or has no lease, does not go on standby.
+            let is_stopping = matches!(self.lifecycle, Lifecycle::Stopping(_));
+            let has_lanes =
+                || is_stopping || self.ownership.serves(dest) || self.ownership.deadline().is_none();
             if health.tick(has_lanes, now) {
                 self.actions.push(Action::Probe(dest));
             }

@@ -57,6 +57,8 @@ pub(crate) enum Action {
     Settle(Vec<Settlement>),
     Release(Vec<Hold>),
     RenewLease,
+    /// Give up the share of the lanes, so that other relays take each lane once it is released.
+    AnnounceStop,
     SetIdle(bool),
     /// Check, without publishing, whether this destination can be reached.
     Probe(usize),

@@ -124,7 +124,7 @@ impl Harness {
             }
             Action::Release(_) => "release".to_owned(),
             Action::RenewLease => "renew".to_owned(),
-            Action::SetIdle(_) | Action::Probe(_) | Action::Report(_) => return None,
+            Action::AnnounceStop | Action::SetIdle(_) | Action::Probe(_) | Action::Report(_) => return None,
         })
     }
 }
