@@ -15,7 +15,7 @@ use posthaste::ops::{
 use serde_json::{Value, json};
 
 use super::CommandFuture;
-use super::failures::GroupJson;
+use super::failures::{GroupJson, withhold_retries};
 use super::filter::{self, FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::advice;
@@ -224,15 +224,15 @@ impl Printer {
         mut others: Vec<Finding>,
     ) -> io::Result<()> {
         let mut failed: Vec<_> = failures.groups.iter().map(|group| failures.finding(group)).collect();
-        keys.items
-            .iter_mut()
-            .map(|key| &mut key.finding)
-            .chain(&mut others)
-            .chain(&mut failed)
-            .for_each(|it| complete_commands(outbox, it));
+        let mut all: Vec<_> =
+            keys.items.iter_mut().map(|key| &mut key.finding).chain(&mut others).chain(&mut failed).collect();
+        all.iter_mut().for_each(|it| complete_commands(outbox, it));
+        withhold_retries(all);
 
         if !self.json && !failed.is_empty() {
-            self.title(outbox, "failed messages; fix the cause, and then retry them:")?;
+            let may_retry = failed.iter().all(|finding| !finding.commands.is_empty());
+            let advice = if may_retry { "; fix the cause, and then retry them" } else { "" };
+            self.title(outbox, &format!("failed messages{advice}:"))?;
             self.findings(&failed)?;
         }
         for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {

@@ -1,7 +1,7 @@
 //! How the commands present failed messages and their errors.
 
 use posthaste::internal::error_advice;
-use posthaste::ops::FailureGroup;
+use posthaste::ops::{Cause, FailureGroup, Finding};
 use serde::Serialize;
 
 use crate::failure::diagnostic;
@@ -42,5 +42,15 @@ impl<'a> GroupJson<'a> {
 pub(super) fn suggest_settings(errors: impl IntoIterator<Item = impl AsRef<str>>) {
     for advice in error_advice::advice(errors) {
         diagnostic("hint", advice);
+    }
+}
+
+/// Removes the advice to retry while a destination is throttled, because any retry would also end that wait.
+pub(super) fn withhold_retries<'a>(findings: impl IntoIterator<Item = &'a mut Finding>) {
+    let findings: Vec<_> = findings.into_iter().collect();
+    if findings.iter().any(|finding| finding.cause == Cause::Throttled) {
+        let failed =
+            findings.into_iter().filter(|it| [Cause::FailedMessages, Cause::Backoff].contains(&it.cause));
+        failed.for_each(|finding| finding.commands.clear());
     }
 }

@@ -16,6 +16,7 @@ use posthaste_connect::redact;
 
 use self::snapshot::{MAX_GROUPS, Snapshot, Status, count, lag, unrouted};
 use super::CommandFuture;
+use super::failures::withhold_retries;
 use crate::advice;
 use crate::config::Configuration;
 use crate::durations::human;
@@ -204,6 +205,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     let failures = &health.failures;
     let mut findings = health.findings();
     findings.extend(failures.groups.iter().take(MAX_GROUPS).map(|group| failures.finding(group)));
+    withhold_retries(&mut findings);
     let hints = error_advice::advice(findings.iter().map(|finding| &finding.summary));
 
     // The other kinds of problem already appear in the findings or in the tables.

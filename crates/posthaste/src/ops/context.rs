@@ -10,6 +10,7 @@ use super::leftover::display_name;
 use super::problems::start_relay;
 use crate::admin::{Action, Entry};
 use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
+use crate::internal::error_advice::is_throttling;
 use crate::internal::text::clamp_time;
 use crate::internal::waiting::is_waiting;
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
@@ -42,6 +43,7 @@ fn stored_cause(entry: &Entry) -> Option<Finding> {
     let actions: &[Action] = match info.state {
         State::Processed => &[Action::Replay],
         State::Dead => &[Action::Redrive, Action::Discard],
+        State::Ready | State::Waiting if is_throttling(&error) => &[],
         State::Ready | State::Waiting => &[Action::Retry, Action::Cancel],
     };
     let filter = Filter { destination: entry.destination.clone(), ..Filter::by_ids([info.id]) };

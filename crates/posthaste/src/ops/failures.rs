@@ -11,6 +11,7 @@ use super::scanner::{Limits, Reader};
 use crate::admin::Entry;
 use crate::fan_out::Table;
 use crate::internal::backend::FailedIds;
+use crate::internal::error_advice::{THROTTLED, is_throttling};
 use crate::{Error, Glob, MessageId};
 
 /// A bounded search reads at most this many failed messages of a table.
@@ -110,7 +111,7 @@ impl Failures {
         self.groups.iter().map(|group| group.count).sum()
     }
 
-    /// Describes one of its groups, with the command that retries it.
+    /// Describes one of its groups, with the command that retries it. A group that was throttled has no command.
     pub fn finding(&self, group: &FailureGroup) -> Finding {
         let FailureGroup { event_type, error, count, .. } = group;
         let bound = if self.is_partial { "at least " } else { "" };
@@ -123,13 +124,18 @@ impl Failures {
 
         let summary =
             format!("{bound}{count} pending {event_type} {subject} failed{place}{variety}: {error}");
-        Finding { cause: Cause::FailedMessages, summary, commands: vec![group.filter().command("retry")] }
+        let retry = (!is_throttling(error)).then(|| group.filter().command("retry"));
+        Finding { cause: Cause::FailedMessages, summary, commands: retry.into_iter().collect() }
     }
 
     /// The warning about the largest group, in the format of `doctor`.
     pub(super) fn diagnosis(&self) -> Option<crate::Finding> {
         let message = self.finding(self.groups.first()?).summary;
-        let fix = format!("see `{}`, fix the cause, and run `posthaste retry --state failed`", Self::LIST);
+        let fix = if is_throttling(&message) {
+            THROTTLED.to_owned()
+        } else {
+            format!("see `{}`, fix the cause, and run `posthaste retry --state failed`", Self::LIST)
+        };
         Some(crate::Finding::warning("failed_messages", message, fix))
     }
 }

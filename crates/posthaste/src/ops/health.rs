@@ -11,7 +11,7 @@ use super::reading::Reading;
 use super::{leftover, merge};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
-use crate::internal::error_advice::{UNROUTABLE, is_unroutable};
+use crate::internal::error_advice::{THROTTLED, UNROUTABLE, is_throttling, is_unroutable};
 use crate::internal::text::{clamp_time, counted};
 use crate::refusals::Fault;
 use crate::{
@@ -266,6 +266,8 @@ pub(super) fn diagnosis(Finding { cause, summary, commands }: Finding) -> crate:
     match cause {
         Cause::Unavailable if is_unroutable(&summary) => Check::error("outage", summary, UNROUTABLE),
         Cause::FailingTarget if is_unroutable(&summary) => Check::warning("targets", summary, UNROUTABLE),
+        Cause::Throttled if is_throttling(&summary) => Check::warning("outage", summary, THROTTLED),
+        Cause::FailingTarget if is_throttling(&summary) => Check::warning("targets", summary, THROTTLED),
         Cause::Unavailable => {
             Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
         }
@@ -376,9 +378,11 @@ impl DestinationHealth {
     /// Its failures, one line each. Every summary starts with its name and a space.
     pub fn findings(&self) -> Vec<Finding> {
         let name = &self.name;
-        // A pause is deliberate, so `resume` is not suggested to end a backoff.
+        // `resume` ends a backoff. It is not suggested if an operator or the destination has asked for the wait.
         let finding = |cause, summary, incident: &Incident| match incident.outage.retry_in.as_secs() {
-            60.. if self.state != DeliveryState::Paused => Finding::new(cause, summary, &resume(name)),
+            60.. if self.state != DeliveryState::Paused && !incident.outage.throttled => {
+                Finding::new(cause, summary, &resume(name))
+            }
             _ => Finding { cause, summary, commands: Vec::new() },
         };
         let outage = self.outage.iter().map(|incident| {

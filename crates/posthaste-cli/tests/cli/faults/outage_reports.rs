@@ -136,7 +136,9 @@ fn resume_and_retry_end_a_retry_after() {
         relay.until_metric("posthaste_destination_failing_targets{destination=\"default\"}", 1.0);
         let status = fixture.ok(&["status"]);
         assert!(
-            status.contains("/limited throttled since ") && status.contains("posthaste resume default"),
+            status.contains("/limited throttled since ")
+                && status.contains("rate_limit")
+                && !status.contains("posthaste resume"),
             "{status}"
         );
         fixture.enqueue_one(&["--event-type", "other"]);
@@ -175,5 +177,24 @@ fn the_grace_period_can_be_set_for_the_relay_and_for_a_destination() {
         );
         fixture.enqueue(r#"{"event_type":"e","headers":{"reply-status":"500"}}"#);
         fixture.wait_for_status("dead", |status| status["dead"] == 1);
+    }
+}
+
+#[test]
+fn throttled_messages_get_no_advice_to_retry_and_timeouts_name_their_settings() {
+    for (error, settings, may_retry) in [
+        ("HTTP 429 Too Many Requests", &["rate_limit"][..], false),
+        ("timed out waiting for the webhook endpoint", &["publish_timeout", "max_in_flight"], true),
+    ] {
+        let fixture = Fixture::new();
+        let id = fixture.enqueue_one(&["--event-type=e", "--aggregate=order/7", "--delay=1h"]);
+        fixture.execute(&format!("UPDATE outbox SET last_error = '{error}', created_at = 1"));
+        fixture.enqueue_one(&["--event-type=e", "--aggregate=order/7"]);
+
+        for command in [&["status"][..], &["explain"], &["explain", &id], &["explain", "--json"]] {
+            let output = fixture.ok(command);
+            assert!(settings.iter().all(|setting| output.contains(setting)), "{output}");
+            assert_eq!(output.contains("posthaste retry"), may_retry, "{output}");
+        }
     }
 }
