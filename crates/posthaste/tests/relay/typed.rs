@@ -264,3 +264,89 @@ fn a_number_that_json_cannot_represent_is_refused() {
     let message = Message::of(&nested(1.5)).unwrap();
     assert_eq!(message, Message::new("measured").with_id(message.id()).json(&nested(1.5)).unwrap());
 }
+
+/// `order.paid` takes this many seconds, and `order.shipped` none.
+fn slow_payments(service: &Service, seconds: u64) -> Handlers<Service> {
+    slow(service, seconds).on(async |event: Delivery<Shipped>, service: Service| {
+        service.lock().unwrap().shipped.push(event.id);
+        Ok::<_, BoxError>(())
+    })
+}
+
+/// Enqueues two events a second. Returns how many are not handled within half a second.
+async fn late_shipments(stores: &[TestStore], service: &Service, count: usize) -> usize {
+    let mut late = 0;
+    for (id, store) in (1_000..1_000 + count).zip(stores.iter().cycle()) {
+        enqueue_one(store, shipped(id));
+        pass(millis(500)).await;
+        late += usize::from(!service.lock().unwrap().shipped.contains(&id));
+    }
+    late
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_type_that_hangs_leaves_a_slot_for_the_others_once_it_has_failed() {
+    for (max_in_flight, outboxes) in [(4, 1), (2, 1), (3, 1), (16, 1), (4, 2), (4, 3)] {
+        let service = Service::default();
+        let handlers = slow_payments(&service, 3_600);
+        let group = RelayGroup::new();
+        let stores: Vec<_> = (0..outboxes).map(|_| outbox(4)).collect();
+        for store in &stores {
+            enqueue(store, &many(40, paid));
+            start(
+                Relay::recommended(store.clone())
+                    .group(&group)
+                    .publisher(handlers.clone())
+                    .max_in_flight(max_in_flight),
+            );
+        }
+
+        // Each outbox learns of the failure from its own calls.
+        pass(secs(31 * outboxes)).await;
+        assert_eq!(
+            late_shipments(&stores, &service, 300).await,
+            0,
+            "{max_in_flight} slots, {outboxes} outboxes"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_type_does_not_stop_the_others() {
+    let store = outbox(4);
+    let handlers = Handlers::new(())
+        .on(async |_: Delivery<Paid>, ()| {
+            Err(PublishError::throttled(Some(secs(600)), "quota").with_scope(posthaste::FailureScope::Target))
+        })
+        .ignore([Shipped::TYPE]);
+    enqueue(&store, &many(40, paid));
+    let _running = start(Relay::recommended(store.clone()).publisher(handlers));
+    pass(secs(5)).await;
+
+    let id = enqueue_one(&store, shipped(99));
+    pass(secs(1)).await;
+    assert_eq!(state(&store, id), State::Processed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_relay_keeps_only_the_lane_of_its_slow_call() {
+    let store = database(64);
+    let service = Service::default();
+    let replica = || start(Relay::recommended(store.other_view()).publisher(slow_payments(&service, 25)));
+    let mut replicas = [replica(), replica()];
+    pass(secs(10)).await;
+    let slow_call = enqueue_one(&store, paid(1));
+    let follower = enqueue_one(&store, shipped(1));
+    pass(secs(1)).await;
+
+    replicas.sort_by_key(|replica| replica.handle.snapshot().destinations[0].in_flight);
+    replicas[1].handle.stop();
+    pass(secs(4)).await;
+    assert_eq!(replicas.each_ref().map(|replica| replica.handle.snapshot().lanes_held), [63, 1]);
+    assert!(late_shipments(std::slice::from_ref(&store), &service, 30).await <= 1);
+    assert_eq!(state(&store, follower), State::Ready);
+
+    pass(secs(10)).await;
+    assert_eq!([slow_call, follower].map(|id| state(&store, id)), [State::Processed; 2]);
+    assert_eq!(service.lock().unwrap().peak, 1, "the call was not repeated");
+}

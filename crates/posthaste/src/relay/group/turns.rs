@@ -104,12 +104,13 @@ impl Place {
         }
     }
 
-    /// Reports the requests in flight to targets that keep failing. Returns their number in the whole group.
+    /// Reports the requests in flight to targets that keep failing. Returns how many slots such requests take in the group.
+    /// A relay that has one counts one more, which it leaves to the relays that have none.
     pub(crate) fn set_failing(&mut self, failing: usize) -> usize {
         let mut queue = self.turns.lock();
         queue.failing = queue.failing - self.failing + failing;
         self.failing = failing;
-        queue.failing
+        queue.failing + usize::from(failing > 0 && queue.places > 1)
     }
 
     fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
