@@ -1,5 +1,6 @@
 //! Long suites, which plain `./test` leaves to CI.
 
+mod backlogs;
 mod failing_types;
 mod group_crashes;
 mod healthy_messages;

@@ -91,10 +91,6 @@ impl Receiver {
         Self { is_one_url: true, ..self.by_event_type() }
     }
 
-    pub(crate) fn isolates_types(&self) -> bool {
-        self.is_one_url
-    }
-
     pub(crate) fn by_key(self) -> Self {
         Self { path: |record| Some(record.aggregate.aggregate_id().to_owned()), ..self }
     }

@@ -1,0 +1,174 @@
+//! A backlog drains as fast as its receiver can work, and the receiver's other clients are still served.
+//!
+//! The relays have the settings of `init`. `POSTHASTE_SEEDS` sets the number of seeds, and `--no-capture` shows the figures.
+
+mod case;
+mod server;
+
+use posthaste::Message;
+
+use self::case::{Case, Incident, Types};
+use self::server::Layout;
+use crate::support::*;
+
+/// The same case with one or several event types, at one or several URLs.
+fn layouts(case: &Case) -> impl Iterator<Item = (String, Case)> {
+    let all = [
+        (Layout::IsolatedTypes, 1),
+        (Layout::IsolatedTypes, 5),
+        (Layout::OneUrl, 1),
+        (Layout::UrlPerType, 1),
+    ];
+    all.into_iter().map(|(layout, types)| {
+        (
+            format!("{layout:?} with {types} types"),
+            Case { layout, types: Types::Rotating(types), ..case.clone() },
+        )
+    })
+}
+
+/// Asserts that other clients wait under a second, and that the workers are at least 90 % busy.
+#[track_caller]
+fn assert_responsive(name: &str, case: &Case, ideal_seconds: f64) {
+    let figures = case.measure(name);
+    assert!(figures.wait < 1.0 && figures.seconds * 0.9 <= ideal_seconds, "{name}: {figures:?}");
+}
+
+/// Asserts that a drain takes at most a tenth longer than with release 0.1.6.
+#[track_caller]
+fn assert_as_fast(name: &str, case: &Case, released_seconds: f64) {
+    let figures = case.measure(name);
+    assert!(figures.seconds <= released_seconds * 1.1, "{name}: {figures:?}");
+}
+
+#[test]
+fn a_small_receiver_stays_responsive_and_busy() {
+    let small = || Case::new(4, 1_000, 300);
+    for (name, case) in layouts(&small()) {
+        assert_responsive(&name, &case, 75.0);
+    }
+    for (name, case) in [
+        ("a long timeout", Case { timeout: secs(30), ..small() }),
+        ("few keys", Case { keys: 30, ..small() }),
+        ("two URLs", Case { layout: Layout::UrlPerType, types: Types::Rotating(2), ..small() }),
+        ("a URL per key", Case { layout: Layout::UrlPerKey, ..small() }),
+        ("batches", Case { layout: Layout::Batches, ..Case::new(4, 10_000, 30) }),
+    ] {
+        assert_responsive(name, &case, 75.0);
+    }
+    assert_responsive("a cold start", &Case { cold_start: secs(15), ..small() }, 90.0);
+}
+
+#[test]
+fn the_limit_follows_a_receiver_whose_speed_changes() {
+    let with = |incident, case| Case { incident: Some((secs(40), incident)), ..case };
+    assert_responsive("slower", &with(Incident::Slowdown(6.0), Case::new(4, 4_800, 50)), 160.0);
+    assert_responsive("faster", &with(Incident::Slowdown(0.15), Case::new(4, 1_680, 2_000)), 160.0);
+    assert_responsive("fewer workers", &with(Incident::Workers(4), Case::new(32, 4_000, 500)), 220.0);
+    assert_as_fast("more workers", &with(Incident::Workers(300), Case::new(4, 20_000, 2_000)), 206.0);
+}
+
+#[test]
+fn a_relay_recovers_after_slow_events_have_followed_a_fast_backlog() {
+    for after in [1, 5, 12, 25] {
+        let incident = Some((secs(after), Incident::InstantEvent));
+        for (name, case) in layouts(&Case { fast_backlog: 1_000, incident, ..Case::new(4, 100, 2_200) }) {
+            let figures = case.measure(&format!("{name}, overtaken after {after} s"));
+            assert!(figures.requests_per_message <= 3.0 && figures.seconds <= 180.0, "{name}: {figures:?}");
+        }
+    }
+}
+
+#[test]
+fn responses_near_the_timeout_cause_few_repeats() {
+    for (case, ideal_seconds) in [(Case::new(8, 200, 7_000), 175.0), (Case::new(4, 150, 4_000), 150.0)] {
+        for (name, case) in layouts(&case) {
+            let figures = case.measure(&format!("{} workers, {name}", case.workers));
+            assert!(
+                figures.requests_per_message <= 1.2 && figures.seconds <= ideal_seconds * 1.6,
+                "{name}: {figures:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn several_relays_leave_a_shorter_queue_than_the_release() {
+    for (relays, released_wait) in [(2, 5.8), (3, 7.0)] {
+        let figures = Case { relays, ..Case::new(4, 3_000, 300) }.measure(&format!("{relays} relays"));
+        assert!(figures.wait < released_wait && figures.seconds <= 225.0 * 1.1, "{relays}: {figures:?}");
+    }
+}
+
+#[test]
+fn a_large_receiver_is_used_in_full() {
+    assert_as_fast("uniform", &Case::new(300, 8_000, 4_000), 143.7);
+    assert_as_fast("a cold start", &Case { cold_start: secs(15), ..Case::new(300, 8_000, 2_000) }, 111.7);
+}
+
+#[test]
+fn many_outboxes_keep_their_rate() {
+    assert_as_fast("300 workers", &Case { outboxes: 10, ..Case::new(300, 8_000, 4_000) }, 155.3);
+    assert_as_fast("4 workers", &Case { outboxes: 10, ..Case::new(4, 2_000, 300) }, 163.5);
+}
+
+#[test]
+fn a_long_tail_is_not_taken_for_a_queue() {
+    let tail = |shortest: u64, longest| {
+        move |_, random: &mut fastrand::Rng| (shortest * 1_000 / random.u64(1..=1_000)).min(longest)
+    };
+    assert_as_fast("300 workers", &Case::varying(300, 12_000, tail(500, 8_000)), 99.0);
+    assert_as_fast("4 workers", &Case::varying(4, 2_000, tail(60, 3_000)), 181.3);
+    assert_as_fast("uniform", &Case::varying(32, 3_000, |_, random| random.u64(200..3_000)), 153.1);
+}
+
+/// Checks a case within one event type and across two. The release took these times.
+#[track_caller]
+fn assert_mix_as_fast(name: &str, case: Case, [within_type, across_types]: [f64; 2]) {
+    assert_as_fast(name, &case, within_type);
+    assert_as_fast(&format!("{name}, two types"), &Case { types: Types::ByCost, ..case }, across_types);
+}
+
+#[test]
+fn a_tenth_of_fast_events_does_not_slow_the_drain() {
+    let mix = |slow| move |_, random: &mut fastrand::Rng| if random.u64(0..100) < 10 { 5 } else { slow };
+    assert_mix_as_fast("300 workers", Case::varying(300, 10_000, mix(3_000)), [146.2, 118.8]);
+    assert_mix_as_fast("4 workers", Case::varying(4, 400, mix(2_000)), [179.7, 180.0]);
+    assert_responsive("300 ms", &Case::varying(4, 2_000, mix(300)), 135.0);
+}
+
+#[test]
+fn runs_of_fast_and_slow_events_do_not_slow_the_drain() {
+    let runs =
+        |length: usize, costs: [u64; 2]| move |index: usize, _: &mut fastrand::Rng| costs[index / length % 2];
+    assert_mix_as_fast("300 workers", Case::varying(300, 16_000, runs(500, [5, 3_000])), [96.0, 107.8]);
+    assert_mix_as_fast("4 workers", Case::varying(4, 3_000, runs(200, [5, 300])), [107.0, 107.1]);
+    // The end of such a run halves the latency, as a successful cut does.
+    assert_as_fast("twice as slow", &Case::varying(300, 16_000, runs(500, [1_000, 2_000])), 100.0);
+    assert_as_fast("three times as slow", &Case::varying(300, 16_000, runs(500, [1_000, 3_000])), 132.5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_for_messages_that_hang_does_not_slow_a_later_backlog() {
+    let script =
+        |it: &posthaste::Record| Reply::Slow(if it.aggregate.aggregate_type() == "hangs" { 60 } else { 1 });
+    let message = |kind, key: usize| Message::new("e").aggregate(kind, key);
+    for hanging in [1, 5, 40, 300] {
+        for (layout, receiver) in Receiver::layouts(|| Receiver::new(script)).iter().enumerate() {
+            let store = database(4);
+            enqueue(
+                &store,
+                &many(hanging * 4, |key| message(if key % 4 == 0 { "hangs" } else { "early" }, key)),
+            );
+            let running = start(relay(&store, receiver));
+            pass(secs(120)).await;
+            assert_eq!(receiver.delivered().len(), hanging * 3, "{hanging} hang, layout {layout}");
+
+            enqueue(&store, &many(1_000, |key| message("later", 10_000 + key)));
+            let began = tokio::time::Instant::now();
+            within(secs(600), receiver.until_delivered(hanging * 3 + 1_000)).await;
+            println!("{hanging} hang, layout {layout}: {:?}", began.elapsed());
+            running.handle.abandon();
+        }
+    }
+}
