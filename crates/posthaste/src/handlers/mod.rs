@@ -32,6 +32,7 @@ type Handler<S> =
 ///   override that.
 /// - A failed event is retried, and only its key waits. While every event of a type fails, that is an outage, which uses no
 ///   attempts for the [grace period](crate::RelayBuilder::grace_period).
+/// - Types that keep failing leave a slot to the other types, unless there is only one slot.
 /// - An event that has no handler or does not parse is retried too, because a rolling deployment causes both.
 ///
 /// A handler can receive an event twice. [`Inbox::first_delivery`](crate::Inbox::first_delivery) recognizes that.

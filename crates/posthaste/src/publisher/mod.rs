@@ -85,8 +85,8 @@ pub trait Publisher: Send + Sync + 'static {
     /// applies if it is shorter.
     ///
     /// With a limit, the relay finds the concurrency that the destination can sustain: it starts with a few publishes, adds
-    /// more while answers come well within the limit, and reduces them after timeouts and throttling. With the default,
-    /// `None`, it starts with `max_in_flight`.
+    /// more while responses are prompt, and reduces them when requests queue, time out or are throttled. With the default,
+    /// `None`, it starts with `max_in_flight`, and latency has no effect.
     fn latency_limit(&self) -> Option<Duration> {
         None
     }

@@ -144,8 +144,9 @@ fn runs_of_fast_and_slow_events_do_not_slow_the_drain() {
     assert_mix_as_fast("300 workers", Case::varying(300, 16_000, runs(500, [5, 3_000])), [96.0, 107.8]);
     assert_mix_as_fast("4 workers", Case::varying(4, 3_000, runs(200, [5, 300])), [107.0, 107.1]);
     // The end of such a run halves the latency, as a successful cut does.
-    assert_as_fast("twice as slow", &Case::varying(300, 16_000, runs(500, [1_000, 2_000])), 100.0);
-    assert_as_fast("three times as slow", &Case::varying(300, 16_000, runs(500, [1_000, 3_000])), 132.5);
+    assert_as_fast("twice as slow", &Case::varying(300, 16_000, runs(500, [1_000, 2_000])), 99.7);
+    assert_as_fast("three times as slow", &Case::varying(300, 16_000, runs(500, [1_000, 3_000])), 132.0);
+    assert_as_fast("16 workers", &Case::varying(16, 2_000, runs(100, [1_000, 2_200])), 201.0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,9 +166,8 @@ async fn a_cut_for_messages_that_hang_does_not_slow_a_later_backlog() {
             assert_eq!(receiver.delivered().len(), hanging * 3, "{hanging} hang, layout {layout}");
 
             enqueue(&store, &many(1_000, |key| message("later", 10_000 + key)));
-            let began = tokio::time::Instant::now();
-            within(secs(600), receiver.until_delivered(hanging * 3 + 1_000)).await;
-            println!("{hanging} hang, layout {layout}: {:?}", began.elapsed());
+            // At the initial limit, this would take 125 s.
+            within(secs(30), receiver.until_delivered(hanging * 3 + 1_000)).await;
             running.handle.abandon();
         }
     }

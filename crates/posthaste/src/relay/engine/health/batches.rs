@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn the_first_failure_of_a_batch_is_explained_once_for_each_key() {
         let mut batches = Batches::new(16);
-        let target = Scope::of("a");
+        let target = Scope::of(Some("a"));
         let rows = ["a1", "a2", "b3", "b4"];
         let records = rows.map(record);
         let error = PublishError::failed("500").with_scope(FailureScope::Unknown);

@@ -313,7 +313,7 @@ impl Circuits {
             Impact::Key => {}
             Impact::Target(basis, blocks) => self.open_part(incident, &trip(basis, blocks), name, random),
             Impact::Destination => {
-                self.trip(Scope::Destination, &trip(Basis::Destination, Blocks::All), now, random)
+                self.trip(Scope::Destination, &trip(Basis::Destination, Blocks::All), now, random);
             }
         }
     }

@@ -14,7 +14,7 @@ const MIN_MARGIN: Duration = Duration::from_millis(100);
 const MIN_LOAD: usize = 4;
 /// A queue counts as recent for this many round trips.
 const QUEUE_MEMORY_ROUND_TRIPS: u32 = 120;
-/// After a needless cut, the same latency raises no suspicion for this many round trips.
+/// Evidence that a latency is the messages' own counts for this many round trips.
 const TOLERATED_ROUND_TRIPS: u32 = 30;
 
 /// What the latency says about the concurrency limit.
@@ -40,8 +40,8 @@ pub(super) struct QueueDetector {
     round: Round,
     /// The median latency without a queue.
     baseline: Option<Duration>,
-    /// The latest round whose median was near the baseline.
-    calm: Option<Sample>,
+    /// The recent round with the highest load whose median was near the baseline, and until when it counts.
+    calm: Option<(Sample, Instant)>,
     /// A latency that an experiment has shown to be the messages' own, and until when that is believed.
     tolerated: Option<(Duration, Instant)>,
     /// A latency that a further cut did not lower, after a queue had been found.
@@ -95,11 +95,11 @@ impl QueueDetector {
         let baseline = self.baseline.map_or(sample.median, |baseline| baseline.min(sample.median));
         self.baseline = Some(baseline);
         let is_delayed = exceeds(sample.fastest, baseline, self.timeout);
+        if is_near(sample.median, baseline) {
+            self.note_calm(sample, now);
+        }
         if let Some(experiment) = self.experiment.take() {
             return Some(self.conclude(experiment, sample, is_delayed, now));
-        }
-        if is_near(sample.median, baseline) {
-            self.calm = Some(sample);
         }
         if !is_delayed {
             return None;
@@ -116,6 +116,18 @@ impl QueueDetector {
         } else {
             Some(self.cut(sample, Advice::Use(limit)))
         }
+    }
+
+    fn note_calm(&mut self, sample: Sample, now: Instant) {
+        if self.calm_load(sample.median, now) <= sample.load {
+            self.calm = Some((sample, now + sample.median * TOLERATED_ROUND_TRIPS));
+        }
+    }
+
+    /// The highest load at which the receiver has recently answered with about this latency.
+    fn calm_load(&self, latency: Duration, now: Instant) -> usize {
+        let calm = self.calm.filter(|(calm, until)| now < *until && is_near(latency, calm.median));
+        calm.map_or(0, |(calm, _)| calm.load)
     }
 
     /// Takes a latency as the messages' own. Soon after a queue, a moderate rise is rather the load of another relay.
@@ -136,10 +148,9 @@ impl QueueDetector {
         let percent = after.median.as_micros() * 100 / before.median.as_micros().max(1);
         let percent = usize::try_from(percent).unwrap_or(usize::MAX);
         let may_cut = after.load >= MIN_LOAD && after.median > MIN_MARGIN;
-        let calm = self.calm.take().filter(|calm| calm.load * 10 >= before.load * 9);
 
-        // The queue was still forming during the earlier round.
-        if percent >= 125 && may_cut && is_delayed {
+        // The queue was still forming during the earlier round. If that round was calm, a run of slow messages has begun.
+        if percent >= 125 && may_cut && is_delayed && self.calm_load(before.median, now) < before.load {
             return self.cut(after, fallback);
         }
 
@@ -154,7 +165,8 @@ impl QueueDetector {
         }
 
         // The receiver has been as fast without the cut, so a run of slow messages has ended.
-        if calm.is_some_and(|calm| is_near(after.median, calm.median)) {
+        let calm_load = self.calm_load(after.median, now);
+        if calm_load * 10 >= before.load * 9 {
             self.tolerate(before.median, now);
             return fallback;
         }
@@ -167,11 +179,14 @@ impl QueueDetector {
 
         // There was a queue. By Little's law, this load gives the earlier throughput at the new latency.
         self.queued_until = Some(now + after.median * QUEUE_MEMORY_ROUND_TRIPS);
-        let capacity = Advice::Capacity((before.load * percent).div_ceil(100).max(after.load + 1));
+        let capacity =
+            Advice::Capacity((before.load * percent).div_ceil(100).max(after.load + 1).max(calm_load));
 
         // If the latency has fallen as much as the load, every worker is still busy, and some of the queue may be left.
-        let is_saturated =
-            percent < 65 && after.fastest > after.median / 2 && !is_near(after.median, self.floor);
+        let is_saturated = percent < 65
+            && after.fastest > after.median / 2
+            && !is_near(after.median, self.floor)
+            && calm_load <= after.load;
         if may_cut && (is_delayed || is_saturated) { self.cut(after, capacity) } else { capacity }
     }
 
