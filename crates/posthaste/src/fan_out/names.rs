@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::hash::fnv1a;
 
 /// The destination under which relays move messages into branches. No user can choose this name.
-pub const COPIER: &str = "(fan-out)";
+pub const COPIER: &str = crate::internal::branch::COPIER;
 pub(crate) const MARKER_PREFIX: &str = "branch:";
 
 pub(super) const TABLE_SUFFIX: &str = "__branch";

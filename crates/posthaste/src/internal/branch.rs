@@ -4,6 +4,9 @@ use serde_json::Value;
 
 use crate::record::{Record, SOURCE_POSITION};
 
+/// The destination under which relays move messages into branches.
+pub(crate) const COPIER: &str = "(fan-out)";
+
 /// The headers of a record's copy, as JSON. Each value keeps its type and its text.
 pub fn copy_headers(record: &Record) -> String {
     let mut headers = record.headers.clone();

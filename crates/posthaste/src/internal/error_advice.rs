@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::fan_out::COPIER;
+use super::branch::COPIER;
 
 const ONLY_STATUS: &str =
     "to see the receiver's response as well as its status, set keep_error_body = true for the destination";

@@ -15,13 +15,14 @@ use std::time::{Duration, Instant};
 use self::queue::{Advice, QueueDetector, exceeds};
 use self::silence::Silence;
 use super::breaker::{Basis, Breaker};
-use super::decision::FAILURES_FOR_OUTAGE;
 use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::{Attempt, Start};
 
 /// The first limit of an adaptive target.
 const INITIAL_LIMIT: usize = 8;
+/// Fewer timeouts than this can be those of single messages.
+const SEVERAL_REQUESTS: usize = 3;
 /// Slow growth takes at least this many accepted requests for a slot, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// Growth is slow for this long after a cut, and for at least this many round trips.
@@ -154,7 +155,7 @@ impl Controller {
 
     /// Whether the oldest records keep timing out.
     pub(super) fn is_timing_out(&self) -> bool {
-        self.timeouts >= FAILURES_FOR_OUTAGE
+        self.timeouts >= SEVERAL_REQUESTS
     }
 
     /// Whether the limit can be lower than when an attempt started.
@@ -238,7 +239,7 @@ impl Controller {
     pub(super) fn on_congestion(&mut self, attempt: &Attempt, congestion: Congestion, now: Instant) {
         let start = attempt.start;
         let is_handled = start.number <= self.marks.cut;
-        let is_crowded = self.load >= FAILURES_FOR_OUTAGE;
+        let is_crowded = self.load >= SEVERAL_REQUESTS;
         match congestion {
             Congestion::Refusal if is_handled => {}
             Congestion::Refusal => {
