@@ -256,7 +256,7 @@ impl Controller {
             _ => {
                 let load = if is_crowded { self.limit.min(self.load) } else { self.limit };
                 self.cut(load / 2);
-                self.slow_down(load * 3 / 4, Some(self.baseline()), now);
+                self.slow_down(load * 2 / 3, Some(self.baseline()), now);
                 self.fastest = None;
             }
         }
