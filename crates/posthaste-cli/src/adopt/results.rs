@@ -157,8 +157,12 @@ impl Results {
                 format!("{grant}, so that this user can tell"),
             ));
         } else {
-            let caution = format!("; to leave out the rows that only lost their mark, {grant}");
-            self.findings.insert(0, missed_rows(&source, &adoption, &missed, again, &caution));
+            let caution = format!(
+                "; adopt needs the table's owner; to leave out the rows that only lost their mark, {grant}"
+            );
+            let mut finding = missed_rows(&source, &adoption, &missed, again, &caution);
+            finding.message.push_str(", or lost the mark as sent");
+            self.findings.insert(0, finding);
         }
         Ok(())
     }
