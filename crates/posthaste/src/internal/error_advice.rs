@@ -11,7 +11,7 @@ const ONLY_STATUS: &str =
 pub(crate) const THROTTLED: &str = "the destination asks for fewer requests, and the relays continue by themselves; to \
     stay within its quota, set its rate_limit, which applies to each relay";
 
-const TIMED_OUT: &str = "if the destination is only slow, raise its publish_timeout; if it is overloaded, lower its \
+pub(crate) const TIMED_OUT: &str = "if the destination is only slow, raise its publish_timeout; if it is overloaded, lower its \
     max_in_flight";
 
 /// The advice for a message that RabbitMQ has returned.
@@ -51,7 +51,7 @@ pub fn is_throttling(text: &str) -> bool {
 }
 
 /// Whether a request was sent, and was not answered in time.
-fn is_timeout(text: &str) -> bool {
+pub(crate) fn is_timeout(text: &str) -> bool {
     let (own, _) = split_at_status(text);
     let Some((_, awaited)) = own.split_once("timed out") else {
         return own.ends_with("not confirmed in time");

@@ -23,12 +23,17 @@ pub(super) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
     Finding { cause: Cause::Blocked, summary, commands: Vec::new() }
 }
 
+/// The sentence that ends the summary of a message that has failed.
+fn last_error(entry: &Entry) -> String {
+    entry.info.last_error.as_ref().map(|error| format!(" Last error: {error}")).unwrap_or_default()
+}
+
 /// The cause that is recorded in the message's own row.
 fn stored_cause(entry: &Entry) -> Option<Finding> {
     let info = &entry.info;
     let at = info.settled_at.or(info.next_attempt_at).unwrap_or(info.enqueued_at);
     let at = humantime::format_rfc3339_seconds(clamp_time(at));
-    let error = info.last_error.as_ref().map(|error| format!(" Last error: {error}")).unwrap_or_default();
+    let error = last_error(entry);
     let (cause, text) = match info.state {
         State::Processed => (Cause::Published, format!("was published at {at}.")),
         State::Dead if entry.parks_key => {
@@ -158,7 +163,9 @@ impl<'a> Context<'a> {
             } else {
                 "The state of its destination is unknown, because a relay stores no report."
             };
-            let summary = format!("Message {} is ready and may be in flight. {destination}", entry.info.id);
+            let error = last_error(entry);
+            let summary =
+                format!("Message {} is ready and may be in flight. {destination}{error}", entry.info.id);
             findings.push(Finding::new(Cause::Ready, summary, "doctor"));
         }
         findings

@@ -11,7 +11,7 @@ use super::scanner::{Limits, Reader};
 use crate::admin::Entry;
 use crate::fan_out::Table;
 use crate::internal::backend::FailedIds;
-use crate::internal::error_advice::{THROTTLED, is_throttling};
+use crate::internal::error_advice::is_throttling;
 use crate::{Error, Glob, MessageId};
 
 /// A bounded search reads at most this many failed messages of a table.
@@ -132,7 +132,7 @@ impl Failures {
     pub(super) fn diagnosis(&self) -> Option<crate::Finding> {
         let message = self.finding(self.groups.first()?).summary;
         let fix = if is_throttling(&message) {
-            THROTTLED.to_owned()
+            format!("see `{}` for other errors, and set the destination's rate_limit", Self::LIST)
         } else {
             format!("see `{}`, fix the cause, and run `posthaste retry --state failed`", Self::LIST)
         };

@@ -11,7 +11,9 @@ use super::reading::Reading;
 use super::{leftover, merge};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
-use crate::internal::error_advice::{THROTTLED, UNROUTABLE, is_throttling, is_unroutable};
+use crate::internal::error_advice::{
+    THROTTLED, TIMED_OUT, UNROUTABLE, is_throttling, is_timeout, is_unroutable,
+};
 use crate::internal::text::{clamp_time, counted};
 use crate::refusals::Fault;
 use crate::{
@@ -268,6 +270,7 @@ pub(super) fn diagnosis(Finding { cause, summary, commands }: Finding) -> crate:
         Cause::FailingTarget if is_unroutable(&summary) => Check::warning("targets", summary, UNROUTABLE),
         Cause::Throttled if is_throttling(&summary) => Check::warning("outage", summary, THROTTLED),
         Cause::FailingTarget if is_throttling(&summary) => Check::warning("targets", summary, THROTTLED),
+        Cause::Unavailable if is_timeout(&summary) => Check::error("outage", summary, fix(TIMED_OUT)),
         Cause::Unavailable => {
             Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
         }

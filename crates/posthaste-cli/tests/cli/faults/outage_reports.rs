@@ -198,3 +198,16 @@ fn throttled_messages_get_no_advice_to_retry_and_timeouts_name_their_settings() 
         }
     }
 }
+
+#[test]
+fn explain_shows_the_timeout_of_a_message_whose_retry_is_in_flight() {
+    let fixture = Fixture::new();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let id = fixture.enqueue_one(&["--event-type=e"]);
+    fixture.execute("UPDATE outbox SET last_error = 'timed out waiting for the webhook endpoint'");
+    let _relay = start(&fixture, &format!("http://{}/", silent.local_addr().unwrap()), &[]);
+    let _request = silent.accept().unwrap();
+
+    let output = fixture.ok(&["explain", &id]);
+    assert!(output.contains("may be in flight") && output.contains("publish_timeout"), "{output}");
+}
