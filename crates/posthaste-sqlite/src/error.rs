@@ -19,10 +19,11 @@ pub(crate) fn map(operation: &str, source: rusqlite::Error) -> Error {
 }
 
 /// The extended result code, if there is one.
+#[allow(clippy::useless_conversion, reason = "the code is a `NonZero` from rusqlite 0.44")]
 pub(crate) fn extended_code(error: &rusqlite::Error) -> Option<i32> {
     match error {
         rusqlite::Error::SqliteFailure(error, _) | rusqlite::Error::SqlInputError { error, .. } => {
-            Some(error.extended_code)
+            Some(error.extended_code.into())
         }
         _ => None,
     }

@@ -78,10 +78,11 @@ fn parameter<'a>(value: &'a Value<'_>) -> &'a dyn ToSql {
 }
 
 impl From<rusqlite::Error> for DriverError {
+    #[allow(clippy::useless_conversion, reason = "the code is a `NonZero` from rusqlite 0.44")]
     fn from(error: rusqlite::Error) -> Self {
         let code = match &error {
             rusqlite::Error::SqliteFailure(error, _) | rusqlite::Error::SqlInputError { error, .. } => {
-                ErrorCode::Sqlite(error.extended_code)
+                ErrorCode::Sqlite(error.extended_code.into())
             }
             _ => ErrorCode::Unknown,
         };
