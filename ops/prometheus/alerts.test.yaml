@@ -585,6 +585,21 @@ tests:
         eval_time: 61m
         exp_samples: []
 
+  - name: a restart of the relays during an outage is not reported as its end
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_lag_seconds{job="orders", destination="main"}', values: 0+60x20}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", destination="main"}', values: 1+60x9 0x10}
+    alert_rule_test:
+      - alertname: PosthasteStillOverdue
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: orders, destination: main, severity: critical}
+            exp_annotations:
+              summary: "orders: Messages for main are still overdue after an alert about its failures"
+              description: The failures may continue. Run `posthaste status` to see what fails.
+              runbook_url: docs/runbook.md#one-event-type-fails
+
   - name: a backlog that drains after an outage does not page again
     interval: 1m
     input_series:

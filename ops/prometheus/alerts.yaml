@@ -154,8 +154,8 @@ groups:
           )
         labels: {severity: critical}
         annotations:
-          summary: "{{ or $labels.outbox $labels.job }}: The outage of {{ $labels.destination }} has ended, but messages stay overdue"
-          description: Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` for the event types that still fail.
+          summary: "{{ or $labels.outbox $labels.job }}: Messages for {{ $labels.destination }} are still overdue after an alert about its failures"
+          description: The failures may continue. Run `posthaste status{{ with $labels.outbox }} --outbox '{{ . }}'{{ end }}` to see what fails.
           runbook_url: docs/runbook.md#one-event-type-fails
 
       # The alerts above that are firing.
@@ -363,7 +363,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.outbox $labels.job }}: The lag is only a lower bound"
-          description: Too many messages wait to examine them all. The runbook shows how to read the true lag.
+          description: Too many messages are blocked or due soon to examine them all. The runbook shows how to read the true lag.
           runbook_url: docs/runbook.md#the-lag-is-unknown
 
       - alert: PosthasteDuplicates
