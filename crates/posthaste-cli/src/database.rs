@@ -14,6 +14,7 @@ mod sqlite;
 mod url;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use posthaste::dialect::{MySqlTable, RESTORE_MIGRATION, missing_rows};
 use posthaste::fan_out::branch_table;
@@ -47,6 +48,15 @@ impl Target {
         let database = self.connect(false)?;
         self.check_migrated(&database).await?;
         Ok(database)
+    }
+
+    /// As [`open`](Self::open), for queries that read the whole table. It has its own connections.
+    pub(crate) async fn open_for_long_queries(&self, timeout: Duration) -> Result<Database, Failure> {
+        // A locked table or an unresponsive server still fails within the usual time.
+        self.open().await?.admin.stats(Some(0)).await?;
+
+        let settings = Settings { query_timeout: Some(timeout), ..self.settings.clone() };
+        Self { pools: None, ..self.with(settings) }.open_unchecked()
     }
 
     /// Fails unless the tables of this target's database are up to date.
@@ -165,7 +175,7 @@ impl Target {
         match DatabaseUrl::parse(url)? {
             DatabaseUrl::Sqlite(path) => {
                 self.check_sqlite()?;
-                sqlite::open(&path, &self.table, create, self.pools.as_ref())
+                sqlite::open(&path, &self.table, create, self.settings.query_timeout, self.pools.as_ref())
             }
             DatabaseUrl::Postgres(url) => {
                 self.settings.check_supported(POSTGRES)?;

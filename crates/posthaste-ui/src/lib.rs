@@ -25,7 +25,9 @@ mod access;
 mod base_path;
 mod changes;
 mod context;
+mod details;
 mod history;
+mod on_demand;
 mod outboxes;
 mod pages;
 mod previews;
@@ -224,8 +226,13 @@ impl Dashboard {
         let pages = match source {
             Source::Single(admin) => {
                 let operations = settings.operations(&admin);
-                let sampler =
-                    Sampler::start(admin.clone(), operations.clone(), settings.refresh, settings.defined());
+                let sampler = Sampler::start(
+                    admin.clone(),
+                    operations.clone(),
+                    settings.refresh,
+                    settings.defined(),
+                    Arc::default(),
+                );
                 pages::single(App {
                     admin,
                     operations,

@@ -1,31 +1,30 @@
-//! The task that polls one outbox. Live pages read its snapshot, so more viewers cause no more queries.
+//! The task that polls one outbox for its charts. Live pages read its snapshot, so more viewers cause no more queries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use posthaste::fan_out::Tables;
-use posthaste::ops::{BlockingKey, Cause, CountLimit, Finding, Health, Lag, Operations, Ranking, Reading};
-use posthaste::{Admin, Clock, Count, Error, SystemClock};
+use posthaste::ops::{
+    Backlog, Cause, CountLimit, Failures, Finding, Health, Lag, Operations, Reading, RetryMemory,
+};
+use posthaste::{Admin, Clock, Count, SystemClock};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
+use crate::details::{BlockingKeys, COUNT_LIMIT, Details};
+use crate::on_demand::{Loaded, Version, backoff, bounded};
 use crate::rates::{RateMeter, Rates};
 
-const COUNT_LIMIT: CountLimit = CountLimit { cap: 100_000, max_rows: 200_000 };
+/// The charts need no larger counts if the store can measure its backlog.
+const SAMPLE_LIMIT: CountLimit = CountLimit { cap: 1_000, max_rows: 1_000 };
 const MAX_SAMPLES: usize = 3_600;
-const MAX_BLOCKING_KEYS: usize = 8;
-const RANKING_TIME_LIMIT: Duration = Duration::from_millis(500);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// After a slow sample, the task waits this many times as long as the sample took, up to [`MAX_BACKOFF`].
-const BACKOFF_FACTOR: u32 = 9;
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// One point of the charts. `None` is unknown.
 #[derive(Clone, Copy)]
 pub(crate) struct Sample {
     pub(crate) at: SystemTime,
-    pub(crate) backlog: Option<f64>,
+    pub(crate) backlog: Option<Backlog>,
     pub(crate) lag: Option<Lag>,
     pub(crate) rates: Option<Rates>,
 }
@@ -36,8 +35,7 @@ pub(crate) struct Snapshot {
     pub(crate) latest: Option<(SystemTime, Reading)>,
     /// What the relays reported at that reading.
     pub(crate) health: Health,
-    /// `None` if nothing is blocked.
-    pub(crate) blocking_keys: Option<Result<Ranking<BlockingKey>, String>>,
+    version: Version,
     /// Set if the last attempt failed.
     pub(crate) error: Option<String>,
     pub(crate) history: History,
@@ -54,7 +52,7 @@ impl Snapshot {
         let at = SystemClock.now();
         let total = Sample {
             at,
-            backlog: Some((reading.stats.ready.count + reading.stats.waiting.count) as f64),
+            backlog: Some(reading.due),
             lag: Some(health.lag),
             rates: meter.total().filter(|_| health.is_complete),
         };
@@ -64,7 +62,7 @@ impl Snapshot {
         for (name, destination) in &reading.destinations {
             let sample = Sample {
                 at,
-                backlog: Some(destination.backlog().count as f64),
+                backlog: Some(destination.due()),
                 lag: Some(destination.lag()),
                 rates: meter.of(name).filter(|_| health.is_complete),
             };
@@ -95,6 +93,7 @@ pub(crate) struct Sampler {
     /// The tables that it samples.
     pub(crate) tables: Arc<Tables>,
     snapshot: watch::Receiver<Snapshot>,
+    details: Details,
     refreshes: mpsc::UnboundedSender<oneshot::Sender<()>>,
 }
 
@@ -105,34 +104,66 @@ impl Sampler {
         operations: Operations,
         interval: Duration,
         defined: Option<Vec<String>>,
+        retries: Arc<RetryMemory>,
     ) -> Self {
         let (sender, snapshot) = watch::channel(Snapshot::default());
         let (refreshes, requests) = mpsc::unbounded_channel();
         let tables = Arc::new(Tables::new(admin));
+        let details = Details::new(operations);
         let task = Task {
+            details: details.clone(),
             tables: tables.clone(),
-            operations: operations.with_time_limit(RANKING_TIME_LIMIT),
+            retries,
             defined,
             meter: RateMeter::default(),
             snapshot: sender,
         };
         tokio::spawn(task.run(interval, requests));
-        Self { tables, snapshot, refreshes }
+        Self { tables, snapshot, details, refreshes }
     }
 
     /// Returns the current snapshot, waiting for the first sample if necessary.
-    pub(crate) async fn snapshot(&self) -> Snapshot {
+    pub(crate) async fn sampled(&self) -> Snapshot {
         let mut receiver = self.snapshot.clone();
         let sampled = receiver.wait_for(|snapshot| !snapshot.history.is_empty()).await;
         sampled.map(|snapshot| snapshot.clone()).unwrap_or_default()
     }
 
-    pub(crate) fn dead(&self) -> Count {
-        self.snapshot.borrow().latest.as_ref().map(|(_, reading)| reading.stats.dead).unwrap_or_default()
+    /// As [`sampled`](Self::sampled), with the counts and warnings that only a viewer needs.
+    pub(crate) async fn snapshot(&self) -> Snapshot {
+        let mut snapshot = self.sampled().await;
+        if let Some((_, reading)) = &mut snapshot.latest {
+            let (uncommitted, recounted) = tokio::join!(
+                self.details.uncommitted(reading, snapshot.version),
+                self.details.recounted(reading, snapshot.version)
+            );
+            *reading = recounted;
+            snapshot.health.uncommitted = uncommitted;
+        }
+        snapshot
     }
 
-    pub(crate) fn has_failed_messages(&self) -> bool {
-        !self.snapshot.borrow().health.failures.groups.is_empty()
+    pub(crate) async fn failed_messages(&self) -> Loaded<Failures> {
+        let Snapshot { latest, version, .. } = self.sampled().await;
+        self.details.failures(&latest?.1, version).await
+    }
+
+    pub(crate) async fn blocking_keys(&self) -> Loaded<BlockingKeys> {
+        let Snapshot { latest, version, .. } = self.sampled().await;
+        self.details.blocking_keys(&latest?.1, version).await
+    }
+
+    pub(crate) fn dead(&self) -> Count {
+        let snapshot = self.snapshot.borrow();
+        snapshot
+            .latest
+            .as_ref()
+            .map(|(_, reading)| self.details.dead(reading, snapshot.version))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn has_shown_failed_messages(&self) -> bool {
+        self.details.has_shown_failures(self.snapshot.borrow().version)
     }
 
     /// The outages, failing targets and refused updates of the last successful reading.
@@ -152,8 +183,9 @@ impl Sampler {
 }
 
 struct Task {
+    details: Details,
     tables: Arc<Tables>,
-    operations: Operations,
+    retries: Arc<RetryMemory>,
     defined: Option<Vec<String>>,
     meter: RateMeter,
     snapshot: watch::Sender<Snapshot>,
@@ -162,12 +194,13 @@ struct Task {
 impl Task {
     async fn run(mut self, interval: Duration, mut requests: mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
         loop {
-            let started = Instant::now();
+            let started = self.details.after_recount(async { Instant::now() }).await;
             self.sample().await;
-            let next = Instant::now() + (started.elapsed() * BACKOFF_FACTOR).min(MAX_BACKOFF).max(interval);
+            let next = Instant::now() + backoff(started).max(interval);
             while let Ok(request) = timeout_at(next, requests.recv()).await {
                 let Some(done) = request else { return };
-                self.read_stats().await;
+                self.details.after_recount(self.read_stats()).await;
+                self.snapshot.send_modify(|snapshot| snapshot.version.changes += 1);
                 let _ = done.send(());
             }
         }
@@ -185,8 +218,11 @@ impl Task {
     /// Updates the snapshot, and returns the reading with the time at which the reports were read.
     async fn read_stats(&self) -> Option<(Reading, Health, Instant)> {
         let read = async {
-            let reading = Reading::load(&self.tables, Some(COUNT_LIMIT), self.defined.as_deref()).await?;
-            let health = Health::of(&reading).await;
+            let limit = if Reading::can_measure_backlog(&self.tables) { SAMPLE_LIMIT } else { COUNT_LIMIT };
+            let mut reading =
+                Reading::sample(&self.tables, Some(limit), self.defined.as_deref(), &self.retries).await?;
+            reading.measure_backlog().await;
+            let health = Health::of_relays(&reading).await;
             Ok((reading, health, Instant::now()))
         };
         let (reading, health, at) = match bounded(read).await {
@@ -199,24 +235,13 @@ impl Task {
                 return None;
             }
         };
-        let blocking_keys = if reading.stats.blocked == Count::default() {
-            None
-        } else {
-            Some(bounded(self.operations.blocking_keys(MAX_BLOCKING_KEYS)).await)
-        };
+
         self.snapshot.send_modify(|snapshot| {
             snapshot.latest = Some((SystemClock.now(), reading.clone()));
             snapshot.health = health.clone();
-            snapshot.blocking_keys = blocking_keys;
+            snapshot.version.readings += 1;
             snapshot.error = None;
         });
         Some((reading, health, at))
-    }
-}
-
-async fn bounded<T>(query: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
-    match timeout(QUERY_TIMEOUT, query).await {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no response within {QUERY_TIMEOUT:?}")),
     }
 }

@@ -20,6 +20,9 @@ pub struct RelayReport {
     /// How long it keeps processed messages, from zero to [`Duration::MAX`]. `None` if it does not say.
     #[doc(hidden)]
     pub retention: Option<Duration>,
+    /// The longest backoff of its retry policies. It is zero if the relay does not say.
+    #[doc(hidden)]
+    pub retry_cap: Duration,
     /// Whether this is a branch's report from a relay with routes. Released relays do not say.
     pub(crate) has_routes: bool,
     /// How the relay routes the messages of this outbox. `None` if it does not say.
@@ -180,6 +183,7 @@ impl RelayReport {
 
     /// Adds the report of the same relay on another branch.
     pub(crate) fn append(&mut self, other: Self) {
+        self.retry_cap = self.retry_cap.max(other.retry_cap);
         self.destinations.extend(other.destinations);
         self.unsettled.extend(other.unsettled);
         self.unsettled.truncate(Self::MAX_LISTED);

@@ -246,6 +246,15 @@ impl RetryPolicies {
         found.map_or(&self.default, |(_, policy)| policy)
     }
 
+    /// The longest delay of any policy.
+    pub(crate) fn cap(&self) -> Duration {
+        let cap = |policy: &RetryPolicy| match policy.backoff {
+            Backoff::Immediate => Duration::ZERO,
+            Backoff::Fixed(cap) | Backoff::Exponential { cap, .. } => cap,
+        };
+        self.by_event_type.iter().map(|(_, policy)| cap(policy)).fold(cap(&self.default), Duration::max)
+    }
+
     /// Applies a destination's overrides. A destination with its own default inherits no policy from the relay.
     pub(crate) fn with(&self, default: Option<RetryPolicy>, by_event_type: Vec<(Glob, RetryPolicy)>) -> Self {
         let mut policies = Self { default: default.unwrap_or(self.default), by_event_type };

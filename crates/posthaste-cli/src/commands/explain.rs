@@ -1,5 +1,7 @@
 //! `posthaste explain`: why a message or a key is not being published.
 
+mod shared;
+
 use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::num::NonZeroUsize;
@@ -14,13 +16,14 @@ use posthaste::ops::{
 };
 use serde_json::{Value, json};
 
+use self::shared::Stated;
 use super::CommandFuture;
 use super::failures::{GroupJson, withhold_retries};
 use super::filter::{self, FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::advice;
 use crate::config::Configuration;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, diagnostic, warn};
 use crate::numbers::at_least_one;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::{Output, Style, Table, messages};
@@ -77,13 +80,21 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let operations = |outbox: &Outbox, database| {
             args.timeout.operations(&database).with_routes(config.routing.relay_routes(&outbox.name))
         };
-        let mut printer =
-            Printer { output: Output::new(), json: args.json, has_printed: false, hints: BTreeSet::new() };
+        let mut printer = Printer {
+            output: Output::new(),
+            json: args.json,
+            has_printed: false,
+            hints: BTreeSet::new(),
+            stated: Stated::default(),
+        };
         if filter.is_empty() {
             let work = async |outbox: &Outbox, database| {
                 let operations = operations(outbox, database);
                 let keys = operations.blocking_keys(limit).await?;
-                keys.timed_out.then(|| warn_incomplete(None));
+                if keys.timed_out {
+                    warn("not every pending message was examined, so the list of blocked keys is partial");
+                    diagnostic("hint", "for a complete search, add --timeout forever");
+                }
                 note_omitted(keys.items.len(), keys.total, "keys");
 
                 let mut failures = operations.failure_summary().await?;
@@ -164,6 +175,7 @@ struct Printer {
     has_printed: bool,
     /// The advice that follows all findings.
     hints: BTreeSet<&'static str>,
+    stated: Stated,
 }
 
 impl Printer {
@@ -212,6 +224,8 @@ impl Printer {
             };
             let title = format!("{}  {state}  {}  {}", info.id, info.event_type, key_text(info));
             self.title(outbox, &title)?;
+            let findings = self.stated.shorten(info.id, findings);
+            return self.findings(&findings);
         }
         self.findings(findings)
     }
@@ -235,19 +249,12 @@ impl Printer {
             self.title(outbox, &format!("failed messages{advice}:"))?;
             self.findings(&failed)?;
         }
-        for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
-            let aggregate = format_aggregate(key);
-            if self.json {
-                self.output
-                    .json_of(outbox, &blocking_json(Some(&aggregate), *blocked, finding, Some(blocker)))?;
-            } else {
-                let place =
-                    blocker.destination.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
-                self.title(outbox, &format!("{aggregate}: {} blocked{place}", messages(*blocked)))?;
-                self.findings(std::slice::from_ref(finding))?;
-            }
-        }
         if self.json {
+            for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
+                let fields = blocking_json(Some(&format_aggregate(key)), *blocked, finding, Some(blocker));
+                self.output.json_of(outbox, &fields)?;
+            }
+
             // Programs treat every line as a stuck message, which these two causes do not imply.
             let mut stuck =
                 others.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause));
@@ -260,6 +267,8 @@ impl Printer {
                 self.output.json_of(outbox, &fields)
             });
         }
+
+        self.blocking_keys(outbox, &keys, failures)?;
         self.has_printed |= keys.timed_out;
         if keys.items.is_empty() && failed.is_empty() && !keys.timed_out && outbox.is_none() {
             self.output.line(NOTHING_BLOCKED)?;
@@ -267,6 +276,29 @@ impl Printer {
         if !others.is_empty() {
             self.title(outbox, "relays and destinations:")?;
             self.findings(&others)?;
+        }
+        Ok(())
+    }
+
+    /// Prints the keys. Those with the same cause come together, and the cause follows them.
+    fn blocking_keys(
+        &mut self,
+        outbox: Option<&str>,
+        keys: &Ranking<BlockingKey>,
+        failures: &Failures,
+    ) -> io::Result<()> {
+        let bound = if keys.timed_out { "at least " } else { "" };
+        for group in shared::by_cause(&keys.items) {
+            for BlockingKey { key, blocked, blocker, .. } in &group {
+                let place =
+                    blocker.destination.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
+                let by = if group.len() > 1 { shared::name_blocker(blocker) } else { String::new() };
+                self.title(
+                    outbox,
+                    &format!("{}: {bound}{} blocked{place}{by}", format_aggregate(key), messages(*blocked)),
+                )?;
+            }
+            self.findings(&[shared::common_finding(&group, failures)])?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ mod paging;
 
 use std::num::NonZeroUsize;
 
-use posthaste::ops::{Filter, Search, StateFilter};
+use posthaste::ops::{Filter, Search};
 
 use self::paging::{After, Merged};
 use super::CommandFuture;
@@ -87,9 +87,6 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             search.after = cursor.cloned();
             let page = timeout.operations(&database).search(&search).await?;
             filter::report_cost(&page);
-            if page.timed_out && filter.state == Some(StateFilter::Failed) && !newest_first {
-                diagnostic("hint", "--newest-first and --group-by error find recent failures sooner");
-            }
             Ok(Some(page))
         };
         let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();

@@ -45,7 +45,8 @@ States:
   dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
 A count that ends in + is a lower bound. Counts stop at 10000. With more than 100000 pending messages, \
-smaller counts and the lag can be lower bounds too. A lag is `unknown` if its lower bound is zero.
+smaller counts and the lag can be lower bounds too. A lag is `unknown` if its lower bound is zero. \
+A retry that is due after more than a day, and after `retry_cap`, can then be missed; --exact always finds it.
 
 With --json:
   ready, waiting, blocked, dead

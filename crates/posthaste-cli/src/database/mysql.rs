@@ -37,7 +37,8 @@ pub(super) fn open(
         Some(Layout::Json) | None => Payload::Json,
     };
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);
-    options.statement_timeout = settings.limit_timeout(options.statement_timeout);
+    options.statement_timeout =
+        settings.query_timeout.unwrap_or(settings.limit_timeout(options.statement_timeout));
     options.url_file.clone_from(&credentials.url_file);
     options.password = credentials.password_provider();
     let store = Arc::new(match pools {

@@ -23,6 +23,8 @@ pub(crate) struct Settings {
     pub(crate) listen: ListenArgs,
     /// The relay's lease duration. Database calls must time out before it expires.
     pub(crate) lease: Option<Duration>,
+    /// Replaces the store's time limit for a query.
+    pub(crate) query_timeout: Option<Duration>,
 }
 
 /// Options for creating the schema.

@@ -22,9 +22,12 @@ pub(super) fn open(
     path: &Path,
     table: &str,
     create: bool,
+    query_timeout: Option<Duration>,
     pools: Option<&Pools>,
 ) -> Result<Database, Failure> {
-    let store = store(path, SqliteOptions::default().table(table).create(create), pools)?;
+    let mut options = SqliteOptions::default().table(table).create(create);
+    options.time_limit = query_timeout.unwrap_or(options.time_limit);
+    let store = store(path, options, pools)?;
     if !create && !path.exists() {
         let text = format!("there is no database file {}", path.display());
         return Err(Error::new(ErrorKind::NotMigrated, text).into());

@@ -10,11 +10,10 @@ use posthaste::{
     MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
 };
 
-use crate::connection::Purpose;
 use crate::maintenance::cleanup::{self, Cleanup};
 use crate::ops::diagnostics::Diagnostics;
 use crate::ops::repair::Change;
-use crate::ops::{dead_letters, destinations, inspect, search, stats};
+use crate::ops::{dead_letters, destinations, inspect, pending, search, stats};
 use crate::schema::additions;
 use crate::store::handle::MySqlStore;
 use crate::store::jobs::Jobs;
@@ -128,11 +127,11 @@ impl Admin for MySqlStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        Ok(self.overdue(rows, true).await?.age)
+        Ok(self.overdue(rows, true, None).await?.age)
     }
 
     async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {
-        self.0.table.uncommitted_backlog(Purpose::Other).await
+        pending::uncommitted_backlog(&self.0.table, &self.0.order).await
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {

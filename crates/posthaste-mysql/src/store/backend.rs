@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::internal::backend::{Backend, FailedIds, Listing, downcast};
+use posthaste::internal::backend::{Backend, DueRange, FailedIds, Listing, downcast};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
+use posthaste::internal::pending::PendingIndexes;
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
 use posthaste::{Addition, Admin, Error, MessageId, Migration, RelayId};
 use tokio::time::{Instant, sleep};
@@ -52,12 +53,21 @@ impl Backend for MySqlStore {
         history::load(&self.0.table, id).await
     }
 
-    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked).await
+    async fn overdue(
+        &self,
+        rows: u32,
+        has_blocked: bool,
+        horizon: Option<Duration>,
+    ) -> Result<Overdue, Error> {
+        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked, horizon).await
     }
 
-    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error> {
-        stats::failed_ids(&self.0.table, rows).await
+    async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error> {
+        stats::failed_ids(&self.0.table, rows, range).await
+    }
+
+    fn pending_indexes(&self) -> Option<&dyn PendingIndexes> {
+        Some(self)
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

@@ -7,6 +7,7 @@ mod discovery;
 mod fan_out;
 mod handle;
 mod jobs;
+mod pending;
 mod relay;
 
 pub use handle::MySqlStore;

@@ -31,6 +31,12 @@ const ESTIMATE_LIMIT: Duration = Duration::from_secs(20);
 const TIME_PER_ROW: Duration = Duration::from_micros(50);
 const MAX_LIMIT: Duration = Duration::from_mins(30);
 
+/// The size of a sample of pending rows, and how many of them are uncommitted.
+pub(crate) struct Sample {
+    pub(crate) rows: usize,
+    pub(crate) uncommitted: u64,
+}
+
 impl Table {
     /// About how many pending rows are uncommitted, if they are many.
     pub(crate) async fn uncommitted_backlog(&self, purpose: Purpose) -> Result<Option<u64>, Error> {
@@ -56,10 +62,26 @@ impl Table {
         Ok(rows)
     }
 
+    /// Checks the rows whose ids a query returns.
+    pub(crate) async fn sample_uncommitted(&self, query: &str) -> Result<Sample, Error> {
+        let mut session = self.session(Purpose::Other, OPERATION).await?;
+        session.set_time_limit(self.timeout.max(ESTIMATE_LIMIT));
+        let sample = self.sample(&mut session, query).await;
+        self.finish(session, OPERATION, sample).await
+    }
+
     async fn estimate(&self, session: &mut Session) -> Result<u64, Failure> {
-        let sample = self.sql.sample_pending.bind(&[("stride", int(STRIDE)), ("limit", limit(MAX_SAMPLE))]);
+        let query = self.sql.sample_pending.bind(&[("stride", int(STRIDE)), ("limit", limit(MAX_SAMPLE))]);
+        let uncommitted = self.sample(session, &query).await?.uncommitted;
+
+        // The estimate is rounded to the nearest thousand.
+        Ok((uncommitted * STRIDE + 500) / 1_000 * 1_000)
+    }
+
+    async fn sample(&self, session: &mut Session, query: &str) -> Result<Sample, Failure> {
+        let sampled = session.uncommitted_rows(query).await?;
         let mut uncommitted = 0;
-        for rows in session.uncommitted_rows(&sample).await?.chunks(MAX_IDS) {
+        for rows in sampled.chunks(MAX_IDS) {
             let ids = rows.iter().map(|row| get::<Vec<u8>>(row, "id").map(|id| bytes(&id)));
             let ids = list(ids.collect::<Result<Vec<_>, _>>()?);
             let count = self.sql.count_rows.bind(&[("ids", ids)]);
@@ -70,9 +92,7 @@ impl Table {
             let committed_rows: u64 = first(&committed.rows, "total")?;
             uncommitted += all_rows.saturating_sub(committed_rows);
         }
-
-        // The estimate is rounded to the nearest thousand.
-        Ok((uncommitted * STRIDE + 500) / 1_000 * 1_000)
+        Ok(Sample { rows: sampled.len(), uncommitted })
     }
 
     /// Like [`Table::query`], for an operator's statement that may scan pending rows.

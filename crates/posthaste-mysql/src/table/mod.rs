@@ -5,6 +5,7 @@
 //! The SQL files here are those that several jobs use.
 
 mod backfill;
+mod key_hash;
 mod order;
 pub(crate) mod overflow;
 mod sql;
@@ -21,6 +22,7 @@ use posthaste::fan_out::is_branch_table;
 use posthaste::internal::history::Presence;
 use tokio::time::Instant;
 
+pub(crate) use self::key_hash::{KeyHash, KeyHashSql};
 pub(crate) use self::order::{Order, OrderCache, RELOAD_INTERVAL};
 pub(crate) use self::sql::{MAX_ARMS, Statement, statements};
 use crate::connection::{Connections, Purpose, Session};

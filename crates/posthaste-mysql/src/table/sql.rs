@@ -40,10 +40,11 @@ pub(crate) struct Statement {
 }
 
 /// Fragments that several statements share: `{blocker:t}` expands to `blocker.sql` for the table alias `t`.
-const FRAGMENTS: [(&str, &str); 6] = [
+const FRAGMENTS: [(&str, &str); 7] = [
     ("entry", include_str!("fragments/entry.sql")),
     ("blocker", include_str!("fragments/blocker.sql")),
     ("has_scheduled", include_str!("fragments/has_scheduled.sql")),
+    ("has_state", include_str!("fragments/has_state.sql")),
     ("info", include_str!("fragments/info.sql")),
     ("record", include_str!("fragments/record.sql")),
     ("witness", include_str!("fragments/witness.sql")),

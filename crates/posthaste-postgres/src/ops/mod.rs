@@ -1,7 +1,7 @@
 //! Operators' calls. They keep no state, and use a connection other than those of leases, reads and settles, if the
 //! pool is large enough.
 //!
-//! `stats/`, `inspect/`, `search/`, `follow/` and `diagnostics/` read. `repair/` changes messages, `dead_letters/` pages through
+//! `stats/`, `pending/`, `inspect/`, `search/`, `follow/` and `diagnostics/` read. `repair/` changes messages, `dead_letters/` pages through
 //! the dead ones to repair them, and `destinations/` pauses delivery. `bloat.rs` is a fallback for queries on pending
 //! rows.
 
@@ -11,6 +11,7 @@ pub(crate) mod destinations;
 pub(crate) mod diagnostics;
 pub(crate) mod follow;
 pub(crate) mod inspect;
+pub(crate) mod pending;
 pub(crate) mod repair;
 pub(crate) mod search;
 pub(crate) mod stats;

@@ -69,8 +69,12 @@ pub(super) async fn check_all(fixture: &Fixture, state: &str, relay: Uuid, after
         ("recent_ids", &[&WEEK_MICROS, &100_i64], 2_000),
         ("purge_processed", &[&vec![id; 10], &WEEK_MICROS], FEW_PAGES),
         ("stats", &[&10_001_i64, &no_ids], 500_000),
-        ("overdue", &[&10_000_i64, &true], 500_000),
-        ("failed_ids", &[&10_000_i64], 500_000),
+        ("overdue", &[&10_000_i64, &true, &WEEK_MICROS], 500_000),
+        ("failed_ids", &[&10_000_i64, &WEEK_MICROS, &None::<i64>], 500_000),
+        ("census", &[&1_000_i64, &1_000_i64, &1_000_i64], 500_000),
+        ("lane_spans", &[&100_i64], 500_000),
+        ("group_blocking", &[&1_000_i64], 5_000),
+        ("group_unscheduled", &[&vec![1_i16], &vec![after], &100_i64], 5_000),
         ("dead_page", &[&i64::MIN, &100_i64, &no_ids, &None::<i64>], 500),
         ("show", &[&nil], 10),
         ("is_pending", &[&nil], 10),
@@ -147,8 +151,17 @@ async fn check_scans(fixture: &Fixture, state: &str) {
         ("failed", positions, 1_500_000),
     ] {
         fixture.check(state, &format!("edge_{source}"), &[range[0], &100_i64, &false], max_buffers).await;
-        fixture.check(state, &format!("scan_{source}"), &[range, filter].concat(), max_buffers).await;
+        fixture
+            .check(state, &format!("scan_{source}"), &[range, filter, &[&"blocked"]].concat(), max_buffers)
+            .await;
     }
+
+    let selection: Values<'_> = &[&"blocked", &100_i64, &false, &vec![1_i16], &false];
+    for name in ["keys_unscheduled", "keys_scheduled"] {
+        fixture.check(state, name, &[positions, filter, selection].concat(), 20_000).await;
+    }
+    let of_key = [positions, &[&"order", &"2"], &filter[2..], selection].concat();
+    fixture.check(state, "keys_blocking", &of_key, FEW_PAGES).await;
 }
 
 /// Steps in both directions from the middle of the rows with one time.

@@ -83,6 +83,7 @@ impl Fixture {
             destinations::Sql::new(&table).into_named(),
             inspect::Sql::new(&table).into_named(),
             crate::history::Sql::new(&table).into_named(),
+            crate::ops::pending::Sql::new(&table).into_named(),
             repair::Sql::new(&table).into_named(),
             search::Sql::new(&table).into_named(),
             stats::Sql::new(&table).into_named(),

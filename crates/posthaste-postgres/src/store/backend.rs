@@ -5,13 +5,14 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::internal::backend::{Backend, FailedIds, Listing};
+use posthaste::internal::backend::{Backend, DueRange, FailedIds, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
+use posthaste::internal::pending::PendingIndexes;
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
 use posthaste::{Addition, Admin, Error, ErrorKind, MessageId, Migration, RelayId};
 
@@ -51,12 +52,21 @@ impl Backend for PostgresStore {
         history::load(self.table().await?, id).await
     }
 
-    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        stats::overdue(self.table().await?, rows, has_blocked).await
+    async fn overdue(
+        &self,
+        rows: u32,
+        has_blocked: bool,
+        horizon: Option<Duration>,
+    ) -> Result<Overdue, Error> {
+        stats::overdue(self.table().await?, rows, has_blocked, horizon).await
     }
 
-    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error> {
-        stats::failed_ids(self.table().await?, rows).await
+    async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error> {
+        stats::failed_ids(self.table().await?, rows, range).await
+    }
+
+    fn pending_indexes(&self) -> Option<&dyn PendingIndexes> {
+        Some(self)
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

@@ -3,6 +3,4 @@
 CASE WHEN {row}.status = 0 THEN {row}.next_attempt_at END AS next_attempt_at,
 CASE WHEN {row}.status <> 0 THEN {row}.processed_at END AS processed_at, {row}.last_error,
 {row}.status = 0 AND coalesce({row}.next_attempt_at > now(), false) AS is_delayed,
-CASE WHEN {row}.status = 0 AND {row}.aggregate_id <> '' THEN (
-    SELECT b.id FROM {outbox} b WHERE b.aggregate_type = {row}.aggregate_type AND b.aggregate_id = {row}.aggregate_id
-       AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.seq < {row}.seq ORDER BY b.seq LIMIT 1) END AS blocked_by
+CASE WHEN {row}.status = 0 THEN {blocker:{row}} END AS blocked_by

@@ -41,6 +41,7 @@ pub(crate) use statements;
 /// The fragments that are available to every job.
 const SHARED_FRAGMENTS: &[(&str, &str)] = &[
     ("info_columns", include_str!("info_columns.sql")),
+    ("blocker", include_str!("blocker.sql")),
     ("lane_count", include_str!("lane_count.sql")),
     ("lanes_missing", include_str!("lanes_missing.sql")),
 ];

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use posthaste::fan_out::Tables;
-use posthaste::ops::{CountLimit, DestinationReading, Reading};
-use posthaste::{Admin, DestinationInfo, Stats};
+use posthaste::ops::{CountLimit, DestinationReading, Reading, RetryMemory};
+use posthaste::{Admin, DestinationInfo, RelayHandle, Stats};
 use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The latest statistics of the table.
 pub(super) struct TableStats {
     tables: Tables,
+    retries: RetryMemory,
     /// The destinations in the relay's configuration.
     defined: Vec<String>,
     interval: Duration,
@@ -48,6 +49,7 @@ impl TableStats {
     ) -> Arc<Self> {
         Arc::new(Self {
             tables: Tables::new(admin),
+            retries: RetryMemory::default(),
             defined,
             interval,
             permits,
@@ -57,7 +59,8 @@ impl TableStats {
     }
 
     /// Starts a count if one is due. Waits briefly if there are no statistics yet.
-    pub(super) async fn refresh(self: &Arc<Self>) {
+    pub(super) async fn refresh(self: &Arc<Self>, relay: &RelayHandle) {
+        self.retries.set_retry_cap(relay.snapshot().report.retry_cap);
         {
             let mut cache = self.cache();
             let now = Instant::now();
@@ -76,10 +79,15 @@ impl TableStats {
 
     async fn count(self: Arc<Self>) {
         let _permit = self.permits.acquire().await;
-        let result = match Reading::load(&self.tables, Some(LIMIT), Some(&self.defined)).await {
-            Ok(Reading { lag_error: Some(error), .. }) => Err(error),
-            result => result.map_err(|error| error.to_string()),
-        };
+        let result =
+            match Reading::sample(&self.tables, Some(LIMIT), Some(&self.defined), &self.retries).await {
+                Ok(Reading { lag_error: Some(error), .. }) => Err(error),
+                Ok(mut reading) => {
+                    reading.measure_backlog().await;
+                    Ok(reading)
+                }
+                Err(error) => Err(error.to_string()),
+            };
         let mut cache = self.cache();
         cache.in_progress = false;
         match result {
@@ -193,6 +201,18 @@ fn collect_backlogs(samples: &mut Samples<'_>, reading: Option<&Reading>) {
     gauge("destination_backlog_messages", Sum, "Ready and waiting messages for a destination", |it| {
         Some(it.backlog().count as f64)
     });
+    gauge(
+        "destination_due_messages",
+        Sum,
+        "Pending messages for a destination, except those scheduled for later",
+        |it| Some(it.due().count as f64),
+    );
+    gauge(
+        "destination_due_approximate",
+        Max,
+        "Whether the number of due messages is an estimate or a lower bound",
+        |it| Some(f64::from(it.due().is_estimate || it.due().capped)),
+    );
     gauge("destination_dead_messages", Sum, "Dead letters of a destination", |it| {
         Some(it.dead()?.count as f64)
     });

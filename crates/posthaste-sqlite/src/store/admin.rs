@@ -129,7 +129,7 @@ impl Admin for SqliteStore {
     }
 
     async fn oldest_overdue_age(&self, rows: u32) -> Result<Option<std::time::Duration>, Error> {
-        Ok(self.overdue(rows, true).await?.age)
+        Ok(self.overdue(rows, true, None).await?.age)
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::fan_out::destinations_of;
-use posthaste::internal::backend::{Backend, FailedIds, Listing};
+use posthaste::internal::backend::{Backend, DueRange, FailedIds, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::Overdue;
+use posthaste::internal::pending::PendingIndexes;
 use posthaste::internal::schema::ScriptOptions;
 use posthaste::{Addition, Error, MessageId, RelayId};
 
@@ -40,12 +41,21 @@ impl Backend for SqliteStore {
         self.run(move |jobs, session| jobs.inspector.history(session, id)).await
     }
 
-    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked)).await
+    async fn overdue(
+        &self,
+        rows: u32,
+        has_blocked: bool,
+        horizon: Option<Duration>,
+    ) -> Result<Overdue, Error> {
+        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked, horizon)).await
     }
 
-    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error> {
-        self.run(move |jobs, session| jobs.statistics.failed_ids(session, rows)).await
+    async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error> {
+        self.run(move |jobs, session| jobs.statistics.failed_ids(session, rows, range)).await
+    }
+
+    fn pending_indexes(&self) -> Option<&dyn PendingIndexes> {
+        Some(self)
     }
 
     async fn revisions(&self) -> Result<Vec<i64>, Error> {

@@ -7,6 +7,7 @@ mod fan_out;
 mod follow;
 mod handle;
 mod jobs;
+mod pending;
 mod relay;
 
 pub use handle::SqliteStore;

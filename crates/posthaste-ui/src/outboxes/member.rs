@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use posthaste::fan_out::{Branches, Tables};
-use posthaste::ops::{CountLimit, Health, Reading};
+use posthaste::ops::{CountLimit, Health, Reading, RetryMemory};
 use posthaste::{Admin, Error, ErrorKind};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -32,6 +32,7 @@ pub(crate) struct Member {
     visit: Mutex<Option<Visit>>,
     pub(crate) changes: Arc<Changes>,
     previews: Arc<Previews>,
+    retries: Arc<RetryMemory>,
     pub(super) check: watch::Sender<CheckState>,
 }
 
@@ -60,6 +61,7 @@ impl Member {
             visit: Mutex::default(),
             changes: Arc::default(),
             previews: Arc::default(),
+            retries: Arc::default(),
             check: watch::Sender::default(),
         }
     }
@@ -78,7 +80,8 @@ impl Member {
         let reading = bounded(async {
             let tables = Tables::new(self.open().await?);
             let defined = self.settings(settings).defined();
-            let reading = Reading::load(&tables, Some(COUNT_LIMIT), defined.as_deref()).await?;
+            let reading =
+                Reading::sample(&tables, Some(COUNT_LIMIT), defined.as_deref(), &self.retries).await?;
             let health = Health::of(&reading).await;
             Ok(Summary::new(reading, &health))
         });
@@ -134,11 +137,12 @@ impl Member {
                 settings.operations(&admin),
                 settings.refresh,
                 settings.defined(),
+                self.retries.clone(),
             );
             Visit { admin, sampler, expires }
         };
         let visit = lock(&self.visit).get_or_insert_with(start).clone();
-        let _ = timeout(FIRST_SAMPLE_WAIT, visit.sampler.snapshot()).await;
+        let _ = timeout(FIRST_SAMPLE_WAIT, visit.sampler.sampled()).await;
         Ok(visit)
     }
 

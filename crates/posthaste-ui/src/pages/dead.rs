@@ -26,9 +26,10 @@ async fn results(cx: &Context) -> Result<Page, Error> {
     if groups.items.is_empty() && !groups.timed_out {
         let title =
             if cx.query.filter(cx.now)?.is_empty() { "No dead letters" } else { "No dead letters match" };
+        let failed = cx.app.sampler.failed_messages().await.and_then(Result::ok).unwrap_or_default();
         let detail = html! {
             "Messages that are rejected, run out of attempts or are cancelled appear here."
-            @if cx.app.sampler.has_failed_messages() {
+            @if !failed.groups.is_empty() {
                 " Some " a href=(cx.url("messages?state=failed")) { "failed messages" } " are still pending."
             }
         };

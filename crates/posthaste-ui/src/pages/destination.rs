@@ -16,7 +16,7 @@ use crate::view::layout::Page;
 use crate::view::{card, charts, failures, routes};
 
 pub(super) async fn show(cx: Context) -> Response {
-    let snapshot = cx.app.sampler.snapshot().await;
+    let (mut failed, snapshot) = tokio::join!(cx.app.sampler.failed_messages(), cx.app.sampler.snapshot());
     let Some((_, reading)) = &snapshot.latest else {
         let error = sampled_page(&cx, &snapshot, |_| Markup::default());
         return Page { title: "Destination".to_owned(), ..error }.respond(&cx);
@@ -31,8 +31,9 @@ pub(super) async fn show(cx: Context) -> Response {
 
     // The outbox's own table does not record where its messages go.
     let is_only = reading.listed().count() == 1;
-    let mut failed = snapshot.health.failures.clone();
-    failed.groups.retain(|group| group.destination.as_ref().map_or(is_only, |branch| branch == name));
+    if let Some(Ok(failed)) = &mut failed {
+        failed.groups.retain(|group| group.destination.as_ref().map_or(is_only, |branch| branch == name));
+    }
 
     let page = sampled_page(&cx, &snapshot, |_| {
         html! {
@@ -61,6 +62,7 @@ fn delivery(cx: &Context, destination: &Destination<'_>) -> Markup {
             dt { "State" } dd { (destination.state()) }
             dt { "Lag" } dd { (destination.lag()) }
             dt { "Backlog" } dd { (destination.backlog(cx)) }
+            dt { "Scheduled" } dd { (destination.scheduled()) }
             dt { "Dead letters" } dd { (destination.dead(cx)) }
             dt { "Relays" } dd { a href=(cx.url("relays")) { (destination.relays()) } }
             dt { "Lanes" } dd { (destination.lanes()) }

@@ -1,4 +1,4 @@
-//! One message: explanation, error, history, details, headers and payload.
+//! One message: its key, state and payload, and then its history, explanation, error and headers.
 
 use std::time::SystemTime;
 
@@ -41,20 +41,18 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     };
     let histories = histories(cx, id, &explanation).await?;
     let body = html! {
+        div.columns {
+            (card("Details", details(cx, &message, explanation.message.as_ref())))
+            (card("Payload", payload))
+        }
+        (histories)
         (messages::explanation(cx, &explanation))
         @if !explanation.copies.is_empty() { (card("Destinations", destinations(cx, &explanation.copies))) }
         @if let Some(error) = &message.info.last_error {
             (card("Last error", html! { pre.danger tabindex="0" { (error) } }))
             (setting_hints([error]))
         }
-        (histories)
-        div.columns {
-            div.stack {
-                (card("Details", details(cx, &message, explanation.message.as_ref())))
-                (card("Headers", headers(&message, hidden)))
-            }
-            (card("Payload", payload))
-        }
+        (card("Headers", headers(&message, hidden)))
         (command(cx, &filter.command("show")))
     };
     let only = explanation.message.as_ref().filter(|entry| entry.destination.is_none());
@@ -117,9 +115,9 @@ fn details(cx: &Context, message: &MessageDetails, entry: Option<&Entry>) -> Mar
     };
     html! {
         dl.padded {
+            dt { "Key" } dd { (messages::key_link(cx, info)) }
             @if let Some(entry) = entry { dt { "State" } dd { (messages::state_badge(entry)) } }
             dt { "ID" } dd { code { (info.id) } }
-            dt { "Key" } dd { (messages::key_link(cx, info)) }
             @if let Some(key) = &message.idempotency_key { dt { "Idempotency key" } dd { code { (key) } } }
             @if let Some(content_type) = &message.content_type { dt { "Content type" } dd { (content_type) } }
             (moment("Enqueued", Some(info.enqueued_at)))

@@ -72,8 +72,8 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
             }))
         }
         @if stats.ready.capped || stats.waiting.capped {
-            (notice(Tone::Info, html! {
-                "The backlog is larger than the dashboard counts. For exact numbers, run " code { (cx.command("posthaste status --exact")) } "."
+            (notice(Tone::Neutral, html! {
+                "There are more pending messages than the dashboard counts. For exact numbers, run " code { (cx.command("posthaste status --exact")) } "."
             }))
         }
     }

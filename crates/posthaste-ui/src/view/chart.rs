@@ -13,7 +13,8 @@ const MIN_SPAN: Duration = Duration::from_secs(30);
 pub(crate) struct Chart {
     pub(crate) title: &'static str,
     pub(crate) description: &'static str,
-    pub(crate) tone: Tone,
+    /// The colour of a chart that ends with this sample, if it needs attention.
+    pub(crate) attention: fn(&Sample) -> Option<Tone>,
     pub(crate) value: fn(&Sample) -> Option<f64>,
     pub(crate) is_lower_bound: fn(&Sample) -> bool,
     pub(crate) label: fn(f64) -> String,
@@ -46,8 +47,9 @@ impl Chart {
         };
         let points: Vec<_> = samples.chunks(samples.len().div_ceil(MAX_POINTS).max(1)).map(point).collect();
         let latest = samples.last().and_then(|last| Some(self.marked((self.value)(last)?, &[*last])));
+        let tone = samples.last().and_then(self.attention).unwrap_or(Tone::Neutral);
         html! {
-            section.card.padded.chart.(self.tone) aria-label=(self.title) {
+            section.card.padded.chart.(tone) aria-label=(self.title) {
                 div.row.spread {
                     h2 { (self.title) }
                     strong { (latest.as_deref().unwrap_or("–")) }

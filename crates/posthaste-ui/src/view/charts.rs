@@ -8,19 +8,21 @@ use crate::context::Context;
 use crate::sampler::Sample;
 
 const RANGES: [(&str, u64); 3] = [("5m", 300), ("15m", 900), ("1h", 3_600)];
+/// A lower rate is displayed as zero.
+const MIN_RATE: f64 = 0.05;
 const CHARTS: [Chart; 5] = [
     Chart {
         title: "Backlog",
-        description: "Ready and waiting messages",
-        tone: Tone::Info,
-        value: |sample| sample.backlog,
-        is_lower_bound: |_| false,
+        description: "Pending messages, without those scheduled for later; estimated above 100k",
+        attention: |_| None,
+        value: |sample| sample.backlog.map(|backlog| backlog.count as f64),
+        is_lower_bound: |sample| sample.backlog.is_some_and(|backlog| backlog.capped),
         label: format::compact,
     },
     Chart {
         title: "Lag",
         description: "How long the oldest message is overdue",
-        tone: Tone::Warn,
+        attention: |sample| sample.lag?.may_be_late().then_some(Tone::Warn),
         // A lower bound of zero tells nothing, and leaves a gap.
         value: |sample| {
             sample.lag.filter(|lag| !(lag.capped && lag.age.is_zero())).map(|lag| lag.age.as_secs_f64())
@@ -31,7 +33,7 @@ const CHARTS: [Chart; 5] = [
     Chart {
         title: "Throughput",
         description: "Deliveries per second",
-        tone: Tone::Good,
+        attention: |_| None,
         value: |sample| sample.rates.map(|[published, ..]| published),
         is_lower_bound: |_| false,
         label: per_second,
@@ -39,7 +41,9 @@ const CHARTS: [Chart; 5] = [
     Chart {
         title: "Failures",
         description: "Failed publishes per second",
-        tone: Tone::Warn,
+        attention: |sample| {
+            sample.rates.and_then(|[_, failed, _]| (failed >= MIN_RATE).then_some(Tone::Warn))
+        },
         value: |sample| sample.rates.map(|[_, failed, _]| failed),
         is_lower_bound: |_| false,
         label: per_second,
@@ -47,7 +51,7 @@ const CHARTS: [Chart; 5] = [
     Chart {
         title: "Dead-lettered",
         description: "New dead letters per second",
-        tone: Tone::Bad,
+        attention: |sample| sample.rates.and_then(|[.., dead]| (dead >= MIN_RATE).then_some(Tone::Bad)),
         value: |sample| sample.rates.map(|[.., dead]| dead),
         is_lower_bound: |_| false,
         label: per_second,

@@ -37,8 +37,8 @@ pub(crate) fn table(cx: &Context, reading: &Reading, health: &Health) -> Markup 
         table {
             thead {
                 tr {
-                    th { "Name" } th { "State" } th { "Lag" } th { "Backlog" } th { "Dead" } th { "Relays" } th { "Lanes" }
-                    (actions_heading(cx))
+                    th { "Name" } th { "State" } th { "Lag" } th { "Backlog" } th { "Scheduled" } th { "Dead" }
+                    th { "Relays" } th { "Lanes" } (actions_heading(cx))
                 }
             }
             tbody {
@@ -48,6 +48,7 @@ pub(crate) fn table(cx: &Context, reading: &Reading, health: &Health) -> Markup 
                         td { (row.state()) }
                         td data-label="Lag" { (row.lag()) }
                         td data-label="Backlog" { (row.backlog(cx)) }
+                        td data-label="Scheduled" { (row.scheduled()) }
                         td data-label="Dead" { (row.dead(cx)) }
                         td data-label="Relays" { (row.relays()) }
                         td data-label="Lanes" { (row.lanes()) }
@@ -92,8 +93,8 @@ impl<'a> Destination<'a> {
             return badge(Tone::Warn, format!("paused for {}", format::duration(paused)));
         }
         match self.record.map_or(DeliveryState::NoRelay, |(_, health)| health.state) {
-            DeliveryState::Running => badge(Tone::Good, "running"),
-            DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
+            DeliveryState::Running => badge(Tone::Neutral, "running"),
+            DeliveryState::NoRelay => badge(Tone::Warn, "no relay"),
             DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
             DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),
             state => badge(Tone::Warn, state.as_str()),
@@ -106,12 +107,16 @@ impl<'a> Destination<'a> {
         html! { @if lag.may_be_late() { (badge(Tone::Warn, text)) } @else { (text) } }
     }
 
-    /// The number of its pending messages, as a link to them.
+    /// The number of its pending messages without the scheduled ones, as a link.
     pub(crate) fn backlog(&self, cx: &Context) -> Markup {
-        let backlog = self.reading.backlog();
-        let text = format::count(backlog) + shared_mark(self.reading.is_backlog_shared());
+        let backlog = self.reading.due();
+        let text = format::backlog(backlog) + shared_mark(self.reading.is_due_shared());
         let url = cx.url(self.selection().with("state", "pending").on("messages"));
         html! { @if backlog.count == 0 { (text) } @else { a href=(url) { (text) } } }
+    }
+
+    pub(crate) fn scheduled(&self) -> String {
+        format::count(self.reading.scheduled()) + shared_mark(self.reading.is_scheduled_shared())
     }
 
     /// The number of its dead letters, as a link to them.

@@ -5,17 +5,21 @@ use posthaste::Count;
 use posthaste::internal::error_advice;
 use posthaste::ops::{FailureGroup, Failures};
 
-use super::{action, actions_heading, card, format, messages, time};
+use super::{Tone, action, actions_heading, format, messages, notice, time};
 use crate::context::Context;
+use crate::on_demand::Loaded;
 use crate::query::Query;
 
 const MAX_GROUPS: usize = 8;
 
 /// The largest groups. It is empty if no message has failed.
-pub(crate) fn table(cx: &Context, failures: &Failures) -> Markup {
-    if failures.groups.is_empty() {
-        return Markup::default();
-    }
+pub(crate) fn table(cx: &Context, failures: &Loaded<Failures>) -> Markup {
+    let failures = match failures {
+        None => return notice(Tone::Neutral, "Still searching for failed messages."),
+        Some(Err(error)) => return notice(Tone::Warn, format!("Cannot list the failed messages: {error}")),
+        Some(Ok(failures)) if failures.groups.is_empty() => return Markup::default(),
+        Some(Ok(failures)) => failures,
+    };
 
     let shown = &failures.groups[..failures.groups.len().min(MAX_GROUPS)];
     let content = html! {
@@ -33,7 +37,7 @@ pub(crate) fn table(cx: &Context, failures: &Failures) -> Markup {
             (setting_hints(shown.iter().map(|group| &group.error)))
         }
     };
-    card("Failed messages", content)
+    html! { section.card.attention.(Tone::Warn) aria-label="Failed messages" { h2 { "Failed messages" } (content) } }
 }
 
 /// Names the settings that can explain or prevent these errors.

@@ -140,7 +140,7 @@ fn failures(cx: &Context) -> Markup {
         @if !findings.is_empty() {
             section.notice.(if is_severe { Tone::Bad } else { Tone::Warn }) aria-label="Delivery problems" {
                 @for finding in &findings { p { (finding.summary) } }
-                @if !cx.app.sampler.has_failed_messages() { (setting_hints(findings.iter().map(|it| &it.summary))) }
+                @if !cx.app.sampler.has_shown_failed_messages() { (setting_hints(findings.iter().map(|it| &it.summary))) }
             }
         }
     }

@@ -4,9 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use posthaste::ops::store::{ScanPage, ScanRequest, unsupported};
 use posthaste::{
-    Admin, DeadSelection, Error, ErrorKind, ListFilter, MemoryStore, MessageDetails, MessageId, MessageInfo,
-    Migration, Mode, Purge, Purged, Stats,
+    Admin, Count, DeadSelection, Error, ErrorKind, ListFilter, MemoryStore, MessageDetails, MessageId,
+    MessageInfo, Migration, Mode, Purge, Purged, Stats,
 };
 
 #[derive(Default)]
@@ -21,6 +22,8 @@ pub(crate) enum Behavior {
     Takes(Duration),
     Fails(ErrorKind),
     Unmigrated,
+    /// It has a large backlog, and answers only the first count of it. Searches never end.
+    Overloaded,
 }
 
 pub(crate) struct Probe {
@@ -45,6 +48,19 @@ impl Admin for Probe {
         match self.behavior() {
             Behavior::Fails(kind) => return Err(Error::new(kind, "failed <on> purpose")),
             Behavior::Unmigrated => return Err(Error::new(ErrorKind::NotMigrated, "no table")),
+            Behavior::Overloaded if cap > Some(100_000) => {
+                return Err(Error::new(ErrorKind::Unavailable, "timed out"));
+            }
+            Behavior::Overloaded => {
+                let at_least = |count| Count { count, capped: true };
+                let oldest_ready_age = Some(Duration::from_mins(5));
+                return Ok(Stats {
+                    ready: at_least(9_000),
+                    blocked: at_least(7),
+                    oldest_ready_age,
+                    ..Stats::default()
+                });
+            }
             Behavior::Takes(time) => {
                 {
                     let mut load = self.load.lock().unwrap();
@@ -57,6 +73,13 @@ impl Admin for Probe {
             }
         }
         self.store.stats(cap).await
+    }
+
+    async fn scan_messages(&self, _request: &ScanRequest) -> Result<ScanPage, Error> {
+        match self.behavior() {
+            Behavior::Overloaded => std::future::pending().await,
+            _ => Err(unsupported("searching")),
+        }
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {

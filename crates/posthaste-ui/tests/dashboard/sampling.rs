@@ -3,8 +3,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use posthaste::{Clock, ManualClock, MemoryStore, Message, SystemClock};
+use posthaste_ui::Dashboard;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::probe::{Behavior, Probe};
 use crate::support::{dashboard, enqueue, get};
 
 /// Counts the queries of a memory store, which reads its clock for each.
@@ -49,4 +51,20 @@ async fn charts_show_backlog_and_lag() {
     clock.advance(Duration::from_secs(42));
     sleep_until(after_second_sample).await;
     get(&router, "/").await.assert(200, &["Backlog</h2><strong>20<", "Lag</h2><strong>42s<"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_recount_and_slow_searches_leave_the_first_count() {
+    let store = Probe::new(Behavior::Overloaded, &Arc::default());
+    let router = Dashboard::new(store).router().unwrap();
+    let figures = ["Ready<strong>9,000+<", "has waited for 5m"];
+    get(&router, "/").await.assert(200, &[&figures[..], &["Still searching"]].concat());
+
+    sleep(Duration::from_secs(40)).await;
+    let page = get(&router, "/").await;
+    assert!(!page.body.contains("Cannot read the database"));
+    page.assert(
+        200,
+        &[&figures[..], &["Cannot list the failed messages", "Cannot list the blocked keys"]].concat(),
+    );
 }

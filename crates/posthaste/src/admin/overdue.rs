@@ -11,6 +11,10 @@ pub struct Overdue {
     pub examined: u64,
     /// Whether a message that was not examined may be older.
     pub is_partial: bool,
+    /// The examined messages that are not due, and have never been tried.
+    pub delayed: u64,
+    /// The examined messages that wait for the time of their retry.
+    pub backing_off: u64,
 }
 
 impl Overdue {
@@ -19,7 +23,8 @@ impl Overdue {
     /// A failed row can be anywhere among the scheduled ones. Unscheduled rows are in enqueue order, so the first that is
     /// overdue ends their search.
     pub fn of_rows(are_scheduled: bool, age: Option<Duration>, examined: u64, limit: u64) -> Self {
-        Self { age, examined, is_partial: examined >= limit && (are_scheduled || age.is_none()) }
+        let is_partial = examined >= limit && (are_scheduled || age.is_none());
+        Self { age, examined, is_partial, ..Self::default() }
     }
 
     /// Adds the result for other rows.
@@ -29,6 +34,8 @@ impl Overdue {
             age: self.age.max(other.age),
             examined: self.examined + other.examined,
             is_partial: self.is_partial || other.is_partial,
+            delayed: self.delayed + other.delayed,
+            backing_off: self.backing_off + other.backing_off,
         }
     }
 }

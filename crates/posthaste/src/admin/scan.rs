@@ -71,10 +71,22 @@ pub struct ScanRequest {
     /// Hint: no rows are wanted, only the edge.
     #[doc(hidden)]
     pub only_edge: bool,
+    /// Hint: the state of the pending rows that are wanted: `ready`, `waiting` or `blocked`.
+    #[doc(hidden)]
+    pub pending_state: Option<&'static str>,
+    /// Hint: the sequence numbers of the rows of [`Source::Ids`].
+    #[doc(hidden)]
+    pub sequences: Option<Vec<i64>>,
     pub(crate) after: Option<Position>,
 }
 
 impl ScanRequest {
+    /// The key of the hint, if its messages are ordered and therefore share a lane.
+    #[doc(hidden)]
+    pub fn ordering_key(&self) -> Option<&Key> {
+        self.aggregate.as_ref().filter(|key| !key.aggregate_id().is_empty())
+    }
+
     /// The start of a scan by sequence number. The edge must be strictly beyond it.
     pub fn start_sequence(&self) -> i64 {
         self.after.map_or(if self.descending { i64::MAX } else { i64::MIN }, |after| after.major)

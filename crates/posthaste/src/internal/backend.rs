@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use super::grants::{GrantRequest, Role};
 use super::history::{FailedAttempt, HistoryEntry};
 use super::partitions::{PartitionChanges, PartitionRequest, Period};
+use super::pending::PendingIndexes;
 use super::schema::{ScriptOptions, Survey};
 use crate::admin::follow::{Existing, Started};
 use crate::admin::{Admin, Migration, Overdue, unsupported};
@@ -26,10 +27,18 @@ use crate::support::FanOutSupport;
 /// and a table as `(schema, Some(table))`.
 pub type Listing = (String, Vec<(String, Option<String>)>);
 
+/// A range of due times, relative to the database's clock.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct DueRange {
+    pub after: Option<Duration>,
+    pub until: Option<Duration>,
+}
+
 /// The failed messages among the scheduled ones that a bounded search has examined.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct FailedIds {
-    pub ids: Vec<MessageId>,
+    /// Each with the time since it was first due. An interrupted attempt counts as a failure.
+    pub ids: Vec<(MessageId, Duration)>,
     pub examined: u64,
     /// Whether some scheduled messages were not examined.
     pub is_partial: bool,
@@ -80,11 +89,21 @@ pub trait Backend: Branching + Any {
     }
 
     /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
-    /// set, it may leave out the unscheduled messages.
-    async fn overdue(&self, rows: u32, has_blocked: bool) -> Result<Overdue, Error>;
+    /// set, it may leave out the unscheduled messages. It leaves out those that are due beyond the `horizon`.
+    async fn overdue(
+        &self,
+        rows: u32,
+        has_blocked: bool,
+        horizon: Option<Duration>,
+    ) -> Result<Overdue, Error>;
 
-    /// Finds the pending messages that have failed. It examines about `rows` scheduled messages: those that are due soonest.
-    async fn failed_ids(&self, rows: u32) -> Result<FailedIds, Error>;
+    /// Finds the pending messages that have failed. It examines about `rows` scheduled messages: the first in the range.
+    async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error>;
+
+    /// The indexes of its pending rows.
+    fn pending_indexes(&self) -> Option<&dyn PendingIndexes> {
+        None
+    }
 
     /// The revision of each lane, in the order of the lanes. Each repair of a lane increases it.
     async fn revisions(&self) -> Result<Vec<i64>, Error>;

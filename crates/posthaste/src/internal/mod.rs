@@ -14,6 +14,7 @@ pub mod ops;
 mod options;
 pub mod other_engine;
 pub mod partitions;
+pub mod pending;
 pub mod quotes;
 pub mod repertoire;
 pub mod routes;

@@ -32,25 +32,40 @@ pub fn capped(count: u64, is_partial: bool, cap: u64) -> Count {
     Count { count: count.min(cap), capped: is_partial || count > cap }
 }
 
-/// The message counts of [`Stats`], from up to `cap + 1` examined rows of each kind. Each pair is a number of examined
-/// rows, and how many of those are blocked. `due` are the scheduled rows that can be delivered.
-pub fn message_counts(
-    cap: Option<u64>,
-    unscheduled: [u64; 2],
-    scheduled: [u64; 2],
-    due: u64,
-    dead: u64,
-) -> Stats {
-    let [unscheduled, blocked] = unscheduled;
-    let [scheduled, scheduled_blocked] = scheduled;
+/// How many rows of one kind a count has examined, and how many of those are blocked.
+#[derive(Debug, Clone, Copy)]
+pub struct Examined {
+    pub rows: u64,
+    pub blocked: u64,
+}
+
+/// What a store has counted among up to `cap + 1` rows of each kind.
+#[derive(Debug, Clone, Copy)]
+pub struct CountedRows {
+    pub unscheduled: Examined,
+    pub scheduled: Examined,
+    /// Those of `scheduled` that can be delivered.
+    pub scheduled_ready: u64,
+    /// The scheduled rows whose time has come. They are needed only if `scheduled` exceeds the cap.
+    pub due: Examined,
+    pub dead: u64,
+}
+
+/// The message counts of [`Stats`].
+pub fn message_counts(cap: Option<u64>, counted: CountedRows) -> Stats {
+    let CountedRows { unscheduled, scheduled, scheduled_ready, due, dead } = counted;
     let cap = cap.unwrap_or(u64::MAX);
-    let is_partial = unscheduled > cap || scheduled > cap;
+    let has_more_scheduled = scheduled.rows > cap;
+
+    let due_ready = if has_more_scheduled { due.rows - due.blocked } else { 0 };
+    let ready = unscheduled.rows - unscheduled.blocked + scheduled_ready.max(due_ready);
+    let may_miss_ready = unscheduled.rows > cap || (has_more_scheduled && due.rows > cap);
     // Only a scheduled or dead row can block others.
-    let may_miss_waiting = is_partial && scheduled + dead > 0;
+    let may_miss_waiting = has_more_scheduled || (unscheduled.rows > cap && scheduled.rows + dead > 0);
     Stats {
-        ready: capped(unscheduled - blocked + due, is_partial, cap),
-        waiting: capped(blocked + scheduled - due, may_miss_waiting, cap),
-        blocked: capped(blocked + scheduled_blocked, may_miss_waiting, cap),
+        ready: capped(ready, may_miss_ready, cap),
+        waiting: capped(unscheduled.blocked + scheduled.rows - scheduled_ready, may_miss_waiting, cap),
+        blocked: capped(unscheduled.blocked + scheduled.blocked, may_miss_waiting, cap),
         dead: capped(dead, false, cap),
         ..Stats::default()
     }

@@ -58,6 +58,7 @@ impl LiveRelay {
                 .map(read_destination)
                 .collect::<Option<_>>()?,
             unsettled: list(&json["unsettled"]).filter_map(read_unsettled).collect(),
+            retry_cap: millis(&json["retry_cap_ms"]),
             is_stopping: json["stopping"] == true,
             has_routes: json["routes"] == true,
             routing: Deserialize::deserialize(&json["routing"]).ok().flatten(),
@@ -115,6 +116,7 @@ impl Encoder {
             "routes": report.has_routes,
             "routing": report.routing,
             "retention_ms": report.retention.map(to_millis),
+            "retry_cap_ms": to_millis(report.retry_cap),
             "destinations": report.destinations.iter().map(|it| self.destination(it)).collect::<Value>(),
             "unsettled": unsettled.map(|it| json!({ "id": it.id.to_string(), "reason": self.text(&it.reason) })).collect::<Value>(),
         })

@@ -63,8 +63,10 @@ pub(super) async fn message(
     let mut blocker = reader.find(entry.blocked_by).await?;
     let mut timed_out = false;
     // The table does not show that an earlier message waits for another destination, or cannot be settled.
+    // A message that was tried waited for none.
     if blocker.is_none()
         && entry.is_pending()
+        && !entry.has_failed()
         && !entry.info.aggregate_id.is_empty()
         && context.may_hide_blockers()
         && !context.is_stuck(&entry)
@@ -81,8 +83,12 @@ pub(super) async fn key(
     context: &mut Context<'_>,
     key: &Key,
 ) -> Result<Explanation, Error> {
-    let (mut entry, mut timed_out) =
-        first(reader, key, StateFilter::Pending, |entry| context.is_stuck(entry)).await?;
+    let mut entry = failed_head(reader, key).await?.filter(|entry| context.is_stuck(entry));
+    let mut timed_out = false;
+    if entry.is_none() {
+        (entry, timed_out) =
+            first(reader, key, StateFilter::Pending, |entry| context.is_stuck(entry)).await?;
+    }
     if entry.is_none() && !timed_out {
         (entry, timed_out) = first(reader, key, StateFilter::Dead, |entry| entry.parks_key).await?;
     }
@@ -100,6 +106,15 @@ pub(super) async fn key(
     let commands = vec![Filter { aggregate: Some(key.clone()), ..Filter::default() }.command("list")];
     let findings = vec![Finding { cause, summary, commands }];
     Ok(Explanation { message: None, blocker: None, findings, timed_out, copies: Vec::new() })
+}
+
+/// The failed message at the head of a key, if the index of blocking rows can find it without reading the backlog.
+async fn failed_head(reader: Reader<'_>, key: &Key) -> Result<Option<Entry>, Error> {
+    if key.aggregate_id().is_empty() || reader.backend().is_none() {
+        return Ok(None);
+    }
+    let (entry, _) = first(reader, key, StateFilter::Failed, |_| true).await?;
+    Ok(entry.filter(|entry| entry.blocked_by.is_none()))
 }
 
 /// A key's first preferred message in a state, or else its first one, and whether the scan timed out.

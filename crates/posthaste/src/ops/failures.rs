@@ -1,21 +1,19 @@
 //! The pending messages that have failed, by event type and error.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::filter::{Filter, StateFilter};
 use super::finding::{Cause, Finding};
-use super::lag::{FIRST_ROWS, widen};
+use super::retries::{self, Distant, MAX_READ};
 use super::scanner::{Limits, Reader};
 use crate::admin::Entry;
 use crate::fan_out::Table;
-use crate::internal::backend::FailedIds;
+use crate::internal::backend::Backend;
 use crate::internal::error_advice::is_throttling;
 use crate::{Error, Glob, MessageId};
 
-/// A bounded search reads at most this many failed messages of a table.
-const MAX_READ: usize = 10_000;
 /// A summary merges the groups of an event type that has more errors, as when each error quotes its message.
 const MAX_ERRORS_PER_TYPE: usize = 3;
 
@@ -53,10 +51,10 @@ pub struct FailureGroup {
 
 /// How far a search goes.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Effort {
-    /// It examines as many messages as the search for the lag.
-    Bounded,
-    /// It then scans the remaining messages, within these limits.
+pub(super) enum Effort<'a> {
+    /// It examines as many messages as the search for the lag. The list has what that search found in each table, if it ran.
+    Bounded(&'a [Distant]),
+    /// It examines every scheduled message, within these limits.
     Scan(Limits),
 }
 
@@ -65,7 +63,7 @@ impl Failures {
     pub const LIST: &str = "posthaste list --state failed --group-by error";
 
     /// Groups the failed messages that match a filter.
-    pub(super) async fn find(tables: &[Table], filter: &Filter, effort: Effort) -> Result<Self, Error> {
+    pub(super) async fn find(tables: &[Table], filter: &Filter, effort: Effort<'_>) -> Result<Self, Error> {
         let matches = filter.matcher();
         let mut groups = BTreeMap::<_, FailureGroup>::new();
         let mut add = |entry: Entry| {
@@ -78,14 +76,29 @@ impl Failures {
         };
 
         let mut is_partial = false;
-        for table in tables {
-            is_partial |= visit(table, filter, effort, &mut add).await?;
+        let failed = Filter { state: Some(StateFilter::Failed), ..filter.clone() };
+        for (index, table) in tables.iter().enumerate() {
+            is_partial |= match (effort, table.backend()) {
+                (Effort::Scan(limits), _) => Reader::of(table, limits).visit(&failed, &mut add).await?,
+                (Effort::Bounded(_), None) => {
+                    Reader::of(table, Limits::ONE_STEP).visit(&failed, &mut add).await?
+                }
+                (Effort::Bounded(known), Some(backend)) => {
+                    let (ids, is_partial) = table.named(due_soonest(&*backend, known.get(index)).await)?;
+                    Reader::of(table, Limits::ONE_STEP)
+                        .lookup(&ids, None)
+                        .await?
+                        .into_iter()
+                        .for_each(&mut add);
+                    is_partial
+                }
+            };
         }
         Ok(Self::sorted(groups.into_values().collect(), is_partial))
     }
 
     /// Groups all failed messages for an overview, in which an event type has only a few groups.
-    pub(super) async fn summarize(tables: &[Table], effort: Effort) -> Result<Self, Error> {
+    pub(super) async fn summarize(tables: &[Table], effort: Effort<'_>) -> Result<Self, Error> {
         let Self { groups, is_partial } = Self::find(tables, &Filter::default(), effort).await?;
         let mut by_type = BTreeMap::<_, Vec<_>>::new();
         for group in groups {
@@ -178,51 +191,16 @@ impl FailureGroup {
     }
 }
 
-/// Visits the failed messages of a table, each once. Returns whether some may be missing.
-///
-/// It begins with the messages that are due soonest. Retries are usually among those, however many messages are scheduled.
-async fn visit(
-    table: &Table,
-    filter: &Filter,
-    effort: Effort,
-    mut add: impl FnMut(Entry) + Send,
-) -> Result<bool, Error> {
-    let limits = match effort {
-        Effort::Scan(limits) => limits,
-        Effort::Bounded => Limits::ONE_STEP,
-    };
-    let reader = Reader::of(table, limits);
+/// The failed messages among those that are due soonest, and whether some may be missing.
+async fn due_soonest(
+    backend: &dyn Backend,
+    known: Option<&Distant>,
+) -> Result<(Vec<MessageId>, bool), Error> {
+    let distant = known.cloned().unwrap_or_default();
+    let near = retries::near(backend, distant.horizon).await?;
 
-    let mut seen = HashSet::new();
-    if let Some(FailedIds { mut ids, is_partial, .. }) = table.named(due_soonest(table).await)? {
-        let is_partial = is_partial || ids.len() > MAX_READ;
-        ids.truncate(MAX_READ);
-        reader.lookup(&ids, None).await?.into_iter().for_each(&mut add);
-        if !is_partial || matches!(effort, Effort::Bounded) {
-            return Ok(is_partial);
-        }
-        seen.extend(ids);
-    }
-
-    let add_unseen = |entry: Entry| {
-        if !seen.contains(&entry.info.id) {
-            add(entry);
-        }
-    };
-    reader.visit(&Filter { state: Some(StateFilter::Failed), ..filter.clone() }, add_unseen).await
-}
-
-/// Returns `None` for another author's store, which can only be scanned.
-async fn due_soonest(table: &Table) -> Result<Option<FailedIds>, Error> {
-    let Some(backend) = table.backend() else { return Ok(None) };
-    let mut rows = FIRST_ROWS;
-    let mut found = backend.failed_ids(rows).await?;
-    while found.is_partial
-        && found.ids.len() < MAX_READ
-        && let Some(more) = widen(rows, found.examined)
-    {
-        rows = more;
-        found = backend.failed_ids(rows).await?;
-    }
-    Ok(Some(found))
+    let mut ids: Vec<_> = near.ids.into_iter().map(|(id, _)| id).chain(distant.ids).collect();
+    let is_partial = near.is_partial || distant.is_partial || ids.len() > MAX_READ;
+    ids.truncate(MAX_READ);
+    Ok((ids, is_partial))
 }

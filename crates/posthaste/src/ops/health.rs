@@ -162,20 +162,28 @@ impl Health {
 
     /// As [`load`](Self::load), but the lag covers only the ready messages.
     pub(super) async fn load_without_lag(admin: &dyn Admin, stats: &Stats) -> Self {
-        let health = Self::with_reports(admin, stats, admin.relay_reports().await).await;
+        let health = Self::with_reports(stats, admin.relay_reports().await);
+        let uncommitted = admin.uncommitted_backlog().await.ok().flatten();
         let outbox = admin.branching().filter(|_| possibly_unneeded(stats).next().is_some());
         let tables = match outbox.map(FanOutSupport::store) {
             Some(outbox) => Tables::new(outbox).stats(Some(1)).await.unwrap_or_default(),
             None => Vec::new(),
         };
-        Self { unneeded: unneeded(stats, &tables), ..health }
+        Self { unneeded: unneeded(stats, &tables), uncommitted, ..health }
     }
 
     /// As [`load`](Self::load), but it takes the lag from the reading, and adds the failed messages.
     pub async fn of(reading: &Reading) -> Self {
-        let Reading { stats, tables, .. } = reading;
-        let failures = Box::pin(reading.failures()).await;
+        let failures = Box::pin(reading.failures()).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot count the failed messages");
+            Failures { groups: Vec::new(), is_partial: true }
+        });
+        Self { failures, uncommitted: reading.uncommitted().await, ..Self::of_relays(reading).await }
+    }
 
+    /// As [`of`](Self::of), but it reads no message. It therefore lacks the failed and the uncommitted ones.
+    pub async fn of_relays(reading: &Reading) -> Self {
+        let Reading { stats, tables, .. } = reading;
         let mut table_reports = Vec::new();
         let reports = async {
             let mut reports = Vec::new();
@@ -186,20 +194,16 @@ impl Health {
             }
             Ok(reports)
         };
-        let health = Self::with_reports(&*tables[0].0.admin, stats, reports.await).await;
+        let health = Self::with_reports(stats, reports.await);
         let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
         let leftover_relays = leftover::find(tables, &table_reports);
-        Self { unneeded, leftover_relays, table_reports, failures, lag: reading.lag, ..health }
+        Self { unneeded, leftover_relays, table_reports, lag: reading.lag, ..health }
     }
 
-    async fn with_reports(
-        outbox: &dyn Admin,
-        stats: &Stats,
-        reports: Result<Vec<StoredReport>, Error>,
-    ) -> Self {
+    fn with_reports(stats: &Stats, reports: Result<Vec<StoredReport>, Error>) -> Self {
         let error = reports.as_ref().err().map(ToString::to_string);
         let health = Self::new(stats, reports.unwrap_or_default(), SystemClock.now());
-        Self { error, uncommitted: outbox.uncommitted_backlog().await.ok().flatten(), ..health }
+        Self { error, ..health }
     }
 
     /// Combines reports that were read at `now`.

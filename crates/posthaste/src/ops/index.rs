@@ -42,7 +42,7 @@ impl Index {
     pub(super) fn narrows(self, request: &ScanRequest) -> bool {
         match self {
             Self::IdempotencyKey => request.idempotency_key.is_some(),
-            Self::Aggregate => request.aggregate.as_ref().is_some_and(|key| !key.aggregate_id().is_empty()),
+            Self::Aggregate => request.ordering_key().is_some(),
             Self::Time => request.since.is_some() || request.until.is_some(),
         }
     }

@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use super::retries::{Distant, FIRST_ROWS, MAX_ROWS, RetryMemory, widen};
+use crate::admin::Overdue;
 use crate::fan_out::Table;
 use crate::internal::backend::Backend;
 use crate::{Admin, Count, Error, Stats};
 
 /// The threshold of the alert `PosthasteLag`.
 pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
-/// The first query examines about this many messages, which is usually enough to determine the lag.
-pub(super) const FIRST_ROWS: u32 = 10_000;
-/// No query examines many more messages than this, so that the cost does not grow with the backlog.
-const MAX_ROWS: u32 = 200_000;
 
 /// How long the oldest undelivered message has been overdue, counted from when it was first due.
 #[derive(Debug, Clone, Copy, Default)]
@@ -71,38 +69,78 @@ pub async fn lag(admin: &dyn Admin, stats: &Stats) -> Result<Lag, Error> {
     Ok(Lag { age, capped: !is_small && stats.waiting != Count::default() })
 }
 
-/// Reads the lag of one table. With `is_exact`, it examines every pending message.
-pub(super) async fn of_table(table: &Table, stats: &Stats, is_exact: bool) -> Result<Lag, Error> {
-    match table.backend() {
-        Some(backend) => search(&*backend, stats, if is_exact { u32::MAX } else { FIRST_ROWS }).await,
-        None => lag(&*table.admin, stats).await,
+/// The lag of one table, and what the search for it has seen.
+#[derive(Debug, Clone, Default)]
+pub(super) struct TableLag {
+    pub(super) lag: Lag,
+    pub(super) distant: Distant,
+    /// The messages that are delayed on purpose.
+    pub(super) delayed: Count,
+    /// The messages that wait for the time of their retry.
+    pub(super) backing_off: u64,
+    /// How many messages that are not due were seen, also by an earlier search.
+    pub(super) not_due: u64,
+}
+
+impl TableLag {
+    /// The result for a store that cannot tell why its messages wait.
+    pub(super) fn unexplained(lag: Lag, stats: &Stats) -> Self {
+        Self {
+            lag,
+            delayed: Count { count: 0, capped: stats.waiting != Count::default() },
+            ..Self::default()
+        }
     }
+}
+
+/// Reads the lag of one table. With `is_exact`, it examines every pending message.
+pub(super) async fn of_table(
+    table: &Table,
+    stats: &Stats,
+    is_exact: bool,
+    memory: &RetryMemory,
+) -> Result<TableLag, Error> {
+    let Some(backend) = table.backend().filter(|_| pending(stats) > 0) else {
+        return Ok(TableLag::unexplained(lag(&*table.admin, stats).await?, stats));
+    };
+
+    let horizon = if stats.waiting.capped { Some(memory.horizon(table).await) } else { None };
+    let near = search(&*backend, stats, if is_exact { u32::MAX } else { FIRST_ROWS }, horizon).await?;
+    let distant = match horizon {
+        Some(horizon) => Box::pin(memory.distant(table, &*backend, horizon)).await?,
+        None => Distant::default(),
+    };
+
+    let age = near.age.max(distant.age).max(stats.oldest_ready_age).unwrap_or_default();
+    let has_more_delayed =
+        distant.is_partial || distant.examined > distant.delayed + distant.ids.len() as u64;
+    Ok(TableLag {
+        lag: Lag { age, capped: near.is_partial },
+        delayed: Count { count: near.delayed + distant.delayed, capped: near.is_partial || has_more_delayed },
+        backing_off: near.backing_off + distant.ids.len() as u64,
+        not_due: near.delayed + near.backing_off + distant.examined,
+        distant,
+    })
 }
 
 fn pending(stats: &Stats) -> u64 {
     stats.ready.count + stats.waiting.count
 }
 
-/// The limit for repeating a partial search, unless that has examined enough. A store divides the rows among its lanes, so
-/// it examines far fewer if a few lanes hold the messages.
-pub(super) fn widen(rows: u32, examined: u64) -> Option<u32> {
-    let factor = u64::from(MAX_ROWS).checked_div(examined)?;
-    (factor >= 2 && rows < u32::MAX).then(|| (u64::from(rows) * factor).try_into().unwrap_or(u32::MAX))
-}
-
 /// Examines `rows` messages, and more if they do not determine the lag.
-async fn search(backend: &dyn Backend, stats: &Stats, mut rows: u32) -> Result<Lag, Error> {
-    if pending(stats) == 0 {
-        return Ok(Lag::of_ready(stats));
-    }
-
+async fn search(
+    backend: &dyn Backend,
+    stats: &Stats,
+    mut rows: u32,
+    horizon: Option<Duration>,
+) -> Result<Overdue, Error> {
     let has_blocked = stats.blocked != Count::default();
-    let mut overdue = backend.overdue(rows, has_blocked).await?;
+    let mut overdue = backend.overdue(rows, has_blocked, horizon).await?;
     while overdue.is_partial
         && let Some(more) = widen(rows, overdue.examined)
     {
         rows = more;
-        match backend.overdue(rows, has_blocked).await {
+        match backend.overdue(rows, has_blocked, horizon).await {
             Ok(wider) => overdue = wider,
             Err(error) => {
                 tracing::debug!(%error, "cannot examine more messages, so the lag is a lower bound");
@@ -110,7 +148,5 @@ async fn search(backend: &dyn Backend, stats: &Stats, mut rows: u32) -> Result<L
             }
         }
     }
-
-    let age = overdue.age.max(stats.oldest_ready_age).unwrap_or_default();
-    Ok(Lag { age, capped: overdue.is_partial })
+    Ok(overdue)
 }

@@ -27,6 +27,8 @@
 
 #[doc(hidden)]
 pub mod advice;
+mod backlog;
+mod blocked;
 mod command;
 mod context;
 mod counter;
@@ -41,11 +43,13 @@ mod lag;
 mod leftover;
 mod merge;
 mod operations;
+mod pass;
 mod plan;
 mod problems;
 mod ranking;
 mod reading;
 mod repair;
+mod retries;
 mod route_mismatch;
 mod scanner;
 mod search;
@@ -56,10 +60,12 @@ pub mod store;
 mod time;
 mod totals;
 
+#[doc(hidden)]
+pub use self::backlog::Backlog;
 pub use self::command::{format_aggregate, parse_aggregate, shell_quote};
 pub use self::counter::EnqueueCounter;
 #[doc(hidden)]
-pub use self::counts::CountLimit;
+pub use self::counts::{CountLimit, Recount};
 pub use self::explain::Explanation;
 #[doc(hidden)]
 pub use self::failures::{FailureGroup, Failures};
@@ -77,6 +83,8 @@ pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 #[doc(hidden)]
 pub use self::reading::{DelayedMove, DestinationReading, Reading};
 pub use self::repair::Repair;
+#[doc(hidden)]
+pub use self::retries::RetryMemory;
 pub use self::search::{Cursor, Search, SearchPage};
 #[doc(hidden)]
 pub use self::sent_id::SentIds;

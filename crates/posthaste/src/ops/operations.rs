@@ -37,8 +37,7 @@ pub struct Operations {
 impl Operations {
     /// Operations on a store, with a time limit of 5 seconds.
     pub fn new(admin: Arc<dyn Admin>) -> Self {
-        let limits = Limits { time: Duration::from_secs(5), ..Limits::UNTIMED };
-        Self { admin, routes: Arc::default(), limits, explained: None }
+        Self { admin, routes: Arc::default(), limits: Limits::DEFAULT, explained: None }
     }
 
     /// Sets the relays' routes, so that an explanation can name a message's destination. The database does not store them.
@@ -48,6 +47,8 @@ impl Operations {
     }
 
     /// Sets the time after which a scan starts no further query and reports `timed_out`. Repairs ignore it.
+    ///
+    /// A search that needs a pass over the scheduled messages completes that pass first.
     pub fn with_time_limit(mut self, limit: Duration) -> Self {
         self.limits.time = limit;
         self
@@ -96,10 +97,12 @@ impl Operations {
     /// The groups of failed messages that `status` shows. The cost does not grow with the table.
     #[doc(hidden)]
     pub async fn failure_summary(&self) -> Result<Failures, Error> {
-        Failures::summarize(&self.tables(&Filter::default()).await?, Effort::Bounded).await
+        Failures::summarize(&self.tables(&Filter::default()).await?, Effort::Bounded(&[])).await
     }
 
     /// Returns the `limit` keys that have the most blocked messages.
+    ///
+    /// It examines a bounded number of messages, unless the time limit is longer than the default.
     ///
     /// # Errors
     /// The store's error.

@@ -146,7 +146,7 @@ impl Plan {
                 let first = plan.targets.len();
                 let in_flight = plan.in_flight;
                 let mut blocked = Blocked::new();
-                let mut scanner = reader.scan(&filter).await?;
+                let mut scanner = reader.scan_for(repair, &filter, *left).await?;
                 while !scanner.is_finished && *left > 0 {
                     let entries = scanner.step_for(repair, *left).await?;
                     *left -= entries.len();

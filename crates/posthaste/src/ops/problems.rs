@@ -8,6 +8,7 @@ use super::lag::MAX_LAG;
 use super::leftover::display_name;
 use super::route_mismatch;
 use crate::fan_out::COPIER;
+use crate::internal::text::human;
 use crate::internal::waiting::is_waiting;
 use crate::{Count, DEFAULT_DESTINATION, Finding, Stats};
 
@@ -123,7 +124,8 @@ pub fn problems(stats: &Stats, health: &Health) -> Vec<Problem> {
         add(Kind::Lag, "large open transaction", Finding::warning("uncommitted", message, fix));
     }
     if health.lag.age > MAX_LAG {
-        let message = "the oldest overdue message has waited for more than a minute";
+        let bound = if health.lag.capped { "at least " } else { "" };
+        let message = format!("the oldest overdue message has waited for {bound}{}", human(health.lag.age));
         add(Kind::Lag, "old backlog", Finding::warning("lag", message, "run `posthaste explain`"));
     } else if health.lag.capped {
         let message = "the lag is a lower bound, because not every pending message was examined";

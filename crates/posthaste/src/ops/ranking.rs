@@ -1,9 +1,10 @@
 //! Dead letters by error, and keys by the number of messages that they block.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use super::blocked;
 use super::context::Context;
 use super::filter::{Filter, StateFilter};
 use super::finding::Finding;
@@ -19,7 +20,7 @@ pub struct Ranking<T> {
     pub items: Vec<T>,
     /// The number of groups found, including those beyond the limit.
     pub total: usize,
-    /// Whether the time limit ended the scan, so that all counts are lower bounds.
+    /// Whether a limit ended the search, so that all counts are lower bounds.
     pub timed_out: bool,
 }
 
@@ -107,10 +108,7 @@ pub(super) async fn blocking_keys(
     context: &Context<'_>,
     limit: usize,
 ) -> Result<Ranking<BlockingKey>, Error> {
-    let mut counts = HashMap::<MessageId, u64>::new();
-    let add = |entry: Entry| entry.blocked_by.into_iter().for_each(|id| *counts.entry(id).or_default() += 1);
-    let timed_out =
-        reader.visit(&Filter { state: Some(StateFilter::Blocked), ..Filter::default() }, add).await?;
+    let (counts, timed_out) = Box::pin(blocked::count(reader)).await?;
     let mut ids: Vec<_> = counts.keys().copied().collect();
     ids.sort_by_cached_key(|id| (Reverse(counts[id]), *id));
     ids.truncate(limit);

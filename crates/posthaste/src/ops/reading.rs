@@ -7,12 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::counts::CountLimit;
+use super::backlog::Backlog;
+use super::counts::{CountLimit, Recount, has_lower_bounds};
 use super::failures::{Effort, Failures};
-use super::lag::{self, Lag};
+use super::lag::{self, Lag, TableLag};
 use super::merge;
+use super::retries::RetryMemory;
 use super::scanner::Limits;
 use crate::fan_out::{COPIER, Table, Tables, has_relay};
+use crate::internal::backend::{self, Backend};
 use crate::{Count, DEFAULT_DESTINATION, DestinationInfo, Error, Stats};
 
 /// The pseudo-destination of a table from which several destinations take messages. No user can choose this name.
@@ -23,13 +26,17 @@ const UNCLAIMED_AFTER: Duration = Duration::from_secs(1);
 const MOVE_BEHIND_AFTER: Duration = Duration::from_secs(5);
 
 /// The statistics that the metrics, the dashboard and `status` present.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Reading {
     /// The totals of all tables.
     pub stats: Stats,
     /// The longest lag of any table.
     pub lag: Lag,
+    /// The pending messages of all tables, without the scheduled ones.
+    pub due: Backlog,
+    /// The messages that are delayed on purpose, and not yet due.
+    pub scheduled: Count,
     /// Why the lags cover only the ready messages.
     pub lag_error: Option<String>,
     /// The destinations by name. It has at least those of [`Stats::destinations`].
@@ -37,8 +44,11 @@ pub struct Reading {
     pub(super) tables: Vec<(Table, Stats)>,
     /// The names that the outbox only remembers.
     pub(super) unused: Vec<String>,
-    /// Whether every message was examined.
-    is_exact: bool,
+    /// The lag and the backlog of each of `tables`.
+    measured: Vec<(TableLag, Backlog)>,
+    /// `None` if every message was examined.
+    limit: Option<CountLimit>,
+    defined: Option<Vec<String>>,
 }
 
 /// The move of messages into the branches, while it is behind or paused.
@@ -73,6 +83,8 @@ pub struct DestinationReading {
 struct Undelivered {
     lag: Lag,
     pending: Count,
+    due: Backlog,
+    scheduled: Count,
     dead: Count,
 }
 
@@ -89,56 +101,150 @@ impl Reading {
         limit: Option<CountLimit>,
         defined: Option<&[String]>,
     ) -> Result<Self, Error> {
-        let mut tables = tables.stats(limit.map(|limit| limit.cap)).await?;
-        let mut undelivered = Vec::new();
-        let mut lag_error = None;
-        for (table, stats) in &mut tables {
-            if let Some(limit) = limit {
-                limit.complete(table, stats).await?;
-            }
-            let lag = lag::of_table(table, stats, limit.is_none()).await;
-            let lag = table.named(lag).unwrap_or_else(|error| {
-                lag_error = Some(error.to_string());
-                Lag::after_error(stats)
+        Self::sample(tables, limit, defined, &RetryMemory::default()).await
+    }
+
+    /// As [`load`](Self::load), for a caller that reads periodically.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn sample(
+        tables: &Tables,
+        limit: Option<CountLimit>,
+        defined: Option<&[String]>,
+        memory: &RetryMemory,
+    ) -> Result<Self, Error> {
+        let tables = tables.stats(limit.map(|limit| limit.cap)).await?;
+        let mut reading = Self { tables, limit, defined: defined.map(<[_]>::to_vec), ..Self::default() };
+        for (table, stats) in &mut reading.tables {
+            let seen = lag::of_table(table, stats, limit.is_none(), memory).await;
+            let mut seen = table.named(seen).unwrap_or_else(|error| {
+                reading.lag_error = Some(error.to_string());
+                TableLag::unexplained(Lag::after_error(stats), stats)
             });
-            let mut pending = stats.ready;
-            merge::add(&mut pending, stats.waiting);
-            undelivered.push(Undelivered { lag, pending, dead: stats.dead });
+            if let Some(limit) = limit {
+                limit.complete(table, stats, &seen).await;
+                seen.lag = seen.lag.max(Lag::of_ready(stats));
+            }
+            let due = Backlog::of(stats, &seen);
+            reading.measured.push((seen, due));
         }
 
-        let mut stats = merge::stats(tables.clone());
-        if let Some(limit) = limit {
-            limit.clamp(&mut stats);
-        }
-        let lag = undelivered.iter().map(|it| it.lag).fold(Lag::default(), Lag::max);
-        let mut reading = Self {
-            stats,
-            lag,
-            lag_error,
-            destinations: BTreeMap::new(),
-            tables,
-            unused: Vec::new(),
-            is_exact: limit.is_none(),
-        };
-        reading.list_destinations(&undelivered, defined);
-        reading.assign_own_table(undelivered[0]);
-        reading.find_unused(defined);
+        reading.summarize();
         Ok(reading)
     }
 
-    /// Reads the failed messages. After an error, the result is empty and partial.
-    pub(super) async fn failures(&self) -> Failures {
+    /// Measures [`due`](Self::due) beyond the cap. If that fails, it remains a lower bound.
+    pub async fn measure_backlog(&mut self) {
+        for ((table, _), (seen, due)) in self.tables.iter().zip(&mut self.measured) {
+            let backend = table.backend().filter(|_| due.capped);
+            let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { continue };
+            match Backlog::measure(indexes, seen).await {
+                Ok(measured) => *due = measured,
+                Err(error) => tracing::debug!(%error, "cannot measure the backlog"),
+            }
+        }
+        self.summarize();
+    }
+
+    /// Whether every table has the indexes from which [`measure_backlog`](Self::measure_backlog) counts.
+    pub fn can_measure_backlog(tables: &Tables) -> bool {
+        backend::of_admin(tables.outbox()).is_some_and(|backend| backend.pending_indexes().is_some())
+    }
+
+    /// Whether a count has stopped at the cap.
+    pub fn has_lower_bounds(&self) -> bool {
+        has_lower_bounds(&self.stats)
+    }
+
+    /// Counts the tables again whose counts have stopped at the cap.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn recount(&self, limit: CountLimit) -> Result<Recount, Error> {
+        let mut tables = BTreeMap::new();
+        for ((table, stats), (seen, _)) in self.tables.iter().zip(&self.measured) {
+            if has_lower_bounds(stats) {
+                tables.insert(table.destination().map(str::to_owned), limit.repeat(table, seen).await?);
+            }
+        }
+        Ok(Recount { limit, tables })
+    }
+
+    /// Replaces its lower bounds with the counts of a recount, which may be that of an earlier reading.
+    pub fn apply(&mut self, recount: &Recount) {
+        for ((table, stats), (seen, _)) in self.tables.iter_mut().zip(&mut self.measured) {
+            let Some((again, delayed)) = recount.tables.get(&table.destination().map(str::to_owned)) else {
+                continue;
+            };
+            for (own, other) in [
+                (&mut stats.ready, again.ready),
+                (&mut stats.waiting, again.waiting),
+                (&mut stats.blocked, again.blocked),
+                (&mut stats.dead, again.dead),
+                (&mut seen.delayed, *delayed),
+            ] {
+                if own.capped && other.count >= own.count {
+                    *own = other;
+                }
+            }
+        }
+        self.limit = Some(recount.limit);
+        self.summarize();
+    }
+
+    /// Derives the totals and the destinations from the tables.
+    fn summarize(&mut self) {
+        let mut undelivered = Vec::new();
+        self.scheduled = Count::default();
+        for ((_, stats), (seen, due)) in self.tables.iter().zip(&self.measured) {
+            let mut pending = stats.ready;
+            merge::add(&mut pending, stats.waiting);
+            merge::add(&mut self.scheduled, seen.delayed);
+            undelivered.push(Undelivered {
+                lag: seen.lag,
+                pending,
+                due: *due,
+                scheduled: seen.delayed,
+                dead: stats.dead,
+            });
+        }
+
+        self.stats = merge::stats(self.tables.clone());
+        if let Some(limit) = self.limit {
+            limit.clamp(&mut self.stats);
+        }
+        self.lag = undelivered.iter().map(|it| it.lag).fold(Lag::default(), Lag::max);
+        self.due = undelivered.iter().map(|it| it.due).fold(Backlog::default(), Backlog::plus);
+
+        let defined = self.defined.clone();
+        self.destinations.clear();
+        self.list_destinations(&undelivered, defined.as_deref());
+        self.assign_own_table(undelivered[0]);
+        self.find_unused(defined.as_deref());
+    }
+
+    /// See [`Admin::uncommitted_backlog`](crate::Admin::uncommitted_backlog). An error gives `None`.
+    pub async fn uncommitted(&self) -> Option<u64> {
+        self.tables[0].0.admin.uncommitted_backlog().await.ok().flatten()
+    }
+
+    /// Reads the failed messages.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn failures(&self) -> Result<Failures, Error> {
+        let distant: Vec<_> = self.measured.iter().map(|(seen, _)| seen.distant.clone()).collect();
         // A failed message is overdue, so an outbox without lag needs no search.
         if self.lag.age.is_zero() {
-            return Failures { groups: Vec::new(), is_partial: self.lag.capped };
+            let is_partial = self.lag.capped || distant.iter().any(|it| it.is_partial);
+            return Ok(Failures { groups: Vec::new(), is_partial });
         }
 
         let tables: Vec<_> = self.tables.iter().map(|(table, _)| table.clone()).collect();
-        let effort = if self.is_exact { Effort::Scan(Limits::UNTIMED) } else { Effort::Bounded };
-        Failures::summarize(&tables, effort).await.unwrap_or_else(|error| {
-            tracing::debug!(%error, "cannot count the failed messages");
-            Failures { groups: Vec::new(), is_partial: true }
-        })
+        let effort =
+            if self.limit.is_none() { Effort::Scan(Limits::UNTIMED) } else { Effort::Bounded(&distant) };
+        Failures::summarize(&tables, effort).await
     }
 
     /// Decides which names are no longer used. It changes no count. `defined` is as for [`load`](Self::load).
@@ -250,8 +356,7 @@ impl Reading {
         self.destinations.entry(owner.to_owned()).or_default().takes_new_messages = true;
         for (name, destination) in self.destinations.iter_mut().filter(|(_, it)| it.takes_new_messages) {
             let part = if name == owner { &mut destination.own } else { &mut destination.shared };
-            part.lag = table.lag;
-            part.pending = table.pending;
+            *part = Undelivered { dead: part.dead, ..table };
             if name == owner_of_dead {
                 destination.own.dead = table.dead;
             } else if publishers.contains(&name.as_str()) {
@@ -277,6 +382,28 @@ impl DestinationReading {
         let mut backlog = self.own.pending;
         merge::add(&mut backlog, self.shared.pending);
         backlog
+    }
+
+    /// The part of [`backlog`](Self::backlog) that is not scheduled for later.
+    pub fn due(&self) -> Backlog {
+        self.own.due.plus(self.shared.due)
+    }
+
+    /// Whether those include messages that may be for another destination.
+    pub fn is_due_shared(&self) -> bool {
+        self.shared.due.count > 0
+    }
+
+    /// The part of [`backlog`](Self::backlog) that is delayed on purpose, and not yet due.
+    pub fn scheduled(&self) -> Count {
+        let mut scheduled = self.own.scheduled;
+        merge::add(&mut scheduled, self.shared.scheduled);
+        scheduled
+    }
+
+    /// Whether those include messages that may be for another destination.
+    pub fn is_scheduled_shared(&self) -> bool {
+        self.shared.scheduled.count > 0
     }
 
     /// Whether the backlog includes messages that may be for another destination.

@@ -1,18 +1,22 @@
 //! Reads the rows that match a filter, in bounded steps.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::filter::{Filter, StateFilter};
 use super::index::Index;
+use super::pass::Pass;
 use super::repair::Repair;
-use crate::admin::{Entry, ScanPage, ScanRequest, Source};
+use crate::admin::{Action, Entry, ScanPage, ScanRequest, Source};
 use crate::fan_out::{FanOutSupport, Table};
+use crate::internal::backend::{self, Backend};
 use crate::internal::text::clamp_time;
 use crate::record::Key;
-use crate::{Addition, Admin, Error, MessageId, Position};
+use crate::{Addition, Admin, Error, ErrorKind, MessageId, Position};
 
 const IDS_PER_QUERY: usize = 1_000;
 /// The first comparison of sources examines this many rows of each.
@@ -45,6 +49,7 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) const UNTIMED: Self = Self { time: Duration::MAX, rows: 32_000 };
+    pub(super) const DEFAULT: Self = Self { time: Duration::from_secs(5), ..Self::UNTIMED };
     pub(super) const ONE_STEP: Self = Self { time: Duration::ZERO, ..Self::UNTIMED };
 }
 
@@ -53,17 +58,43 @@ impl Limits {
 pub(super) struct Reader<'a> {
     pub(super) admin: &'a dyn Admin,
     table: Option<&'a Table>,
-    limits: Limits,
+    pub(super) limits: Limits,
     started: Instant,
+    /// Whether the caller has no use for pending rows without a due time.
+    only_scheduled: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(admin: &'a dyn Admin, limits: Limits) -> Self {
-        Self { admin, table: None, limits, started: Instant::now() }
+        Self { admin, table: None, limits, started: Instant::now(), only_scheduled: false }
     }
 
     pub(super) fn of(table: &'a Table, limits: Limits) -> Self {
         Self { table: Some(table), ..Self::new(&*table.admin, limits) }
+    }
+
+    pub(super) fn only_scheduled(self) -> Self {
+        Self { only_scheduled: true, ..self }
+    }
+
+    pub(super) fn backend(self) -> Option<Arc<dyn Backend>> {
+        backend::of_admin(self.admin)
+    }
+
+    pub(super) fn has_time(self) -> bool {
+        self.started.elapsed() < self.limits.time
+    }
+
+    /// Returns `None` if the store was unavailable, as after a timeout. The caller then scans in smaller steps.
+    pub(super) fn unless_too_slow<T>(self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match (result, self.table) {
+            (Err(error), _) if error.kind() == ErrorKind::Unavailable => {
+                tracing::debug!(%error, "cannot read the indexes of pending messages; scanning in steps");
+                Ok(None)
+            }
+            (result, Some(table)) => table.named(result).map(Some),
+            (result, None) => result.map(Some),
+        }
     }
 
     /// The destination whose copies it reads.
@@ -106,6 +137,23 @@ impl<'a> Reader<'a> {
         Ok(entries)
     }
 
+    /// The rows with the scan keys that a pass has found.
+    async fn load(self, keys: &[Position], older_than: Option<Duration>) -> Result<Vec<Entry>, Error> {
+        let mut entries = Vec::new();
+        for chunk in keys.chunks(IDS_PER_QUERY) {
+            let ids = chunk.iter().map(|key| MessageId::from_stored(Uuid::from_u128(key.minor)));
+            let request = ScanRequest {
+                source: Source::Ids(ids.collect()),
+                sequences: Some(chunk.iter().map(|key| key.major).collect()),
+                rows: IDS_PER_QUERY,
+                older_than,
+                ..ScanRequest::default()
+            };
+            entries.extend(self.scan_messages(&request).await?.rows.into_iter().map(|(_, entry)| entry));
+        }
+        Ok(entries)
+    }
+
     pub(super) async fn find(self, id: Option<MessageId>) -> Result<Option<Entry>, Error> {
         Ok(self.lookup(id.as_slice(), None).await?.pop())
     }
@@ -113,6 +161,19 @@ impl<'a> Reader<'a> {
     /// Starts a scan on the narrowest source for the filter.
     pub(super) async fn scan(self, filter: &'a Filter) -> Result<Scanner<'a>, Error> {
         self.scan_in(filter, None).await
+    }
+
+    /// Starts a scan for up to `limit` messages to which a repair applies.
+    pub(super) async fn scan_for(
+        self,
+        repair: &Repair,
+        filter: &'a Filter,
+        limit: usize,
+    ) -> Result<Scanner<'a>, Error> {
+        let reader = if repair.action == Action::Retry { self.only_scheduled() } else { self };
+        let mut scanner = reader.scan(filter).await?;
+        scanner.expect_matches(limit.min(Repair::MAX_MESSAGES + 1));
+        Ok(scanner)
     }
 
     /// As [`scan`](Self::scan), but in the order of an earlier page if there is one.
@@ -125,6 +186,7 @@ impl<'a> Reader<'a> {
         let mut order = Order::Default;
         let mut request = scan_request(filter, self.limits.rows);
         let mut missing_index = None;
+        let mut pass = None;
         if !filter.ids.is_empty() {
             request.source = Source::Ids(filter.ids.clone());
         } else if let Some(entry) =
@@ -134,7 +196,13 @@ impl<'a> Reader<'a> {
         } else {
             let UsefulIndexes { applied, first_missing } = self.useful_indexes(&request).await?;
             missing_index = first_missing;
-            if let Some(index) = self.choose(&request, &applied, required).await? {
+            if !matches!(required, Some(Order::Of(_))) {
+                pass = self.choose_pass(filter, &request).await?;
+            }
+
+            let may_probe_state = !pass.as_ref().is_some_and(|pass| pass.has_many_scheduled);
+            if let Some(index) = self.choose(&request, &applied, required, may_probe_state).await? {
+                pass = None;
                 if !index.has_order_of(&request.source) {
                     order = Order::Of(index);
                 }
@@ -147,6 +215,7 @@ impl<'a> Reader<'a> {
             request,
             order,
             missing_index,
+            pass,
             examined: 0,
             skipped: 0,
             is_finished: false,
@@ -172,15 +241,25 @@ impl<'a> Reader<'a> {
         })
     }
 
+    async fn choose_pass(self, filter: &Filter, request: &ScanRequest) -> Result<Option<Pass>, Error> {
+        let Some(state) = filter.state.filter(|_| request.source == Source::Pending) else { return Ok(None) };
+        let backend = self.backend();
+        let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { return Ok(None) };
+
+        let pass = Pass::choose(indexes, state, self.only_scheduled || request.only_retries, request).await;
+        Ok(self.unless_too_slow(pass)?.flatten())
+    }
+
     /// The index to read instead of the request's source.
     async fn choose(
         self,
         request: &ScanRequest,
         applied: &[Index],
         required: Option<Order>,
+        may_probe_state: bool,
     ) -> Result<Option<Index>, Error> {
         match required {
-            None => self.narrowest(request, applied).await,
+            None => self.narrowest(request, applied, may_probe_state).await,
             Some(Order::Default) => {
                 Ok(applied.iter().copied().find(|index| index.has_order_of(&request.source)))
             }
@@ -194,12 +273,17 @@ impl<'a> Reader<'a> {
 
     /// Compares the sources, and prefers one whose rows fit into one step. A state's own index is replaced only by such a
     /// source, because a repair with a limit relies on its order across steps.
-    async fn narrowest(self, request: &ScanRequest, applied: &[Index]) -> Result<Option<Index>, Error> {
+    async fn narrowest(
+        self,
+        request: &ScanRequest,
+        applied: &[Index],
+        may_probe_state: bool,
+    ) -> Result<Option<Index>, Error> {
         let has_state = request.source != Source::All;
         let candidates: Vec<_> = applied.iter().copied().map(Some).chain(has_state.then_some(None)).collect();
         if candidates.len() > 1 {
             for rows in [FIRST_PROBE_ROWS.min(request.rows), request.rows] {
-                for candidate in &candidates {
+                for candidate in candidates.iter().filter(|index| index.is_some() || may_probe_state) {
                     let source = candidate.map_or_else(|| request.source.clone(), Index::source);
                     let probe = ScanRequest { source, rows, only_edge: true, ..request.clone() };
                     if self.scan_messages(&probe).await?.edge.is_none() {
@@ -218,6 +302,7 @@ impl<'a> Reader<'a> {
         mut visit: impl FnMut(Entry) + Send,
     ) -> Result<bool, Error> {
         let mut scanner = self.scan(filter).await?;
+        scanner.expect_matches(usize::MAX);
         while scanner.can_continue() {
             scanner.step().await?.into_iter().for_each(|(_, entry)| visit(entry));
         }
@@ -232,6 +317,7 @@ pub(super) struct Scanner<'a> {
     pub(super) request: ScanRequest,
     pub(super) order: Order,
     pub(super) missing_index: Option<&'static str>,
+    pass: Option<Pass>,
     examined: usize,
     /// The rows that did not match. Those of the last step are unknown.
     skipped: usize,
@@ -242,8 +328,14 @@ impl Scanner<'_> {
     /// Whether another step may start. A full step's worth of rows is examined regardless of the time, so that paging
     /// advances on a slow connection.
     pub(super) fn can_continue(&self) -> bool {
-        let Reader { limits, started, .. } = self.reader;
-        !self.is_finished && (self.examined < limits.rows || started.elapsed() < limits.time)
+        !self.is_finished && (self.examined < self.reader.limits.rows || self.reader.has_time())
+    }
+
+    /// Says how many matches the caller will ask for, so that one pass can find them all.
+    pub(super) fn expect_matches(&mut self, matches: usize) {
+        if let Some(pass) = &mut self.pass {
+            pass.expected = matches;
+        }
     }
 
     /// Whether enough work went into rows that did not match to suggest an index.
@@ -256,6 +348,7 @@ impl Scanner<'_> {
     pub(super) fn rewind(&mut self, after: Position) {
         self.request.after = Some(after);
         self.is_finished = false;
+        self.pass.iter_mut().for_each(Pass::reset);
     }
 
     /// Returns up to `limit` of the next matches to which a repair applies, oldest first.
@@ -270,13 +363,11 @@ impl Scanner<'_> {
 
     /// Returns the next matches with their scan keys. There may be none although the scan is not finished.
     pub(super) async fn step(&mut self) -> Result<Vec<(Position, Entry)>, Error> {
-        let request = &mut self.request;
-        let ScanPage { mut rows, edge } = match &request.source {
-            Source::Ids(ids) => {
-                ScanPage::by_sequence(request, self.reader.lookup(ids, request.older_than).await?, None)
-            }
-            _ => self.reader.scan_messages(request).await?,
+        let ScanPage { mut rows, edge } = match Box::pin(self.read_pass()).await? {
+            Some(page) => page,
+            None => self.read_source().await?,
         };
+        let request = &mut self.request;
         let matches = self.filter.matcher();
         rows.retain(|(_, entry)| matches(entry));
 
@@ -288,6 +379,41 @@ impl Scanner<'_> {
         request.after = edge;
         request.rows = (request.rows * 4).min(self.reader.limits.rows);
         Ok(rows)
+    }
+
+    async fn read_source(&self) -> Result<ScanPage, Error> {
+        let request = &self.request;
+        match &request.source {
+            Source::Ids(ids) => {
+                Ok(ScanPage::by_sequence(request, self.reader.lookup(ids, request.older_than).await?, None))
+            }
+            _ => self.reader.scan_messages(request).await,
+        }
+    }
+
+    /// Returns `None` if this step must read the source instead. Both have the same scan keys.
+    async fn read_pass(&mut self) -> Result<Option<ScanPage>, Error> {
+        let request = &self.request;
+        let Some(pass) = &mut self.pass else { return Ok(None) };
+        let backend = self.reader.backend();
+        let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { return Ok(None) };
+
+        // Such a store often fills a page with its first small step, which is then much cheaper than a pass.
+        let is_first_small_step = self.examined == 0 && request.rows < self.reader.limits.rows;
+        if indexes.scans_by_id() && is_first_small_step && request.ordering_key().is_none() {
+            return Ok(None);
+        }
+
+        let Some((keys, is_last)) = self.reader.unless_too_slow(pass.next(indexes, request).await)? else {
+            self.pass = None;
+            return Ok(None);
+        };
+        let with_key = |entry: Entry| {
+            let major = if indexes.scans_by_id() { 0 } else { entry.sequence };
+            (Position { major, ..entry.order() }, entry)
+        };
+        let rows = self.reader.load(&keys, request.older_than).await?.into_iter().map(with_key).collect();
+        Ok(Some(ScanPage::by_key(request, rows, keys.last().copied().filter(|_| !is_last))))
     }
 }
 
@@ -307,6 +433,10 @@ fn scan_request(filter: &Filter, rows: usize) -> ScanRequest {
         rows,
         only_processed: filter.state == Some(StateFilter::Processed),
         only_retries,
+        pending_state: filter
+            .state
+            .filter(|state| matches!(state, StateFilter::Ready | StateFilter::Waiting | StateFilter::Blocked))
+            .map(StateFilter::as_str),
         only_failed: only_retries
             || filter.error.is_some()
             || filter.exact_error.as_ref().is_some_and(|text| !text.is_empty()),

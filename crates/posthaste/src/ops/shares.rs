@@ -25,7 +25,7 @@ pub(super) async fn shares(tables: &[Table], limits: Limits, repair: &Repair) ->
         let mut lists = Vec::new();
         for (table, share) in tables.iter().zip(&shares) {
             let limit = left.min(per_table - share).min(Repair::MAX_MESSAGES + 1);
-            let mut scanner = Reader::of(table, limits).scan(&filter).await?;
+            let mut scanner = Reader::of(table, limits).scan_for(repair, &filter, limit).await?;
             let mut ages = Vec::new();
             while !scanner.is_finished && ages.len() < limit {
                 let entries = scanner.step_for(repair, limit - ages.len()).await?;

@@ -16,6 +16,8 @@ use crate::durations::human;
 use crate::failure::{Failure, warn};
 
 const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 100_000 };
+/// The time limit for each query of an exact count.
+const EXACT_TIMEOUT: Duration = Duration::from_mins(30);
 /// The most groups of failed messages that are shown.
 pub(super) const MAX_GROUPS: usize = 5;
 
@@ -33,7 +35,8 @@ impl Snapshot {
     pub(super) async fn load(target: &Target, routes: &[Route], is_exact: bool) -> Result<Self, Failure> {
         let limit = (!is_exact).then_some(LIMIT);
         let cap = limit.map(|limit| limit.cap);
-        let database = target.open().await?;
+        let database =
+            if is_exact { target.open_for_long_queries(EXACT_TIMEOUT).await? } else { target.open().await? };
         let mut reading = Reading::load(database.tables(), limit, None).await?;
         reading.find_unused(routes::destinations(routes).as_deref());
         if let Some(error) = &reading.lag_error {

@@ -93,7 +93,7 @@ fn failures_are_found_beside_more_scheduled_messages_than_are_examined() {
     let status = db.status();
     assert_eq!((&status["failed"], &status["failed_capped"]), (&json!(53), &json!(true)));
     assert_eq!(counts(&db.list(&GROUPS))[0], json!([50, "order.paid", "HTTP 422", false]));
-    assert!(Ui::start(&db, &[]).send("GET /", "").contains("the counts are partial"));
+    Ui::start(&db, &[]).wait_for("/", |page| page.contains("the counts are partial"));
 }
 
 #[test]
@@ -142,4 +142,51 @@ fn the_file_from_init_makes_a_failing_type_a_target_but_splits_no_batch() {
         let mut destinations = status["destinations"].as_array().unwrap().iter();
         status["failed"] == 5 && destinations.any(|it| it["targets"][0]["name"] == "bad")
     });
+}
+
+#[test]
+fn explain_states_a_shared_error_once() {
+    let db = Fixture::new();
+    let due = format!("CASE WHEN n < 10 THEN {} END", db.time_from_now("3600"));
+    let error = "CASE WHEN n < 10 THEN 'out of stock' END";
+    db.generate(
+        30,
+        &[
+            ("event_type", "'e'"),
+            ("aggregate_id", "n % 10"),
+            ("last_error", error),
+            ("next_attempt_at", &due),
+        ],
+    );
+
+    let overview = db.ok(&["explain"]);
+    assert_eq!(overview.matches(": 2 messages blocked by ").count(), 10, "{overview}");
+    assert_eq!(overview.matches(": out of stock").count(), 1, "{overview}");
+    let messages = db.ok(&["explain", "--state", "failed"]);
+    for cause in ["out of stock", "No relay is running"] {
+        assert_eq!(messages.matches(cause).count(), 1, "{messages}");
+    }
+    assert_eq!(db.ok(&["explain", "--json"]).matches("Last error: out of stock").count(), 10);
+
+    let cancel = overview.lines().find_map(|line| line.split_once("or: posthaste ")).unwrap().1;
+    db.run_line(cancel).succeeded();
+    assert_eq!(db.status()["ready"], 20);
+}
+
+#[test]
+fn the_dashboard_colours_the_failures_and_separates_the_scheduled_messages() {
+    let db = Fixture::new();
+    incident(&db, 7);
+    let ui = Ui::start(&db, &[]);
+    let parts = [
+        r#"warn" aria-label="Failed messages""#,
+        r#"neutral" aria-label="Dead-lettered""#,
+        "Backlog</h2><strong>53<",
+        "Scheduled<strong>7<",
+    ];
+    ui.wait_for("/", |page| parts.iter().all(|part| page.contains(part)));
+
+    let page = ui.send(&format!("GET /messages/{}", field(&db.list(&[]), "id")[0]), "");
+    let places = [">Key<", ">State<", ">Payload<", ">Explanation<"].map(|part| page.find(part).unwrap());
+    assert!(places.is_sorted(), "{page}");
 }

@@ -101,6 +101,12 @@ impl Fixture {
         ));
     }
 
+    /// Converts an expression in seconds from now to a stored time.
+    pub(crate) fn time_from_now(&self, seconds: &str) -> String {
+        let now = self.pick("strftime('%s')", "extract(epoch FROM now())", "UNIX_TIMESTAMP()");
+        self.time(&format!("{now} + {seconds}"))
+    }
+
     /// Converts an expression in Unix seconds to a stored time.
     pub(crate) fn time(&self, seconds: &str) -> String {
         match self.engine {

@@ -15,9 +15,9 @@ pub(crate) struct Ui {
 
 impl Ui {
     pub(crate) fn start(fixture: &Fixture, options: &[&str]) -> Self {
-        let defaults =
-            ["ui", "--listen", "0", "--refresh", "100ms", "--time-limit", "2m", "--log-format", "json"];
-        Self::new(fixture.start(&[&defaults, options].concat()))
+        let defaults = ["ui", "--listen", "0", "--time-limit", "2m", "--log-format", "json"];
+        let refresh: &[&str] = if options.contains(&"--refresh") { &[] } else { &["--refresh", "100ms"] };
+        Self::new(fixture.start(&[&defaults, refresh, options].concat()))
     }
 
     pub(crate) fn new(mut process: Running) -> Self {

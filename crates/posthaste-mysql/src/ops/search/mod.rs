@@ -5,6 +5,7 @@ mod time_range;
 use std::time::Duration;
 
 use mysql_async::Row;
+use posthaste::internal::pending::{Part, Slice};
 use posthaste::ops::Entry;
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, MessageId, Position};
@@ -15,25 +16,19 @@ use crate::connection::{get, get_uuid};
 use crate::error::Failure;
 use crate::ops::inspect::{blocked_by, decode_info, idempotency_key};
 use crate::table::overflow::{self, Originals};
-use crate::table::value::{Literal, bytes, lane, limit, list, micros, null, position, text, uuid};
-use crate::table::{OrderCache, Table, statements};
+use crate::table::value::{Literal, bytes, int, lane, limit, list, micros, null, position, text, uuid};
+use crate::table::{KeyHash, KeyHashSql, OrderCache, Table, statements};
 
 const OPERATION: &str = "listing";
 
-statements! { struct Sql { search, search_bound, search_time_bound } }
+statements! { struct Sql { search, search_bound, search_time_bound, search_keys } }
 
 pub(crate) async fn scan(
     table: &Table,
     order: &OrderCache,
     request: &ScanRequest,
 ) -> Result<ScanPage, Error> {
-    let mut stored = request.clone();
-    if table.is_branch {
-        stored.aggregate = request.aggregate.as_ref().map(overflow::stored_key);
-        stored.idempotency_key = request.idempotency_key.as_deref().map(overflow::stored_idempotency_key);
-    }
-    let request = &stored;
-
+    let request = &as_stored(table, request);
     let error = |failure| table.error(OPERATION, failure);
     let sql = Sql::new(&table.name);
     let is_by_time = request.source == Source::TimeIndex;
@@ -58,12 +53,65 @@ pub(crate) async fn scan(
     Ok(ScanPage::by_key(request, entries.collect::<Result<_, _>>().map_err(error)?, bound))
 }
 
+pub(crate) async fn scan_keys(
+    table: &Table,
+    order: &OrderCache,
+    request: &ScanRequest,
+    slice: &Slice,
+) -> Result<Vec<Position>, Error> {
+    let request = &as_stored(table, request);
+    let error = |failure| table.error(OPERATION, failure);
+    let mut hash = None;
+    if let Some(key) = request.ordering_key() {
+        let charsets = table.scan(OPERATION, &KeyHashSql::new(&table.name).key_charsets.text()).await?;
+        hash = Some(KeyHash::decode(&charsets).map_err(error)?.sql(key));
+    }
+
+    // The first value of a name is the one that is bound.
+    let (index, source) = slice_source(slice, hash);
+    let own =
+        [("index", Literal::raw(index)), ("source", Literal::raw(source)), ("limit", limit(request.rows))];
+    let values = [&own[..], &values(request, slice.end, table.is_branch)].concat();
+    let sql = order.get(OPERATION).await?.bind(&Sql::new(&table.name).search_keys, &values);
+
+    let rows = table.scan(OPERATION, &sql).await?;
+    rows.iter().map(|row| Ok(position(0, get_uuid(row, "id")?))).collect::<Result<_, _>>().map_err(error)
+}
+
+/// The index that has a slice, and the condition on its leading columns.
+fn slice_source(slice: &Slice, key_hash: Option<String>) -> (&'static str, String) {
+    let due_time = match slice.part {
+        Part::Unscheduled => "IS NULL",
+        Part::Scheduled => "IS NOT NULL",
+        Part::Due => "<= NOW(6)",
+    };
+    let (index, rows) = match key_hash {
+        Some(hash) if slice.part != Part::Unscheduled => ("posthaste_held", format!("t.held_key = {hash}")),
+        Some(hash) => ("posthaste_ready", format!("t.lane = ({hash}) MOD {}", slice.lanes.len())),
+        None => {
+            let lanes = list(slice.lanes.iter().map(|lane| int(lane.0)));
+            ("posthaste_ready", format!("t.lane IN ({})", lanes.as_sql()))
+        }
+    };
+    (index, format!("t.status = 0 AND {rows} AND t.next_attempt_at {due_time}"))
+}
+
+/// The request with the values that a branch has shortened.
+fn as_stored(table: &Table, request: &ScanRequest) -> ScanRequest {
+    let mut stored = request.clone();
+    if table.is_branch {
+        stored.aggregate = request.aggregate.as_ref().map(overflow::stored_key);
+        stored.idempotency_key = request.idempotency_key.as_deref().map(overflow::stored_idempotency_key);
+    }
+    stored
+}
+
 /// The values of `search.sql` and of the statements that find its bound.
 pub(crate) fn values(
     request: &ScanRequest,
     bound: Option<Position>,
     is_branch: bool,
-) -> [(&'static str, Literal); 8] {
+) -> [(&'static str, Literal); 9] {
     let (index, source) = source(request);
     let (range, offset) = if request.source == Source::TimeIndex {
         // The first row can be the bound of the previous step.
@@ -78,6 +126,7 @@ pub(crate) fn values(
         ("index", Literal::raw(index)),
         ("source", Literal::raw(source)),
         ("conditions", Literal::raw(conditions(request, &overflow))),
+        ("state", request.pending_state.map_or_else(null, |state| bytes(state.as_bytes()))),
         ("overflow", overflow),
         ("range", Literal::raw(range)),
         ("start", uuid(request.start_id())),
@@ -101,6 +150,7 @@ fn source(request: &ScanRequest) -> (&'static str, String) {
         }
         (Source::IdempotencyKeyIndex, _, Some(key)) => ("posthaste_by_idempotency_key", has_key(key)),
         (Source::TimeIndex, ..) => ("posthaste_by_time", "TRUE".to_owned()),
+        _ if request.only_processed => ("idx_status_id", "t.status = 1".to_owned()),
         _ => ("PRIMARY", "TRUE".to_owned()),
     }
 }

@@ -1,10 +1,13 @@
 //! Counts of messages, and the state of relays and destinations.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use mysql_async::Row;
-use posthaste::internal::backend::FailedIds;
-use posthaste::internal::ops::{Overdue, message_counts, processed_count, rows_to_examine};
+use posthaste::internal::backend::{DueRange, FailedIds};
+use posthaste::internal::ops::{
+    CountedRows, Examined, Overdue, message_counts, processed_count, rows_to_examine,
+};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, Error, MessageId, RelayInfo, Stats};
 use uuid::Uuid;
@@ -12,7 +15,7 @@ use uuid::Uuid;
 use crate::connection::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
 use crate::ops::destinations;
-use crate::table::value::{Literal, duration, int, limit, list, uuid};
+use crate::table::value::{Literal, duration, int, limit, list, micros, uuid};
 use crate::table::{MAX_ARMS, Order, OrderCache, Table, statements};
 
 const OPERATION: &str = "counting";
@@ -22,7 +25,7 @@ const MIN_LANE_ROWS: usize = 100;
 const COUNT_LAG_MILLIS: i64 = 1_000;
 
 statements! {
-    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, overdue, failed_ids, count_processed, count_enqueued }
+    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, count_due, overdue, failed_ids, count_processed, count_enqueued }
 }
 
 pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
@@ -37,7 +40,7 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
     let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
     let order = order.get(OPERATION).await?;
     let mut results = Vec::new();
-    for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
+    for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.count_due] {
         results.push(query(table, &order.bind(statement, &values)).await?);
     }
     if first::<usize>(&results[0], "scanned").map_err(error)? == max_rows {
@@ -57,12 +60,14 @@ pub(crate) async fn overdue(
     order: &OrderCache,
     rows: u32,
     has_blocked: bool,
+    horizon: Option<Duration>,
 ) -> Result<Overdue, Error> {
     let sql = Sql::new(&table.name);
     let order = order.get(OPERATION).await?;
     let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
-    let mut kinds = vec![(true, "t.next_attempt_at IS NOT NULL ORDER BY t.next_attempt_at".to_owned())];
+    let near = is_due_in(DueRange { after: None, until: horizon });
+    let mut kinds = vec![(true, format!("{near} ORDER BY t.next_attempt_at"))];
     if has_blocked {
         kinds.push((false, format!("t.next_attempt_at IS NULL ORDER BY t.{}, t.id", order.column())));
     }
@@ -83,7 +88,11 @@ pub(crate) async fn overdue(
 
     let decode = |row: &Row| {
         let age = get::<Option<i64>>(row, "age")?.map(duration);
-        Ok(Overdue::of_rows(get(row, "are_scheduled")?, age, get(row, "examined")?, share as u64))
+        Ok(Overdue {
+            delayed: get(row, "untried")?,
+            backing_off: get(row, "backing_off")?,
+            ..Overdue::of_rows(get(row, "are_scheduled")?, age, get(row, "examined")?, share as u64)
+        })
     };
     let mut total = Overdue::default();
     for arms in arms.chunks(MAX_ARMS) {
@@ -94,13 +103,27 @@ pub(crate) async fn overdue(
     Ok(total)
 }
 
-pub(crate) async fn failed_ids(table: &Table, rows: u32) -> Result<FailedIds, Error> {
+fn is_due_in(range: DueRange) -> String {
+    let compare = |operator, wait| {
+        format!("t.next_attempt_at {operator} NOW(6) + INTERVAL {} MICROSECOND", micros(wait))
+    };
+    let after = range.after.map_or("t.next_attempt_at IS NOT NULL".to_owned(), |wait| compare(">", wait));
+    let until = range.until.map_or("TRUE".to_owned(), |wait| compare("<=", wait));
+    format!("{after} AND {until}")
+}
+
+pub(crate) async fn failed_ids(table: &Table, rows: u32, range: DueRange) -> Result<FailedIds, Error> {
     let sql = Sql::new(&table.name);
     let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
     let share = (rows as usize / lanes.len().max(1)).max(MIN_LANE_ROWS);
     let arm = |lane: &Row| {
-        Ok(sql.failed_ids.bind(&[("lane", int(get::<i64>(lane, "lane")?)), ("limit", limit(share))]))
+        let lane = int(get::<i64>(lane, "lane")?);
+        Ok(sql.failed_ids.bind(&[
+            ("lane", lane),
+            ("range", Literal::raw(is_due_in(range))),
+            ("limit", limit(share)),
+        ]))
     };
     let arms: Vec<_> = lanes.iter().map(arm).collect::<Result<_, _>>().map_err(error)?;
 
@@ -109,7 +132,8 @@ pub(crate) async fn failed_ids(table: &Table, rows: u32) -> Result<FailedIds, Er
     let mut add = |row: &Row| {
         *examined.entry(get(row, "lane")?).or_default() += get::<u64>(row, "examined")?;
         if get::<Option<Vec<u8>>>(row, "failed_id")?.is_some() {
-            found.ids.push(MessageId::from_stored(get_uuid(row, "failed_id")?));
+            let age = get::<Option<i64>>(row, "age")?.map(duration).unwrap_or_default();
+            found.ids.push((MessageId::from_stored(get_uuid(row, "failed_id")?), age));
         }
         Ok(())
     };
@@ -171,8 +195,17 @@ async fn query(table: &Table, sql: &str) -> Result<Vec<Row>, Error> {
 
 fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
     let number = |result: usize, column: &str| first::<u64>(&results[result], column);
-    let unscheduled = [number(0, "scanned")?, number(0, "blocked")?];
-    let scheduled = [number(1, "scanned")?, number(1, "blocked")?];
+    let examined = |result| {
+        Ok::<_, Failure>(Examined { rows: number(result, "scanned")?, blocked: number(result, "blocked")? })
+    };
+    let counted = CountedRows {
+        unscheduled: examined(0)?,
+        scheduled: examined(1)?,
+        scheduled_ready: number(1, "due")?,
+        dead: number(2, "dead")?,
+        due: examined(3)?,
+    };
+
     let ages = results[..1].iter().chain(&results[3..]).flatten().map(|row| get(row, "age"));
     let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
     let mut leased = 0;
@@ -183,7 +216,7 @@ fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result
         oldest_ready_age: ages.into_iter().flatten().max().map(duration),
         lanes_total: lanes.len(),
         lanes_leased: leased,
-        ..message_counts(cap, unscheduled, scheduled, number(1, "due")?, number(2, "dead")?)
+        ..message_counts(cap, counted)
     })
 }
 

@@ -9,8 +9,10 @@
           AND CAST(b.aggregate_type AS BINARY) = CAST(r.aggregate_type AS BINARY)
           AND (b.:order < r.place OR (b.:order = r.place AND b.id < r.id))
         ORDER BY b.held_key, b.:order, b.id LIMIT 1) IS NULL)
-    THEN r.since END), NOW(6)) AS age
+    THEN r.since END), NOW(6)) AS age,
+    COALESCE(SUM(r.is_later AND NOT r.has_failed), 0) AS untried, COALESCE(SUM(r.is_later AND r.has_failed), 0) AS backing_off
  FROM (SELECT t.id, t.:order AS place, t.aggregate_type, t.aggregate_id,
+              t.next_attempt_at > NOW(6) AS is_later, t.last_error IS NOT NULL OR t.attempt_count > 0 AS has_failed,
               CASE WHEN t.last_error IS NOT NULL OR t.attempt_count > 0 AND t.next_attempt_at > NOW(6)
                    THEN COALESCE(t.processed_at, t.created_at) ELSE COALESCE(t.next_attempt_at, t.created_at) END AS since
        FROM {outbox} t FORCE INDEX (posthaste_ready)

@@ -19,7 +19,7 @@ use crate::read::snapshot::listing::{Listing, ListingSql};
 use crate::read::snapshot::page_loader::PageLoader;
 use crate::read::snapshot::schedule::{Schedule, ScheduleSql};
 use crate::table::value::{int, lane, list, uuid};
-use crate::table::{MAX_ARMS, Order, Table, statements};
+use crate::table::{KeyHashSql, MAX_ARMS, Order, Table, statements};
 
 statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, repair_created_ts } }
 
@@ -27,6 +27,7 @@ statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, repair_cr
 pub(crate) struct SnapshotScanner {
     sql: Sql,
     schedule_sql: ScheduleSql,
+    hash_sql: KeyHashSql,
     listings: ListingSql,
     rows: RowLoader,
     gaps: Gaps,
@@ -72,6 +73,7 @@ impl SnapshotScanner {
         Self {
             sql: Sql::new(&table.name),
             schedule_sql: ScheduleSql::new(&table.name),
+            hash_sql: KeyHashSql::new(&table.name),
             listings: ListingSql::new(&table.name),
             rows: RowLoader::new(&table.name),
             gaps: Gaps::new(table),
@@ -138,7 +140,7 @@ impl SnapshotScanner {
 
         let may_be_due = !scheduled.is_empty();
         let mut search = DueSearch::new(selection);
-        let mut schedule = Schedule::new(&self.schedule_sql, order, session, scheduled);
+        let mut schedule = Schedule::new(&self.hash_sql, &self.schedule_sql, order, session, scheduled);
         if may_be_due {
             search.run(&mut schedule).await?;
         }

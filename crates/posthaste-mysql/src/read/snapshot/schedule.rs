@@ -6,18 +6,18 @@ use mysql_async::Row;
 use posthaste::dialect::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow};
 use posthaste::{Key, Lane, Position};
 
-use crate::connection::{Session, first, missing_result};
+use crate::connection::{Session, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, decode_key, take};
 use crate::table::value::{Literal, int, lane, limit, list, text};
-use crate::table::{MAX_ARMS, Order, statements};
+use crate::table::{KeyHash, KeyHashSql, MAX_ARMS, Order, statements};
 
 /// The maximum number of keys in one list. MariaDB turns a list of 1,000 values into a join.
 const MAX_KEYS: usize = 512;
 /// Ranges up to this limit share a scan, because planning an arm for each would cost more than reading their rows.
 const SHORT_RANGE: usize = 8;
 
-statements! { pub(super) struct ScheduleSql { due_by_time, scheduled_by_key, key_charsets } }
+statements! { pub(super) struct ScheduleSql { due_by_time, scheduled_by_key } }
 
 /// The `next_attempt_at` and position of a row.
 pub(crate) type Cursor = (String, Position);
@@ -31,6 +31,7 @@ struct HashedRow {
 }
 
 pub(super) struct Schedule<'a> {
+    hash_sql: &'a KeyHashSql,
     sql: &'a ScheduleSql,
     order: Order,
     pub(super) session: &'a mut Session,
@@ -42,12 +43,13 @@ pub(super) struct Schedule<'a> {
 
 impl<'a> Schedule<'a> {
     pub(super) fn new(
+        hash_sql: &'a KeyHashSql,
         sql: &'a ScheduleSql,
         order: Order,
         session: &'a mut Session,
         lanes: HashSet<Lane>,
     ) -> Self {
-        Self { sql, order, session, lanes, hashes: HashMap::new() }
+        Self { hash_sql, sql, order, session, lanes, hashes: HashMap::new() }
     }
 
     /// Decodes a key, and remembers the hash in the column after it.
@@ -79,15 +81,8 @@ impl<'a> Schedule<'a> {
             return Ok(());
         }
 
-        let charsets = self.session.rows(&self.sql.key_charsets.text()).await?;
-        let type_charset: String = first(&charsets, "of_type")?;
-        let id_charset: String = first(&charsets, "of_id")?;
-        let crc =
-            |part: &str, charset: &str| format!("CRC32(CONVERT({} USING {charset}))", text(part).as_sql());
-        let hash = |key: &&Key| {
-            let id = crc(key.aggregate_id(), &id_charset);
-            format!("{id} + 31 * {} AS h", crc(key.aggregate_type(), &type_charset))
-        };
+        let key_hash = KeyHash::decode(&self.session.rows(&self.hash_sql.key_charsets.text()).await?)?;
+        let hash = |key: &&Key| format!("{} AS h", key_hash.sql(key));
 
         for keys in keys.chunks(MAX_KEYS) {
             let sql = format!("SELECT {}", keys.iter().map(hash).collect::<Vec<_>>().join(","));

@@ -1,8 +1,9 @@
 //! Bounded scans for operators: pending and dead rows by position, all others by id or by time.
 //!
 //! A step takes two statements. An `edge_*` statement finds where the step ends, and a `scan_*` statement returns the
-//! matching rows up to there. A step by time does both in one.
+//! matching rows up to there. A step by time does both in one. The `keys_*` statements serve a pass over pending rows.
 
+use posthaste::internal::pending::{Part, Slice};
 use posthaste::ops::Entry;
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, Key, MessageId, Position};
@@ -13,13 +14,14 @@ use uuid::Uuid;
 use super::bloat::{self, Scanned};
 use super::inspect::to_info;
 use crate::connection::{Params, Purpose};
-use crate::table::value::{idempotency_key, lane, limit, micros};
+use crate::table::value::{idempotency_key, lane, limit, micros, stored_lane};
 use crate::table::{Table, Timestamp, statements};
 
 statements! {
     edge_all, edge_aggregate, edge_dead, edge_failed, edge_pending, bitmap_pending,
-    scan_all, scan_aggregate, scan_dead, scan_failed, scan_pending, scan_ids, scan_idempotency_key, scan_time;
-    fragments: entry_columns, scan_filter
+    scan_all, scan_aggregate, scan_dead, scan_failed, scan_pending, scan_ids, scan_idempotency_key, scan_time,
+    keys_unscheduled, keys_scheduled, keys_blocking;
+    fragments: entry_columns, scan_filter, state_filter
 }
 
 const OPERATION: &str = "listing";
@@ -28,10 +30,7 @@ const BITMAP_ROWS: usize = 32_000;
 
 pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPage, Error> {
     let sql = &Sql::new(table.name());
-    let aggregate = request.aggregate.as_ref();
-    let aggregate_type = aggregate.map(Key::aggregate_type);
-    let aggregate_id = aggregate.map(Key::aggregate_id);
-    let scan = Scan { table, sql, request, aggregate_type, aggregate_id };
+    let scan = Scan::new(table, sql, request);
     match &request.source {
         Source::Pending if request.only_retries => {
             let edge = scan.edge(&sql.edge_failed, request.start_sequence(), Type::INT8).await?;
@@ -50,6 +49,34 @@ pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPag
     }
 }
 
+pub(crate) async fn scan_keys(
+    table: &Table,
+    request: &ScanRequest,
+    slice: &Slice,
+) -> Result<Vec<Position>, Error> {
+    let sql = &Sql::new(table.name());
+    let statement = match slice.part {
+        Part::Unscheduled => &sql.keys_unscheduled,
+        _ if request.ordering_key().is_some() => &sql.keys_blocking,
+        Part::Scheduled | Part::Due => &sql.keys_scheduled,
+    };
+
+    let (low, high) = request.sequence_range(slice.end.map(|end| end.major));
+    let lanes: Vec<_> = slice.lanes.iter().copied().map(stored_lane).collect();
+    let range: Params<'_> = &[(&low, Type::INT8), (&high, Type::INT8)];
+    let selection: Params<'_> = &[
+        (&request.pending_state, Type::TEXT),
+        (&limit(request.rows), Type::INT8),
+        (&request.descending, Type::BOOL),
+        (&lanes, Type::INT2_ARRAY),
+        (&(slice.part == Part::Due), Type::BOOL),
+    ];
+
+    let rows = Scan::new(table, sql, request).filtered(statement, range, selection).await?;
+    let key = |row: &Row| Position { major: row.get("seq"), minor: row.get::<_, Uuid>("id").as_u128() };
+    Ok(rows.iter().map(key).collect())
+}
+
 /// One step. All edge statements take the same parameters, and so do all scan statements, even if they ignore some.
 struct Scan<'a> {
     table: &'a Table,
@@ -59,7 +86,13 @@ struct Scan<'a> {
     aggregate_id: Option<&'a str>,
 }
 
-impl Scan<'_> {
+impl<'a> Scan<'a> {
+    fn new(table: &'a Table, sql: &'a Sql, request: &'a ScanRequest) -> Self {
+        let aggregate_type = request.aggregate.as_ref().map(Key::aggregate_type);
+        let aggregate_id = request.aggregate.as_ref().map(Key::aggregate_id);
+        Self { table, sql, request, aggregate_type, aggregate_id }
+    }
+
     async fn pending(&self) -> Result<ScanPage, Error> {
         let sql = self.sql;
         let request = self.request;
@@ -145,7 +178,8 @@ impl Scan<'_> {
             return Ok(Vec::new());
         }
         let range: Params<'_> = &[(&range.0, ty.clone()), (&range.1, ty)];
-        Ok(self.filtered(sql, range, &[]).await?.iter().map(to_entry).collect())
+        let state: Params<'_> = &[(&self.request.pending_state, Type::TEXT)];
+        Ok(self.filtered(sql, range, state).await?.iter().map(to_entry).collect())
     }
 
     /// Runs a statement that has two parameters before those of `scan_filter.sql`, and any number after them.

@@ -6,4 +6,4 @@ SELECT {entry_columns:t} FROM (
     ) r WHERE l.lane >= 0 AND l.destination = 'default'
     UNION ALL
     SELECT * FROM {outbox} s WHERE s.status = 0 AND s.next_attempt_at IS NOT NULL AND s.seq BETWEEN $1 AND $2
-) t WHERE {scan_filter:t}
+) t WHERE {scan_filter:t} AND {state_filter:t}

@@ -1,9 +1,11 @@
 //! Statistics: counts of messages by state, the relays and the destinations.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use posthaste::internal::backend::FailedIds;
-use posthaste::internal::ops::{Overdue, message_counts, processed_count, rows_to_examine};
+use posthaste::internal::backend::{DueRange, FailedIds};
+use posthaste::internal::ops::{
+    CountedRows, Examined, Overdue, message_counts, processed_count, rows_to_examine,
+};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, MessageId, RelayInfo, Stats};
 use tokio_postgres::Row;
@@ -14,7 +16,7 @@ use super::bloat::{self, Scanned};
 use crate::connection::{Params, Purpose};
 use crate::error::Failure;
 use crate::schema::{RowSecurity, Sequence};
-use crate::table::value::{count, duration, time};
+use crate::table::value::{count, duration, micros, time};
 use crate::table::{Table, statements};
 
 statements! { stats, overdue, failed_ids, bitmap_ready, relays, destinations, count_processed, newest_sequence }
@@ -36,15 +38,20 @@ pub(crate) async fn stats(
     let destinations = query(table, &sql.destinations, &[]).await?;
     let row = rows.first().ok_or_else(|| table.error(OPERATION, Failure::no_row(OPERATION)))?;
     let get = |name: &str| count(row.get(name)) as u64;
-    let unscheduled = ["ready_examined", "ready_blocked"].map(get);
-    let scheduled = ["scheduled_examined", "scheduled_blocked"].map(get);
+    let counted = CountedRows {
+        unscheduled: Examined { rows: get("ready_examined"), blocked: get("ready_blocked") },
+        scheduled: Examined { rows: get("scheduled_examined"), blocked: get("scheduled_blocked") },
+        scheduled_ready: get("scheduled_ready"),
+        due: Examined { rows: get("due_examined"), blocked: get("due_blocked") },
+        dead: get("dead"),
+    };
     Ok(Stats {
         oldest_ready_age: age_of_oldest(row),
         lanes_total: count(row.get("lanes")),
         lanes_leased: count(row.get("leased")),
         relays,
         destinations: destinations.iter().map(to_destination).collect(),
-        ..message_counts(cap, unscheduled, scheduled, get("due"), get("dead"))
+        ..message_counts(cap, counted)
     })
 }
 
@@ -54,25 +61,45 @@ pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayI
 }
 
 fn age_of_oldest(row: &Row) -> Option<Duration> {
-    let oldest = row.get::<_, Option<_>>("oldest")?;
-    Some(time(row.get("now")).duration_since(time(oldest)).unwrap_or_default())
+    Some(age(row, row.get::<_, Option<_>>("oldest")?))
 }
 
-pub(crate) async fn overdue(table: &Table, rows: u32, has_blocked: bool) -> Result<Overdue, Error> {
-    let params: Params<'_> = &[(&i64::from(rows), Type::INT8), (&has_blocked, Type::BOOL)];
+fn age(row: &Row, since: SystemTime) -> Duration {
+    time(row.get("now")).duration_since(time(since)).unwrap_or_default()
+}
+
+pub(crate) async fn overdue(
+    table: &Table,
+    rows: u32,
+    has_blocked: bool,
+    horizon: Option<Duration>,
+) -> Result<Overdue, Error> {
+    let params: Params<'_> =
+        &[(&i64::from(rows), Type::INT8), (&has_blocked, Type::BOOL), (&horizon.map(micros), Type::INT8)];
     let rows = query(table, &Sql::new(table.name()).overdue, params).await?;
     let decode = |row: &Row| {
-        let [examined, share] = ["examined", "share"].map(|name| count(row.get(name)) as u64);
-        Overdue::of_rows(row.get("are_scheduled"), age_of_oldest(row), examined, share)
+        let get = |name| count(row.get(name)) as u64;
+        Overdue {
+            delayed: get("delayed"),
+            backing_off: get("backing_off"),
+            ..Overdue::of_rows(row.get("are_scheduled"), age_of_oldest(row), get("examined"), get("share"))
+        }
     };
     Ok(rows.iter().map(decode).fold(Overdue::default(), Overdue::merge))
 }
 
-pub(crate) async fn failed_ids(table: &Table, rows: u32) -> Result<FailedIds, Error> {
+pub(crate) async fn failed_ids(table: &Table, rows: u32, range: DueRange) -> Result<FailedIds, Error> {
+    let params: Params<'_> = &[
+        (&i64::from(rows), Type::INT8),
+        (&range.after.map(micros), Type::INT8),
+        (&range.until.map(micros), Type::INT8),
+    ];
     let mut found = FailedIds::default();
-    for lane in query(table, &Sql::new(table.name()).failed_ids, &[(&i64::from(rows), Type::INT8)]).await? {
+    for lane in query(table, &Sql::new(table.name()).failed_ids, params).await? {
         let ids: Option<Vec<Uuid>> = lane.get("ids");
-        found.ids.extend(ids.into_iter().flatten().map(MessageId::from_stored));
+        let first_due: Option<Vec<SystemTime>> = lane.get("first_due");
+        let ages = first_due.into_iter().flatten().map(|since| age(&lane, since));
+        found.ids.extend(ids.into_iter().flatten().map(MessageId::from_stored).zip(ages));
         found.add_examined(count(lane.get("examined")) as u64, count(lane.get("share")) as u64);
     }
     Ok(found)

@@ -1,17 +1,19 @@
 //! Bounded scans for operators, in the order of positions or of enqueue times.
 
+use posthaste::internal::pending::{Part, Slice};
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, Key, Position};
-use rusqlite::params;
+use rusqlite::{Row, params};
 
 use super::inspect::Inspector;
 use crate::connection::{Session, Statement};
 use crate::table::time::{from_millis, whole_millis};
+use crate::table::value::message_id;
 use crate::table::{Table, Transaction, statements};
 
 statements! {
-    scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, scan_time_forward, scan_time_backward, filter,
-    scan_failed,
+    scan_all, scan_dead, scan_aggregate, scan_idempotency_key, scan_time_forward, scan_time_backward, filter,
+    scan_failed, scan_unscheduled, scan_scheduled, scan_due, scan_blocking,
 }
 
 pub(crate) fn scan(
@@ -23,9 +25,12 @@ pub(crate) fn scan(
     table.read(session, "listing messages", |tx| {
         let cutoff = request.older_than.map(|age| tx.now.minus(age));
         let (positions, edge) = match &request.source {
-            Source::Ids(ids) => (inspector.locate(tx, ids)?, None),
-            Source::TimeIndex => return scan_by_time(table, inspector, tx, request, cutoff),
-            _ => find_matches(table, tx, request, cutoff)?,
+            Source::Ids(ids) => match &request.sequences {
+                Some(known) => (known.clone(), None),
+                None => (inspector.locate(tx, ids)?, None),
+            },
+            Source::TimeIndex => return scan_by_time(table, inspector, tx, request),
+            _ => find_matches(table, tx, request)?,
         };
         let mut loader = inspector.loader(tx)?;
         let mut entries = Vec::new();
@@ -39,12 +44,37 @@ pub(crate) fn scan(
     })
 }
 
+pub(crate) fn scan_keys(
+    table: &Table,
+    session: &mut Session,
+    request: &ScanRequest,
+    slice: &Slice,
+) -> Result<Vec<Position>, Error> {
+    let sql = Sql::new(table.name());
+    let rows = match slice.part {
+        Part::Unscheduled => &sql.scan_unscheduled,
+        _ if request.ordering_key().is_some() => &sql.scan_blocking,
+        Part::Scheduled => &sql.scan_scheduled,
+        Part::Due => &sql.scan_due,
+    };
+    let direction = direction(request);
+    let limit = i64::try_from(request.rows).unwrap_or(i64::MAX);
+    let query =
+        format!("SELECT seq, id FROM ({rows}) r WHERE {} ORDER BY seq {direction} LIMIT {limit}", sql.filter);
+
+    let range = request.sequence_range(slice.end.map(|end| end.major));
+    let key = |row: &Row<'_>| {
+        Ok(Position { major: row.get(0)?, minor: message_id(row.get_ref(1)?).as_uuid().as_u128() })
+    };
+    table
+        .read(session, "listing messages", |tx| matches_in(tx, &mut tx.prepare(&query)?, request, range, key))
+}
+
 /// The positions of the matches, and the edge: the first position beyond the rows that one scan may examine.
 fn find_matches(
     table: &Table,
     tx: &Transaction<'_>,
     request: &ScanRequest,
-    cutoff: Option<i64>,
 ) -> rusqlite::Result<(Vec<i64>, Option<i64>)> {
     let [find_edge, find_matches] = queries(&Sql::new(table.name()), request);
     let aggregate = request.aggregate.as_ref();
@@ -57,24 +87,41 @@ fn find_matches(
     if request.only_edge {
         return Ok((Vec::new(), edge));
     }
-    Ok((matches_in(&mut tx.prepare(&find_matches)?, request, request.sequence_range(edge), cutoff)?, edge))
+    let range = request.sequence_range(edge);
+    Ok((matches_in(tx, &mut tx.prepare(&find_matches)?, request, range, |row| row.get(0))?, edge))
 }
 
 /// Runs the query for the matches in a range of positions.
-fn matches_in(
+fn matches_in<T>(
+    tx: &Transaction<'_>,
     query: &mut Statement<'_>,
     request: &ScanRequest,
     (low, high): (i64, i64),
-    cutoff: Option<i64>,
-) -> rusqlite::Result<Vec<i64>> {
+    decode: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+) -> rusqlite::Result<Vec<T>> {
+    let cutoff = request.older_than.map(|age| tx.now.minus(age));
     let kind = request.aggregate.as_ref().map(Key::aggregate_type);
     let id = request.aggregate.as_ref().map(Key::aggregate_id);
     let since = request.since.map(whole_millis);
     let until = request.until.map(whole_millis);
     let ScanRequest { idempotency_key: key, event_type_part: part, only_processed, only_failed, .. } =
         request;
-    let values = params![low, high, kind, id, key, part, since, until, only_processed, only_failed, cutoff];
-    query.query_map(values, |row| row.get(0))?.collect()
+    let values = params![
+        low,
+        high,
+        kind,
+        id,
+        key,
+        part,
+        since,
+        until,
+        only_processed,
+        only_failed,
+        cutoff,
+        request.pending_state,
+        tx.now.millis
+    ];
+    query.query_map(values, decode)?.collect()
 }
 
 fn scan_by_time(
@@ -82,7 +129,6 @@ fn scan_by_time(
     inspector: &Inspector,
     tx: &Transaction<'_>,
     request: &ScanRequest,
-    cutoff: Option<i64>,
 ) -> rusqlite::Result<ScanPage> {
     let sql = Sql::new(table.name());
     let since = request.since.map_or(i64::MIN, whole_millis);
@@ -104,7 +150,9 @@ fn scan_by_time(
     let mut loader = inspector.loader(tx)?;
     let mut entries = Vec::new();
     for key in keys {
-        for seq in matches_in(&mut find_matches, request, (sequence(key), sequence(key)), cutoff)? {
+        for seq in
+            matches_in(tx, &mut find_matches, request, (sequence(key), sequence(key)), |row| row.get(0))?
+        {
             entries.extend(loader.entry(seq)?.map(|entry| (key, entry)));
         }
     }
@@ -124,15 +172,19 @@ fn sequence(time_key: Position) -> i64 {
 pub(crate) fn queries(sql: &Sql, request: &ScanRequest) -> [String; 2] {
     let rows = match request.source {
         Source::Pending if request.only_retries => &sql.scan_failed,
-        Source::Pending => &sql.scan_pending,
+        Source::Pending => &format!("{} UNION ALL {}", sql.scan_unscheduled, sql.scan_scheduled),
         Source::Dead => &sql.scan_dead,
         Source::AggregateIndex => &sql.scan_aggregate,
         Source::IdempotencyKeyIndex => &sql.scan_idempotency_key,
         _ => &sql.scan_all,
     };
-    let direction = if request.descending { "DESC" } else { "ASC" };
+    let direction = direction(request);
     [
         format!("SELECT seq FROM ({rows}) ORDER BY seq {direction} LIMIT 1 OFFSET ?6"),
-        format!("SELECT seq FROM ({rows}) WHERE {}", sql.filter),
+        format!("SELECT seq FROM ({rows}) r WHERE {}", sql.filter),
     ]
+}
+
+fn direction(request: &ScanRequest) -> &'static str {
+    if request.descending { "DESC" } else { "ASC" }
 }

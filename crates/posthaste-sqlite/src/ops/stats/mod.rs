@@ -1,8 +1,9 @@
 //! Counts of messages, and the state of relays and destinations.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use posthaste::internal::backend::FailedIds;
+use posthaste::internal::backend::{DueRange, FailedIds};
 use posthaste::internal::ops::{Overdue, capped, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
@@ -46,7 +47,8 @@ impl Statistics {
             let scheduled =
                 tally(tx.prepare(&self.sql.scheduled_rows)?, cap, blockers.as_mut(), tx.now.millis)?;
             let relays = self.relays(tx)?;
-            let is_partial = unscheduled.capped || scheduled.capped;
+            // The scheduled rows are in due order, so none is due after the first that is not.
+            let is_partial = unscheduled.capped || (scheduled.capped && scheduled.not_due == 0);
             let is_leased = relays.iter().any(|relay| relay.lease_left.is_some() && relay.lanes > 0);
             // Rows beyond the cap may be blocked, and therefore waiting.
             let waiting_capped = scheduled.capped || (unscheduled.capped && has_blockers);
@@ -71,28 +73,47 @@ impl Statistics {
         session: &mut Session,
         rows: u32,
         has_blocked: bool,
+        horizon: Option<Duration>,
     ) -> Result<Overdue, Error> {
         self.table.read(session, OPERATION, |tx| {
+            let until = horizon.map_or(i64::MAX, |wait| tx.now.plus(wait));
             let examine = |are_scheduled: bool| {
                 let (scheduled, unscheduled) =
                     if are_scheduled { (rows.into(), 0) } else { (0, rows.into()) };
-                tx.prepare(&self.sql.overdue)?.query_row([tx.now.millis, scheduled, unscheduled], |row| {
-                    let since = Some(row.get_ref(0)?).filter(|it| *it != ValueRef::Null).map(integer);
-                    let age = since.map(|since| tx.now.since(since));
-                    let examined = row.get::<_, i64>(1)?.unsigned_abs();
-                    Ok(Overdue::of_rows(are_scheduled, age, examined, rows.into()))
-                })
+                tx.prepare(&self.sql.overdue)?.query_row(
+                    [tx.now.millis, scheduled, unscheduled, until],
+                    |row| {
+                        let since = Some(row.get_ref(0)?).filter(|it| *it != ValueRef::Null).map(integer);
+                        let age = since.map(|since| tx.now.since(since));
+                        let count = |column: usize| row.get(column).map(i64::unsigned_abs);
+                        Ok(Overdue {
+                            delayed: count(2)?,
+                            backing_off: count(3)?,
+                            ..Overdue::of_rows(are_scheduled, age, count(1)?, rows.into())
+                        })
+                    },
+                )
             };
             let scheduled = examine(true)?;
             Ok(if has_blocked { scheduled.merge(examine(false)?) } else { scheduled })
         })
     }
 
-    pub(crate) fn failed_ids(&self, session: &mut Session, rows: u32) -> Result<FailedIds, Error> {
+    pub(crate) fn failed_ids(
+        &self,
+        session: &mut Session,
+        rows: u32,
+        range: DueRange,
+    ) -> Result<FailedIds, Error> {
         self.table.read(session, OPERATION, |tx| {
-            let decode =
-                |row: &Row<'_>| Ok(Some(row.get_ref(0)?).filter(|id| *id != ValueRef::Null).map(message_id));
-            let scheduled = tx.all(&self.sql.failed_ids, [rows], decode)?;
+            let decode = |row: &Row<'_>| {
+                let id = Some(row.get_ref(0)?).filter(|id| *id != ValueRef::Null).map(message_id);
+                let first_due = integer(row.get_ref(1)?);
+                Ok(id.map(|id| (id, tx.now.since(first_due))))
+            };
+            let after = range.after.map_or(i64::MIN, |wait| tx.now.plus(wait));
+            let until = range.until.map_or(i64::MAX, |wait| tx.now.plus(wait));
+            let scheduled = tx.all(&self.sql.failed_ids, [rows.into(), after, until], decode)?;
 
             let mut found = FailedIds::default();
             found.add_examined(scheduled.len() as u64, rows.into());

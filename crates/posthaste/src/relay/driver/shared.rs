@@ -269,6 +269,8 @@ impl Shared {
         // A relay without routes has a made-up route while it publishes through a branch.
         report.routing = self.role.premise.mode().is_none().then(|| self.config.route_summary.clone());
         report.retention = Some(self.config.settings.retain.posthaste_period());
+        report.retry_cap =
+            self.config.destinations.iter().map(|it| it.retries.cap()).max().unwrap_or_default();
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
             destination.name.clone_from(&self.config.destinations[dest].name);

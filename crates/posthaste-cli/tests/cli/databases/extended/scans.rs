@@ -1,8 +1,9 @@
-//! How many messages a command reads. PostgreSQL counts them for each database.
+//! How many messages a command reads.
 
 use posthaste_test_macros::matrix;
 
-use crate::support::{Fixture, until};
+use super::rows_read::rows_read;
+use crate::support::Fixture;
 
 const ROWS: usize = 20_000;
 const UUID: &str = "01890a5d-ac96-474b-bcce-b302099a8057";
@@ -10,21 +11,6 @@ const UUID: &str = "01890a5d-ac96-474b-bcce-b302099a8057";
 fn fill(db: &Fixture) {
     db.generate(ROWS, &[("status", "1"), ("processed_at", "now()")]);
     db.execute("ANALYZE outbox");
-}
-
-fn rows_read(db: &Fixture, command: impl FnOnce()) -> usize {
-    let total = || {
-        // A server process reports its statistics when it ends.
-        let others = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
-        let mut client = db.connect();
-        until("the other connections have ended", || client.value(others) == "0");
-        let read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'outbox'";
-        client.value(read).parse::<usize>().unwrap()
-    };
-
-    let before = total();
-    command();
-    total() - before
 }
 
 #[matrix(postgres)]

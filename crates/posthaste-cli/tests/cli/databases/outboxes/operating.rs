@@ -182,7 +182,7 @@ fn status_and_doctor_agree_about_an_old_backlog_in_postgres() {
     tenants.sql("UPDATE {}_a.outbox SET created_at = now() - interval '1 hour'");
     assert_eq!(per_outbox(&tenants.all("status --json"), "problems"), json!([["no relay", "old backlog"]]));
     for result in [tenants.one("_a", "status"), tenants.one("_a", "doctor"), tenants.all("doctor")] {
-        assert!(result.stdout.contains("has waited for more than a minute"), "{result:?}");
+        assert!(result.stdout.contains("the oldest overdue message has waited for "), "{result:?}");
     }
 }
 

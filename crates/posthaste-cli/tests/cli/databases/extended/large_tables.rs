@@ -1,0 +1,165 @@
+//! What the operator's tools answer beside many pending messages, and how many rows they read for it.
+
+use posthaste_test_macros::matrix;
+use serde_json::json;
+
+use super::rows_read::rows_read;
+use crate::support::{Fixture, HttpRelay, Ui, field, json_lines};
+
+const SMALL: usize = 30_000;
+const LARGE: usize = 10 * SMALL;
+/// The rows that a command may read besides those that it is about.
+const FEW: usize = 5_000;
+/// The rows with which MySQL looks for a large open transaction.
+const SAMPLE: usize = 20_000;
+const DUE_METRIC: &str = "posthaste_destination_due_messages{destination=\"default\"}";
+
+/// Fills the table with `rows` other messages, a failed one, five that it blocks, and three that are ready.
+fn fill(db: &Fixture, rows: usize, other_key: &str, other_due: &str) {
+    let case = |other: &str, failed: &str, blocked: &str, ready: &str| {
+        format!(
+            "CASE WHEN n < {rows} THEN {other} WHEN n = {rows} THEN {failed} WHEN n <= {rows} + 5 THEN {blocked} ELSE {ready} END"
+        )
+    };
+    db.generate(
+        rows + 9,
+        &[
+            ("event_type", &case("'other'", "'failed'", "'blocked'", "'ready'")),
+            ("aggregate_id", &case(other_key, "'stuck'", "'stuck'", "'free'")),
+            ("last_error", &case("NULL", "'refused'", "NULL", "NULL")),
+            ("next_attempt_at", &case(other_due, &db.time_from_now("3600"), "NULL", "NULL")),
+        ],
+    );
+}
+
+fn own_key(db: &Fixture) -> &'static str {
+    db.pick("n", "n::text", "n")
+}
+
+/// Runs a command that may read at most `max_rows`, and returns its output.
+fn within(db: &Fixture, max_rows: usize, command: &str) -> String {
+    let mut output = String::new();
+    let read = rows_read(db, || output = db.ok(&command.split(' ').collect::<Vec<_>>()));
+    assert!(read <= max_rows, "{command} read {read} rows, and may read {max_rows}");
+    output
+}
+
+fn assert_lists(db: &Fixture, max_rows: usize, state: &str, count: usize) {
+    let listed = json_lines(&within(db, max_rows, &format!("list --state {state} --json --timeout forever")));
+    assert_eq!(field(&listed, "event_type"), vec![state; count]);
+}
+
+/// `search` and `summary` are the rows that a search for the failed messages, and a summary of them, may read.
+fn check_the_stuck_key(db: &Fixture, search: usize, summary: usize) {
+    assert_lists(db, search, "failed", 1);
+    assert!(within(db, search, "list --state failed --group-by error").contains("refused"));
+    assert_eq!(within(db, search, "retry --state failed --dry-run"), "would retry 1 message\n");
+    assert!(within(db, FEW + SAMPLE, "explain --aggregate order/stuck").contains("refused"));
+
+    let first = &json_lines(&within(db, summary, "explain --json"))[0];
+    assert_eq!((&first["aggregate"], &first["blocked"]), (&json!("order/stuck"), &json!(5)));
+}
+
+fn check_overview(db: &Fixture, figures: &[&str]) {
+    let parts = [figures, &["order/stuck", "refused"]].concat();
+    Ui::start(db, &["--refresh", "1h"]).wait_for("/", |page| parts.iter().all(|part| page.contains(part)));
+}
+
+fn beside_a_backlog(db: &Fixture, rows: usize) {
+    fill(db, rows, own_key(db), "NULL");
+    check_the_stuck_key(db, FEW, FEW + 2 * SAMPLE);
+    assert_eq!(within(db, FEW, "retry --all --dry-run"), "would retry 1 message\n");
+    assert_lists(db, FEW + rows / 20, "blocked", 5);
+
+    let status = &json_lines(&within(db, 120_000, "status --json"))[0];
+    assert_eq!([&status["ready"], &status["waiting"], &status["blocked"]], [10_000, 6, 5]);
+    assert_eq!(status["capped"], json!(["ready"]));
+    assert_eq!(json_lines(&db.ok(&["status", "--exact", "--json"]))[0]["ready"], rows + 3);
+    check_overview(db, &["Blocked<strong>5<", "Scheduled<strong>0<"]);
+}
+
+fn beside_reminders(db: &Fixture, rows: usize, key: &str) {
+    fill(db, rows, key, &db.time_from_now(&format!("7200 + n * {}", 90 * 86_400 / rows)));
+    let summary = rows.min(200_000) + 130_000;
+    check_the_stuck_key(db, rows + FEW, summary);
+    assert_lists(db, FEW, "ready", 3);
+    // MySQL also counts each lookup of a blocker.
+    assert_lists(db, db.pick(0, rows, 2 * rows) + 2 * FEW, "blocked", 5);
+    let retried = within(db, db.pick(0, 2 * rows, 3 * rows) + FEW, "retry --all --dry-run");
+    assert_eq!(retried, format!("would retry {} messages\n", rows + 1));
+
+    let status = &json_lines(&within(db, summary + 60_000, "status --json"))[0];
+    assert_eq!([&status["ready"], &status["blocked"], &status["failed"]], [3, 5, 1]);
+    assert_eq!(status["lag_capped"], false);
+    let scheduled = if rows == SMALL { "Scheduled<strong>30,000<" } else { "Scheduled<strong>100,000+<" };
+    check_overview(db, &["Backlog</h2><strong>9<", scheduled]);
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
+fn a_stuck_key_beside_a_backlog(db: &Fixture) {
+    beside_a_backlog(db, SMALL);
+}
+
+#[matrix(slow(sqlite, postgres, mysql, mariadb))]
+fn a_stuck_key_beside_a_large_backlog(db: &Fixture) {
+    beside_a_backlog(db, LARGE);
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
+fn a_stuck_key_beside_reminders_with_keys(db: &Fixture) {
+    beside_reminders(db, SMALL, own_key(db));
+}
+
+#[matrix(slow(sqlite, postgres, mysql, mariadb))]
+fn a_stuck_key_beside_many_reminders_with_keys(db: &Fixture) {
+    beside_reminders(db, LARGE, own_key(db));
+}
+
+#[matrix(postgres, slow(sqlite, mysql, mariadb))]
+fn a_stuck_key_beside_reminders_without_keys(db: &Fixture) {
+    beside_reminders(db, SMALL, "''");
+}
+
+#[matrix(slow(sqlite, postgres, mysql, mariadb))]
+fn a_stuck_key_beside_many_reminders_without_keys(db: &Fixture) {
+    beside_reminders(db, LARGE, "''");
+}
+
+#[matrix(sqlite, postgres, slow(mysql, mariadb))]
+fn a_stuck_key_is_named_if_it_blocks_only_reminders(db: &Fixture) {
+    let due = db.time_from_now("200000");
+    fill(db, SMALL, own_key(db), &due);
+    db.sql(&format!("UPDATE outbox SET next_attempt_at = {due} WHERE event_type = 'blocked'"));
+
+    for (command, is_partial) in [("explain", true), ("explain --timeout forever", false)] {
+        let result = db.run_line(command);
+        assert!(result.stdout.contains("5 messages blocked"), "{result:?}");
+        assert_eq!(result.stderr.contains("is partial"), is_partial, "{result:?}");
+    }
+}
+
+#[matrix(postgres, slow(mysql, mariadb))]
+fn a_dashboard_without_a_viewer_does_not_count_the_reminders(db: &Fixture) {
+    fill(db, SMALL, own_key(db), &db.time_from_now("200000"));
+    db.sql("UPDATE outbox SET status = -1 WHERE event_type = 'ready'");
+
+    // This page starts no query, and shows the dead letters of the first sample.
+    let has_sampled = |page: &str| page.contains(r#"<span class="badge bad">3<"#);
+    let read = rows_read(db, || Ui::start(db, &["--refresh", "1h"]).wait_for("/activity", has_sampled));
+    assert!(read < SMALL + 10_000 + FEW, "it read {read} rows");
+}
+
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
+fn the_metrics_show_the_progress_of_a_drain(db: &Fixture) {
+    db.drain();
+    db.ok(&["pause", "default"]);
+    db.generate(150_000, &[("event_type", "CASE WHEN n < 90000 THEN 'old' ELSE 'new' END")]);
+
+    let relay = HttpRelay::start(db, &[]);
+    relay.until_metric_matches("the backlog is estimated", DUE_METRIC, |due| (135e3..165e3).contains(&due));
+    relay.until_metric("posthaste_destination_due_approximate{destination=\"default\"}", 1.0);
+
+    db.sql("DELETE FROM outbox WHERE event_type = 'old'");
+    relay.until_metric(DUE_METRIC, 60_000.0);
+    relay.until_metric("posthaste_destination_backlog_messages{destination=\"default\"}", 10_000.0);
+}

@@ -1,0 +1,161 @@
+//! Bounded summaries of the indexes of pending rows.
+
+use mysql_async::Row;
+use posthaste::Error;
+use posthaste::internal::pending::{BlockingGroup, Census, Entries, LaneSpan, Window, WindowGroup};
+use uuid::Uuid;
+
+use crate::connection::{Purpose, first, get};
+use crate::error::Failure;
+use crate::ops::inspect::blocked_by;
+use crate::table::value::{Literal, int, lane, limit, list, position};
+use crate::table::{MAX_ARMS, OrderCache, Table, statements};
+
+const OPERATION: &str = "counting";
+/// The search for an open transaction samples one row in this many, and so covers about 10,000.
+const STRIDE: u32 = 32;
+const SAMPLE: usize = 300;
+/// The rows that it skips at each end of a lane. Small transactions have fewer.
+const END_OFFSET: u32 = 50;
+
+statements! { struct Sql { lane_count, census, lane_entry, group_blocking, group_unscheduled } }
+
+pub(crate) async fn census(table: &Table, limits: Entries) -> Result<Census, Error> {
+    let lanes = lane_count(table).await?;
+    let sql = Sql::new(&table.name).census.bind(&[
+        ("lanes", list((0..lanes).map(int))),
+        ("unscheduled", int(limits.unscheduled)),
+        ("due", int(limits.due)),
+        ("later", int(limits.later)),
+    ]);
+
+    let decode = |rows: &[Row]| {
+        let entries = Entries {
+            unscheduled: first(rows, "unscheduled")?,
+            due: first(rows, "due")?,
+            later: first(rows, "later")?,
+        };
+        Ok(Census { entries, lanes, has_blockers: first(rows, "has_blockers")? })
+    };
+    decode(&table.scan(OPERATION, &sql).await?).map_err(|failure| table.error(OPERATION, failure))
+}
+
+pub(crate) async fn lane_spans(table: &Table, order: &OrderCache, rows: u32) -> Result<Vec<LaneSpan>, Error> {
+    let sql = Sql::new(&table.name);
+    let order = order.get(OPERATION).await?;
+    let arm = |lane| {
+        let [start, end, last] =
+            [("ASC", rows), ("ASC", 2 * rows), ("DESC", 0)].map(|(direction, offset)| {
+                order.bind(&sql.lane_entry, &entry_values(lane, "NULL", direction, offset))
+            });
+        format!(
+            "(SELECT a.major AS sample_start, b.major AS sample_end, c.major AS last FROM {start} a, {end} b, {last} c)"
+        )
+    };
+
+    let arms: Vec<_> = (0..lane_count(table).await?).map(arm).collect();
+    let decode = |row: &Row| {
+        Ok(LaneSpan {
+            sample_start: get(row, "sample_start")?,
+            sample_end: get(row, "sample_end")?,
+            last: get(row, "last")?,
+        })
+    };
+    query(table, &arms, decode).await
+}
+
+pub(crate) async fn group_blocking(
+    table: &Table,
+    order: &OrderCache,
+    rows: u32,
+) -> Result<Vec<BlockingGroup>, Error> {
+    let sql =
+        order.get(OPERATION).await?.bind(&Sql::new(&table.name).group_blocking, &[("limit", int(rows))]);
+    let decode = |row: &Row| {
+        Ok(BlockingGroup {
+            lane: lane(get(row, "lane")?),
+            blocker: blocked_by(row)?,
+            rows: get(row, "total")?,
+            first_sequence: get::<Option<_>>(row, "first_sequence")?.unwrap_or(i64::MIN),
+        })
+    };
+    query(table, &[sql], decode).await
+}
+
+pub(crate) async fn group_unscheduled(
+    table: &Table,
+    order: &OrderCache,
+    windows: &[Window],
+    rows: u32,
+) -> Result<Vec<WindowGroup>, Error> {
+    let sql = Sql::new(&table.name);
+    let order = order.get(OPERATION).await?;
+    let arm = |(number, window): (usize, &Window)| {
+        let range = order.around(Some(position(window.start, Uuid::nil())), None);
+        let values =
+            [("number", limit(number)), ("lane", int(window.lane.0)), ("range", range), ("limit", int(rows))];
+        order.bind(&sql.group_unscheduled, &values)
+    };
+
+    let arms: Vec<_> = windows.iter().enumerate().map(arm).collect();
+    let decode = |row: &Row| {
+        Ok(WindowGroup { window: get(row, "number")?, blocker: blocked_by(row)?, rows: get(row, "total")? })
+    };
+    query(table, &arms, decode).await
+}
+
+/// As [`Table::uncommitted_backlog`], which reads up to a million index entries. A large table is spared that if a
+/// sample of its first lanes and of both ends of each lane has no uncommitted row.
+pub(crate) async fn uncommitted_backlog(table: &Table, order: &OrderCache) -> Result<Option<u64>, Error> {
+    let sql = Sql::new(&table.name);
+    let first_lanes = table.sql.sample_pending.bind(&[("stride", int(STRIDE)), ("limit", limit(SAMPLE))]);
+    let sample = table.sample_uncommitted(&first_lanes).await?;
+    let mut uncommitted = sample.uncommitted;
+
+    if uncommitted == 0 && sample.rows == SAMPLE {
+        let order = order.get(OPERATION).await?;
+        let mut arms = Vec::new();
+        for lane in 0..lane_count(table).await? {
+            for (due_time, direction) in
+                [("NULL", "ASC"), ("NULL", "DESC"), ("NOT NULL", "ASC"), ("NOT NULL", "DESC")]
+            {
+                arms.push(order.bind(&sql.lane_entry, &entry_values(lane, due_time, direction, END_OFFSET)));
+            }
+        }
+        for arms in arms.chunks(MAX_ARMS) {
+            uncommitted += table.sample_uncommitted(&arms.join(" UNION ALL ")).await?.uncommitted;
+        }
+    }
+
+    if uncommitted == 0 { Ok(None) } else { table.uncommitted_backlog(Purpose::Other).await }
+}
+
+/// The values of `lane_entry.sql`.
+fn entry_values(lane: u16, due_time: &str, direction: &str, offset: u32) -> [(&'static str, Literal); 5] {
+    let by_due_time =
+        if due_time == "NULL" { String::new() } else { format!("t.next_attempt_at {direction},") };
+    [
+        ("lane", int(lane)),
+        ("due_time", Literal::raw(due_time)),
+        ("by_due_time", Literal::raw(by_due_time)),
+        ("direction", Literal::raw(direction)),
+        ("offset", int(offset)),
+    ]
+}
+
+async fn lane_count(table: &Table) -> Result<u16, Error> {
+    let rows = table.query(Purpose::Other, OPERATION, &Sql::new(&table.name).lane_count.text()).await?;
+    first(&rows, "lanes").map_err(|failure| table.error(OPERATION, failure))
+}
+
+async fn query<T>(
+    table: &Table,
+    arms: &[String],
+    decode: impl Fn(&Row) -> Result<T, Failure>,
+) -> Result<Vec<T>, Error> {
+    let mut rows = Vec::new();
+    for arms in arms.chunks(MAX_ARMS) {
+        rows.extend(table.scan(OPERATION, &arms.join(" UNION ALL ")).await?);
+    }
+    rows.iter().map(decode).collect::<Result<_, _>>().map_err(|failure| table.error(OPERATION, failure))
+}

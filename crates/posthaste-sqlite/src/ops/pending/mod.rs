@@ -1,0 +1,77 @@
+//! Bounded summaries of the indexes of pending rows.
+
+use posthaste::internal::pending::{BlockingGroup, Census, Entries, LaneSpan, Window, WindowGroup};
+use posthaste::{Error, MessageId};
+use rusqlite::Row;
+use rusqlite::types::ValueRef;
+
+use crate::connection::Session;
+use crate::table::value::message_id;
+use crate::table::{LANE, Table, statements};
+
+const OPERATION: &str = "counting messages";
+
+statements! { census, lane_span, group_blocking, group_unscheduled }
+
+pub(crate) fn census(table: &Table, session: &mut Session, limits: Entries) -> Result<Census, Error> {
+    table.read(session, OPERATION, |tx| {
+        let [unscheduled, due, later] = [limits.unscheduled, limits.due, limits.later].map(u64::cast_signed);
+        let decode = |row: &Row<'_>| {
+            Ok(Entries { unscheduled: count(row, 0)?, due: count(row, 1)?, later: count(row, 2)? })
+        };
+        let entries =
+            tx.first(&Sql::new(table.name()).census, [unscheduled, due, later, tx.now.millis], decode)?;
+        Ok(Census { entries: entries.unwrap_or_default(), lanes: 1, has_blockers: tx.has_blockers()? })
+    })
+}
+
+pub(crate) fn lane_spans(table: &Table, session: &mut Session, rows: u32) -> Result<Vec<LaneSpan>, Error> {
+    table.read(session, OPERATION, |tx| {
+        tx.all(&Sql::new(table.name()).lane_span, [rows], |row| {
+            Ok(LaneSpan { sample_start: row.get(0)?, sample_end: row.get(1)?, last: row.get(2)? })
+        })
+    })
+}
+
+pub(crate) fn group_blocking(
+    table: &Table,
+    session: &mut Session,
+    rows: u32,
+) -> Result<Vec<BlockingGroup>, Error> {
+    table.read(session, OPERATION, |tx| {
+        tx.all(&Sql::new(table.name()).group_blocking, [rows], |row| {
+            Ok(BlockingGroup {
+                lane: LANE,
+                blocker: blocker(row)?,
+                rows: count(row, 1)?,
+                first_sequence: row.get(2)?,
+            })
+        })
+    })
+}
+
+pub(crate) fn group_unscheduled(
+    table: &Table,
+    session: &mut Session,
+    windows: &[Window],
+    rows: u32,
+) -> Result<Vec<WindowGroup>, Error> {
+    let sql = Sql::new(table.name()).group_unscheduled;
+    table.read(session, OPERATION, |tx| {
+        let mut groups = Vec::new();
+        for (window, Window { start, .. }) in windows.iter().enumerate() {
+            let decode =
+                |row: &Row<'_>| Ok(WindowGroup { window, blocker: blocker(row)?, rows: count(row, 1)? });
+            groups.extend(tx.all(&sql, [*start, rows.into()], decode)?);
+        }
+        Ok(groups)
+    })
+}
+
+fn blocker(row: &Row<'_>) -> rusqlite::Result<Option<MessageId>> {
+    Ok(Some(row.get_ref(0)?).filter(|id| *id != ValueRef::Null).map(message_id))
+}
+
+fn count(row: &Row<'_>, column: usize) -> rusqlite::Result<u64> {
+    row.get(column).map(i64::unsigned_abs)
+}

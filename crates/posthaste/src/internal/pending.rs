@@ -1,0 +1,113 @@
+//! The reads of the indexes of pending rows, on which the operator's tools rely when those rows are many.
+//!
+//! A row is *scheduled* if it has a due time, from a delay or a retry. Unscheduled rows are indexed by lane and position,
+//! and scheduled rows by lane and due time. A third index has the rows that block their key.
+
+use async_trait::async_trait;
+
+use crate::admin::ScanRequest;
+use crate::error::Error;
+use crate::id::MessageId;
+use crate::record::{Lane, Position};
+
+/// The indexes of a SQL store's pending rows.
+#[async_trait]
+pub trait PendingIndexes: Send + Sync {
+    /// Whether a further index has all pending rows by id. Their scan keys then have no sequence number.
+    fn scans_by_id(&self) -> bool {
+        false
+    }
+
+    /// Counts index entries, each kind up to its limit.
+    async fn census(&self, limits: Entries) -> Result<Census, Error>;
+
+    async fn count_unscheduled(&self, limit: u64) -> Result<u64, Error> {
+        Ok(self.census(Entries { unscheduled: limit, ..Entries::default() }).await?.entries.unscheduled)
+    }
+
+    /// Describes each lane that has more than twice `rows` unscheduled rows.
+    async fn lane_spans(&self, rows: u32) -> Result<Vec<LaneSpan>, Error>;
+
+    /// The scan keys of the first `request.rows` rows that meet the request's hints, in any order. The minor part of a
+    /// key is the message's id. It may return further rows, and the row at the request's start.
+    async fn scan_keys(&self, request: &ScanRequest, slice: Slice) -> Result<Vec<Position>, Error>;
+
+    /// Groups the first `rows` entries of the index of blocking rows.
+    async fn group_blocking(&self, rows: u32) -> Result<Vec<BlockingGroup>, Error>;
+
+    /// Groups up to `rows` unscheduled rows of each window.
+    async fn group_unscheduled(&self, windows: &[Window], rows: u32) -> Result<Vec<WindowGroup>, Error>;
+}
+
+/// A number for each kind of pending row.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Entries {
+    pub unscheduled: u64,
+    /// Scheduled rows whose time has come.
+    pub due: u64,
+    /// The other scheduled rows.
+    pub later: u64,
+}
+
+/// The result of [`PendingIndexes::census`].
+#[derive(Debug, Clone, Copy)]
+pub struct Census {
+    pub entries: Entries,
+    pub lanes: u16,
+    /// Whether any row blocks the later rows of its key.
+    pub has_blockers: bool,
+}
+
+/// Three sequence numbers among the unscheduled rows of a lane.
+#[derive(Debug, Clone, Copy)]
+pub struct LaneSpan {
+    /// That of the row which follows the requested number of rows.
+    pub sample_start: i64,
+    /// That of the row which follows twice as many.
+    pub sample_end: i64,
+    pub last: i64,
+}
+
+/// A kind of pending row that has its own range in an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    Unscheduled,
+    Scheduled,
+    /// The scheduled rows whose time has come.
+    Due,
+}
+
+/// The rows that one statement of a pass reads.
+#[derive(Debug, Clone)]
+pub struct Slice {
+    pub part: Part,
+    /// They are all lanes if the request has an [ordering key](ScanRequest::ordering_key). The store selects its lane.
+    pub lanes: Vec<Lane>,
+    /// No row beyond this scan key is wanted.
+    pub end: Option<Position>,
+}
+
+/// The blocking rows of a lane that wait for the same row, or for none.
+#[derive(Debug, Clone, Copy)]
+pub struct BlockingGroup {
+    pub lane: Lane,
+    pub blocker: Option<MessageId>,
+    pub rows: u64,
+    pub first_sequence: i64,
+}
+
+/// The unscheduled rows of a lane, from a sequence number on.
+#[derive(Debug, Clone, Copy)]
+pub struct Window {
+    pub lane: Lane,
+    pub start: i64,
+}
+
+/// The examined rows of a window that wait for the same row, or for none.
+#[derive(Debug, Clone, Copy)]
+pub struct WindowGroup {
+    /// The index of the window in the request.
+    pub window: usize,
+    pub blocker: Option<MessageId>,
+    pub rows: u64,
+}
