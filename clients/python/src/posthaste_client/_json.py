@@ -12,8 +12,9 @@ from typing import Any, NoReturn
 from uuid import UUID
 
 from ._errors import InvalidMessage
-from ._models import contains_model, dump_loaded, included_fields, is_pydantic_model, unloaded_columns
+from ._models import contains_model, deferred_dump, dump_loaded, included_fields, is_pydantic_model, unloaded_columns
 from ._script import T
+from ._updates import updated_columns
 
 _EXACT_TYPES = frozenset({str, int, bool, type(None)})
 
@@ -34,11 +35,12 @@ class JsonPayload:
     def __init__(self, payload: Any) -> None:
         self._model = payload if type(payload) is not dict and is_pydantic_model(payload) else None
         self._tree = _explained(_simplify, payload) if self._model is None else None
+        self._deferred = None if self._model is None else deferred_dump(self._model)
 
     def before_flush(self) -> str | None:
-        """Returns the text, or `None` if a mapped object still lacks values."""
+        """Returns the text, or `None` if the flush may set values of a mapped object."""
         if self._model is not None:
-            return None if unloaded_columns(self._model) else self.after_flush()
+            return None if self._deferred else _explained(dump_loaded, self._model)
         try:
             return _explained(ENCODER.encode, self._tree)
         except TypeError:
@@ -46,14 +48,14 @@ class JsonPayload:
             return None
 
     def after_flush(self) -> str:
-        if self._model is not None:
-            return _explained(dump_loaded, self._model)
+        if self._deferred:
+            return _explained(self._deferred)
         return _explained(_READING_ENCODER.encode, self._tree)
 
 
-def _explained(convert: Callable[[Any], T], value: object) -> T:
+def _explained(convert: Callable[..., T], *values: object) -> T:
     try:
-        return convert(value)
+        return convert(*values)
     except RecursionError:
         raise InvalidMessage("the payload contains itself, or is nested too deeply") from None
     except ValueError as error:
@@ -61,7 +63,7 @@ def _explained(convert: Callable[[Any], T], value: object) -> T:
 
 
 def _simplify(value: Any) -> object:
-    """Converts a value to the types that the encoder writes without loss. An unloaded one becomes a function."""
+    """Converts a value to types that the encoder writes exactly. One that the flush sets becomes a function."""
     if type(value) in _EXACT_TYPES:
         return value
     if isinstance(value, (dict, Mapping)):
@@ -87,14 +89,17 @@ def _simplify(value: Any) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return _simplify_dataclass(value)
     if is_pydantic_model(value):
-        return partial(_dump_model, value) if unloaded_columns(value) else _simplify(_dump_model(value))
+        return _simplify_model(value)
 
     raise ValueError(f"it contains a value of type {type(value).__name__}; convert it first")
 
 
-def _dump_model(model: Any) -> object:
+def _simplify_model(model: Any) -> object:
     """Unlike `model_dump`, this follows the model's setting for NaN."""
-    return json.loads(dump_loaded(model))
+    deferred = deferred_dump(model)
+    if deferred:
+        return lambda: json.loads(deferred())
+    return _simplify(json.loads(dump_loaded(model)))
 
 
 def _simplify_dataclass(instance: Any) -> object:
@@ -102,11 +107,12 @@ def _simplify_dataclass(instance: Any) -> object:
     if hasattr(type(instance), "__pydantic_serializer__") and contains_model(instance):
         return _simplify(json.loads(instance.__pydantic_serializer__.to_json(instance)))
 
-    members = {name: _simplify(value) for name, value in included_fields(instance).items()}
-    for name in unloaded_columns(instance):
-        if name in members:
-            members[name] = partial(getattr, instance, name)
-    return members
+    fields = included_fields(instance)
+    deferred = unloaded_columns(instance) + updated_columns(instance)
+    return {
+        name: partial(getattr, instance, name) if name in deferred else _simplify(value)
+        for name, value in fields.items()
+    }
 
 
 def _simplify_mapping(mapping: Mapping[Any, object]) -> dict[str, object]:

@@ -1,9 +1,12 @@
 """Recognizes the objects of Pydantic and SQLAlchemy in a payload, without importing either library."""
 
+import copy
 import dataclasses
-from collections.abc import Mapping
-from functools import lru_cache
+from collections.abc import Callable, Mapping
+from functools import lru_cache, partial
 from typing import Any
+
+from ._updates import updated_columns
 
 
 def is_pydantic_model(value: object) -> bool:
@@ -66,3 +69,21 @@ def dump_loaded(model: Any) -> str:
     for name in unloaded_columns(model):
         getattr(model, name)
     return str(model.model_dump_json())
+
+
+def deferred_dump(model: Any) -> Callable[[], str] | None:
+    """A function that serializes a model after the flush, or `None` if its values are final."""
+    if not hasattr(type(model), "_sa_class_manager"):
+        return None
+    if unloaded_columns(model):
+        return partial(dump_loaded, model)
+
+    names = updated_columns(model)
+    # The caller can change the object again before the flush, for the next message of a batch.
+    return partial(_dump_updated, model, copy.copy(model), names) if names else None
+
+
+def _dump_updated(model: Any, snapshot: Any, names: list[str]) -> str:
+    # An assignment would mark the original as changed, because both share their state.
+    vars(snapshot).update({name: getattr(model, name) for name in names})
+    return str(snapshot.model_dump_json())
