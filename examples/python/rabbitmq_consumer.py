@@ -8,10 +8,11 @@ from collections.abc import Mapping
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.spec import Basic, BasicProperties
-from posthaste_client import Inbox
+from posthaste_client import Inbox, InvalidMessage
 from sqlalchemy import BigInteger, Column, Connection, LargeBinary, MetaData, String, Table, Text, create_engine
 
 MAX_BODY_BYTES = 1024 * 1024
+QUEUE = os.environ["QUEUE"]
 
 engine = create_engine(os.environ["DATABASE_URL"])
 metadata = MetaData()
@@ -24,9 +25,9 @@ def advance(connection: Connection, headers: Mapping[str, object]) -> bool:
     position = str(headers.get("x-outbox-position", ""))
     if "x-outbox-aggregate-key" not in headers or not position.isdecimal():
         return True
-    # Positions are comparable only within one key of one outbox. A hash is exact in every collation.
+    # Positions are comparable only within one key of one outbox, in one queue. A hash is exact in every collation.
     key = [str(headers.get(name, "")) for name in ("x-outbox-name", "x-outbox-aggregate-type", "x-outbox-aggregate-key")]
-    key_hash = hashlib.sha256(json.dumps(key).encode()).hexdigest()
+    key_hash = hashlib.sha256(json.dumps([QUEUE, *key]).encode()).hexdigest()
     own = positions.c.key_hash == key_hash
     if connection.scalar(positions.select().where(own)) is None:
         connection.execute(positions.insert().values(key_hash=key_hash, latest=int(position)))
@@ -53,10 +54,12 @@ def process(message_id: str, headers: Mapping[str, object], body: bytes) -> str:
 
 def on_message(channel: BlockingChannel, delivery: Basic.Deliver, properties: BasicProperties, body: bytes) -> None:
     assert delivery.delivery_tag is not None
-    if not isinstance(properties.message_id, str):
+    message_id = properties.message_id if isinstance(properties.message_id, str) else ""
+    try:
+        outcome = process(message_id, properties.headers or {}, body)
+    except InvalidMessage:  # The inbox cannot record its id.
         channel.basic_reject(delivery.delivery_tag, requeue=False)
         return
-    outcome = process(properties.message_id, properties.headers or {}, body)
     channel.basic_ack(delivery.delivery_tag)
     print(outcome, json.dumps(properties.message_id), flush=True)
 
@@ -64,14 +67,13 @@ def on_message(channel: BlockingChannel, delivery: Basic.Deliver, properties: Ba
 def main() -> None:
     """An error ends the process. RabbitMQ then delivers the unacknowledged messages again."""
     metadata.create_all(engine)
-    queue = os.environ["QUEUE"]
     with pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])) as broker:
         channel = broker.channel()
         # A second consumer waits as a standby. If both were active, one could overtake the other.
-        channel.queue_declare(queue, durable=True, arguments={"x-single-active-consumer": True})
-        channel.basic_qos(prefetch_count=100)
-        channel.basic_consume(queue, on_message)
-        print(f"consuming {queue}", flush=True)
+        channel.queue_declare(QUEUE, durable=True, arguments={"x-single-active-consumer": True})
+        channel.basic_qos(prefetch_count=100)  # pika runs one callback at a time. An asynchronous client needs 1.
+        channel.basic_consume(QUEUE, on_message)
+        print(f"consuming {QUEUE}", flush=True)
         channel.start_consuming()
 
 

@@ -60,3 +60,29 @@ def test_duplicates_and_stale_messages_are_discarded(db):
         relay()
         assert outcome() == "processed"
     assert sorted(body for (body,) in db.sql("SELECT body FROM received")) == [b"new", b"newest", b"other"]
+
+
+@on("sqlite")
+def test_a_message_is_not_stale_because_another_queue_is_ahead(db):
+    created, paid = (f"posthaste_test_{uuid.uuid4().hex}" for _ in range(2))
+    db.migrate()
+    with pika.BlockingConnection(pika.URLParameters(BROKER)) as broker:
+        for queue in (created, paid):
+            broker.channel().queue_declare(queue, durable=True, arguments={"x-single-active-consumer": True})
+            db.cli("enqueue", "--event-type", queue, "--aggregate", "order/7", "--payload", "{}")
+    db.relay(BROKER, POSTHASTE_SEND_POSITION="true")
+
+    for queue in (paid, created):
+        with example_consumer(db, queue) as outcome:
+            assert outcome() == "processed"
+
+
+@on("sqlite")
+def test_an_invalid_id_does_not_end_the_process(db):
+    queue = f"posthaste_test_{uuid.uuid4().hex}"
+    db.migrate()
+    with example_consumer(db, queue) as outcome, pika.BlockingConnection(pika.URLParameters(BROKER)) as broker:
+        channel = broker.channel()
+        for message_id in (None, "", "valid"):
+            channel.basic_publish("", queue, b"{}", pika.BasicProperties(message_id=message_id))
+        assert outcome() == "processed"
