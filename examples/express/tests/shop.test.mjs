@@ -6,7 +6,7 @@ import { after, beforeEach, test } from "node:test";
 import { promisify } from "node:util";
 
 import pg from "pg";
-import { fromPg } from "posthaste-client";
+import { NoTransaction, fromPg } from "posthaste-client";
 
 import { createTables, outbox, transaction } from "../dist/database.js";
 import { createShop } from "../dist/server.js";
@@ -70,6 +70,35 @@ test("a tombstone and the largest message are accepted", async () => {
   });
 
   assert.deepEqual(await deliverAloneAndInABatch(), [7]);
+});
+
+test("a late branch of a failed request writes nothing in the connection's next transaction", async () => {
+  let resume;
+  const resumed = new Promise((resolve) => (resume = resolve));
+  let branches;
+  const failing = transaction(pool, (client) => {
+    const adapter = fromPg(client);
+    branches = [
+      resumed.then(() => outbox.enqueue(adapter, { eventType: "late" })),
+      resumed.then(() => outbox.enqueue(fromPg(client), { eventType: "late" })),
+      resumed.then(() => client.query("INSERT INTO orders (state) VALUES ('late')")),
+    ];
+    return Promise.all([...branches, Promise.reject(new Error("out of stock"))]);
+  });
+  await assert.rejects(failing, /out of stock/);
+
+  // The pool hands out the connection that was released last.
+  await transaction(pool, async () => {
+    resume();
+    await Promise.all(branches.map((branch) => assert.rejects(branch, NoTransaction)));
+  });
+  assert.deepEqual(await outbox.enqueued(fromPg(pool)), []);
+});
+
+test("a lost connection fails only its transaction", async () => {
+  const losing = transaction(pool, (client) => client.query("SELECT pg_terminate_backend(pg_backend_pid())"));
+  await assert.rejects(losing, { code: "57P01" });
+  assert.equal((await post("/orders")).status, 201);
 });
 
 test("an unsigned request is refused", async () => {
