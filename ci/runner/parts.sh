@@ -173,7 +173,7 @@ clients() {
   ci/lints/clients
   step "clients: public API"
   ci/api/clients
-  step "clients: Python, and both examples"
+  step "clients: Python, and the examples"
   python_client_tests
   step "clients: TypeScript"
   typescript_client_tests

@@ -1,0 +1,1 @@
+CREATE TABLE order_states (id bigint PRIMARY KEY, state text NOT NULL);
