@@ -10,11 +10,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
+use tracing::{Instrument, Level, Span};
 
 pub use self::delivery::Delivery;
 use crate::error::{BoxError, Error};
 use crate::glob::Glob;
-use crate::publisher::{Outages, PublishError, Publisher, PublisherLimits, handler_error, timed_out};
+use crate::publisher::{Outages, PublishError, Publisher, PublisherLimits, timed_out, typed_handler_error};
 use crate::record::Record;
 use crate::typed_event::TypedEvent;
 
@@ -34,6 +35,7 @@ type Handler<S> =
 ///   attempts for the [grace period](crate::RelayBuilder::grace_period).
 /// - Types that keep failing leave a slot to the other types, unless there is only one slot.
 /// - An event that has no handler or does not parse is retried too, because a rolling deployment causes both.
+/// - A handler runs in a `tracing` span that has the message's id.
 ///
 /// A handler can receive an event twice. [`Inbox::first_delivery`](crate::Inbox::first_delivery) recognizes that.
 /// Clones are cheap.
@@ -64,6 +66,7 @@ impl<S: Clone + Send + Sync + 'static> Handlers<S> {
     ///
     /// An error is stored as `handler failed`, because its text may contain a payload or a secret.
     /// [`on_error`](crate::RelayBuilder::on_error) receives the original. A [`PublishError`] keeps its reason and its class.
+    /// Only [`PublishError::rejected`] also does so inside `anyhow::Error`, or as the source of another error.
     pub fn on<E, F, Fut, Failure>(mut self, handler: F) -> Self
     where
         E: TypedEvent + DeserializeOwned,
@@ -107,7 +110,7 @@ impl<S: Clone> Registry<S> {
         let event_type = record.event_type.as_str();
         match self.by_type.get(event_type) {
             Some(handler) => {
-                handler(record, self.state.clone()).map_err(failed)?.await.map_err(handler_error)
+                handler(record, self.state.clone()).map_err(failed)?.await.map_err(typed_handler_error)
             }
             None if self.ignored.iter().any(|pattern| pattern.matches(event_type)) => Ok(()),
             None => Err(PublishError::failed(format!(
@@ -117,10 +120,22 @@ impl<S: Clone> Registry<S> {
     }
 }
 
+/// The span that adds the message's id to a handler's log lines. Its level keeps it in a log of only errors.
+fn handler_span(record: &Record) -> Span {
+    // The relay's exported span has the id already.
+    let has_id = cfg!(feature = "opentelemetry-0_33") && tracing::span_enabled!(Level::INFO);
+    // Without a subscriber, `tracing` can pass each new span to the crate `log`, as an error.
+    if has_id || !tracing::span_enabled!(Level::ERROR) {
+        return Span::none();
+    }
+    tracing::error_span!("handler", id = %record.id)
+}
+
 #[async_trait]
 impl<S: Clone + Send + Sync + 'static> Publisher for Handlers<S> {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        self.0.dispatch(record).await.map_err(|error| Outages::Detected.apply(error))
+        let span = handler_span(&record);
+        self.0.dispatch(record).instrument(span).await.map_err(|error| Outages::Detected.apply(error))
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
+use super::wrapped;
 use crate::error::BoxError;
 use crate::retry::RetryPolicy;
 
@@ -287,6 +288,7 @@ impl fmt::Display for PublishError {
 
 impl std::error::Error for PublishError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        wrapped::report((self.class == FailureClass::Rejected).then_some(self.reason()));
         self.source.as_deref().map(|source| source as &(dyn std::error::Error + 'static))
     }
 }

@@ -9,6 +9,7 @@ use super::Publisher;
 use super::batch::{BatchOutcome, Batching};
 use super::error::{FailureScope, PublishError, timed_out};
 use super::payload::InvalidPayload;
+use super::wrapped;
 use crate::error::BoxError;
 use crate::record::Record;
 
@@ -98,7 +99,17 @@ impl Outages {
     }
 }
 
-pub(crate) fn handler_error(error: BoxError) -> PublishError {
+/// As [`handler_error`], but a rejection also counts inside another error.
+pub(crate) fn typed_handler_error(error: BoxError) -> PublishError {
+    if !error.is::<PublishError>()
+        && let Some(reason) = wrapped::find_rejection(&*error)
+    {
+        return PublishError::rejected(reason).with_source(error);
+    }
+    handler_error(error)
+}
+
+fn handler_error(error: BoxError) -> PublishError {
     match error.downcast::<PublishError>() {
         Ok(error) => *error,
         Err(source) => {

@@ -7,10 +7,8 @@ use serde::Deserialize;
 use serde_json::error::Category;
 
 use super::error::PublishError;
+use super::wrapped;
 use crate::record::Record;
-
-/// Ends the search in a chain of errors that has a cycle.
-const MAX_SOURCES: usize = 100;
 
 impl Record {
     /// Parses the payload as JSON, whatever its content type is.
@@ -60,8 +58,7 @@ pub(super) struct InvalidPayload(String);
 impl InvalidPayload {
     /// Searches the sources of an error.
     pub(super) fn find<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
-        let sources = std::iter::successors(error.source(), |&source| source.source());
-        sources.take(MAX_SOURCES).find_map(|source| source.downcast_ref())
+        wrapped::sources(error).find_map(|source| source.downcast_ref())
     }
 
     pub(super) fn rejection(&self) -> PublishError {

@@ -122,7 +122,7 @@ impl Error for ServiceError {
     }
 }
 
-const WRAPPERS: [fn(PublishError) -> BoxError; 5] = [
+pub(crate) const WRAPPERS: [fn(PublishError) -> BoxError; 5] = [
     |error| error.into(),
     |error| anyhow::Error::from(error).into(),
     |error| anyhow::Error::from(error).context("reading s3cret").into(),

@@ -37,3 +37,4 @@ mod startup;
 mod store_faults;
 mod support;
 mod typed;
+mod typed_errors;
