@@ -7,7 +7,7 @@ use posthaste::internal::text::parse_duration;
 use posthaste::{Error, MAX_DELAY};
 
 use crate::keywords::{split_keyword, split_value};
-use crate::url::{contains_address, is_name};
+use crate::url::{contains_address, is_name, sqlx_option};
 use crate::{Secret, invalid, is_secret_name};
 
 /// Parameters that have not been interpreted yet. A store takes those that it knows and then calls
@@ -176,7 +176,14 @@ impl Parameters {
     fn check_rest(self, ignored: &str, manual: &str) -> Result<(), Error> {
         let is_ignored = |name: &str| ignored.split_whitespace().any(|known| same(known, name));
         let Some((name, _)) = self.0.iter().find(|(name, _)| !is_ignored(name)) else { return Ok(()) };
-        if !is_name(name) || self.0.iter().any(|(_, value)| contains_address(value)) {
+        let may_be_password = self.0.iter().any(|(_, value)| contains_address(value));
+        if !may_be_password && let Some(setting) = sqlx_option(name) {
+            return Err(invalid(format!(
+                "it has the parameter {name:?}, whose syntax only sqlx supports; \
+                 for PostgreSQL, write options=-c%20{setting}%3DVALUE, which sqlx also accepts"
+            )));
+        }
+        if may_be_password || !is_name(name) {
             return Err(invalid(
                 "it has a malformed parameter; percent-encode special characters in the password",
             ));

@@ -70,7 +70,8 @@ pub(crate) fn query_start(text: &str) -> usize {
             Some((hosts, _)) => is_host_list(hosts),
             None => is_host_list(location) && !contains_address(query),
         };
-        has_address && query.split_once('=').is_some_and(|(name, _)| is_name(name))
+        has_address
+            && query.split_once('=').is_some_and(|(name, _)| is_name(name) || sqlx_option(name).is_some())
     };
     text.match_indices('?').map(|(at, _)| at).take(MAX_CANDIDATES).find(starts_query).unwrap_or(text.len())
 }
@@ -104,6 +105,15 @@ pub(crate) fn split_port(text: &str) -> Option<(&str, Option<u16>)> {
 /// Whether the text can be the name of a parameter.
 pub(crate) fn is_name(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// The setting in a parameter's name of the form `options[SETTING]`. The brackets may be percent-encoded.
+pub(crate) fn sqlx_option(name: &str) -> Option<&str> {
+    let rest = name.strip_prefix("options")?;
+    [("[", "]"), ("%5B", "%5D"), ("%5b", "%5d")]
+        .into_iter()
+        .find_map(|(open, close)| rest.strip_prefix(open)?.strip_suffix(close))
+        .filter(|setting| is_name(setting))
 }
 
 /// Percent-encodes the delimiters in a URL's user name and password, so that a strict parser accepts it.

@@ -33,12 +33,13 @@ pub struct SqliteStore {
 
 impl SqliteStore {
     /// Creates a store for a database file. The file is opened on first use, and reopened after a failure or if it is
-    /// replaced.
+    /// replaced. A URL such as `sqlite:app.db` counts as the name of a file, and causes a warning.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the table name, the path or a timeout is
     /// invalid.
     pub fn open(path: impl AsRef<Path>, options: SqliteOptions) -> Result<Self, Error> {
+        warn_about_url(path.as_ref());
         let settings = Settings::new(path.as_ref(), &options)?;
         let connections = Arc::new(Connections::start(settings)?);
         Self::with_connections(connections, options)
@@ -137,5 +138,18 @@ impl fmt::Debug for SqliteStore {
             .field("table", &self.jobs.table.name().as_str())
             .field("settings", self.connections().settings())
             .finish_non_exhaustive()
+    }
+}
+
+/// Warns if a path begins like the URL of a driver. The application and the store would then use different files.
+fn warn_about_url(path: &Path) {
+    let text = path.to_string_lossy().to_ascii_lowercase();
+    // The rest is not logged, because a URL's parameters can contain a key.
+    if let Some(scheme) = ["sqlite:", "sqlite3:", "file:"].into_iter().find(|scheme| text.starts_with(scheme))
+    {
+        tracing::warn!(
+            "`SqliteStore::open` takes a path and not a URL, so it uses a file whose name begins with `{scheme}`; \
+             remove that prefix and any parameters"
+        );
     }
 }

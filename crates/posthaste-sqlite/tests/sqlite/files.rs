@@ -268,3 +268,23 @@ async fn write_protected_file_can_be_inspected() {
     }
     protect(0o755);
 }
+
+#[test]
+fn a_url_in_place_of_the_path_causes_a_warning() {
+    for (path, is_url) in [
+        ("sqlite:app.db", true),
+        ("SQLite://app.db?mode=rwc", true),
+        ("sqlite::memory:", true),
+        ("file:app.db", true),
+        ("sqlite.db", false),
+        ("./sqlite:app.db", false),
+    ] {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            SqliteStore::open(path, SqliteOptions::default()).unwrap()
+        });
+
+        assert_eq!(fs::read_to_string(log.path()).unwrap().contains("not a URL"), is_url, "{path}");
+    }
+}

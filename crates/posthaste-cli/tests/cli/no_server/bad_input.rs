@@ -279,3 +279,17 @@ fn a_lease_that_leaves_no_time_for_a_query_names_the_setting() {
         run(check, b"").failed_with(2, &["lease must be at least 2ms"]);
     }
 }
+
+#[test]
+fn the_options_of_sqlx_are_refused_with_the_syntax_to_use() {
+    for query in [
+        "options[search_path]=shop",
+        "sslmode=disable&options%5Bsearch_path%5D=shop",
+        "options[search_path]=shop&application_name=a@b:c",
+    ] {
+        let url = format!("postgres://app:s3cret@127.0.0.1:1/shop?{query}");
+        let result = crate::support::run_at(&url, &["status"]);
+        result.failed_with(2, &["options[search_path]", "options=-c%20search_path%3D"]);
+        assert!(!result.stderr.contains("password") && !result.stderr.contains("s3cret"), "{result:?}");
+    }
+}
