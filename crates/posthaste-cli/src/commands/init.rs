@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use posthaste::{DeadPolicy, recommended};
 use posthaste_connect::files::is_stream;
 use posthaste_connect::pasted::unquote;
-use posthaste_connect::redact_url;
+use posthaste_connect::{Parameters, redact_url};
 
 use self::files::{CONFIG, Secrets};
 use crate::config::{Configuration, Destination, quoted};
@@ -56,6 +56,15 @@ const UNROUTABLE: &str = r#"
 # The alternatives are to bind a queue, to add an alternate exchange, or `mandatory = false` for all types.
 # allow_unroutable = ["order.created", "audit.*"]"#;
 
+const WITHOUT_EXCHANGE: &str = "
+To keep the order of a key, publish to an exchange. Add it to the URL that was written, as in:
+  amqp://HOST?exchange=events&declare=topic
+By default, each event type goes to the queue of that name. That suits tasks, but splits a key's events.";
+
+const CONSUMERS: &str = "
+Bind one queue for each consuming service to the exchange, with a single active consumer and a prefetch of 1.
+See docs/rabbitmq.md#consuming.";
+
 /// The variables that would override the file's URLs, or conflict with them.
 const URL_VARIABLES: [&str; 4] =
     ["POSTHASTE_DATABASE_URL", "POSTHASTE_DATABASE_URL_FILE", "POSTHASTE_TO", "POSTHASTE_TO_FILE"];
@@ -71,7 +80,8 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
     let database = DatabaseUrl::parse(target.require_url()?)?;
     let recipe = Destination::unnamed().recipe(&args.to, PUBLISH_TIMEOUT)?;
     let is_webhook = recipe.kind.schemes.contains(&"http");
-    let advice = if recipe.kind.schemes.contains(&"amqp") { UNROUTABLE } else { "" };
+    let is_rabbitmq = recipe.kind.schemes.contains(&"amqp");
+    let advice = if is_rabbitmq { UNROUTABLE } else { "" };
     recipe.configure()?;
 
     let mut secrets = Secrets::default();
@@ -87,7 +97,16 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
     ];
 
     files::write(&(sections.join("\n\n") + "\n"), &secrets)?;
-    Ok(print_next_steps(&secrets, secret_file)?)
+    let notes = if is_rabbitmq { rabbitmq_notes(unquote(&args.to)) } else { &[] };
+    Ok(print_next_steps(&secrets, secret_file, notes)?)
+}
+
+/// What to set up in RabbitMQ, so that consumers receive a key's events in order.
+fn rabbitmq_notes(url: &str) -> &'static [&'static str] {
+    let parameters: Parameters =
+        url.split(['?', '&']).skip(1).filter_map(|pair| pair.split_once('=')).collect();
+    let has_exchange = parameters.get("exchange").is_some_and(|name| !name.is_empty());
+    if has_exchange { &[CONSUMERS] } else { &[WITHOUT_EXCHANGE, CONSUMERS] }
 }
 
 fn database_section(
@@ -201,7 +220,7 @@ fn new_signing_secret() -> Result<String, Failure> {
     Ok(format!("whsec_{}", BASE64_STANDARD.encode(key)))
 }
 
-fn print_next_steps(secrets: &Secrets, secret_file: Option<PathBuf>) -> std::io::Result<()> {
+fn print_next_steps(secrets: &Secrets, secret_file: Option<PathBuf>, notes: &[&str]) -> std::io::Result<()> {
     let mut output = Output::new();
     for path in [Path::new(CONFIG)].into_iter().chain(secrets.paths()) {
         output.line(format_args!("wrote {}", path.display()))?;
@@ -211,6 +230,9 @@ fn print_next_steps(secrets: &Secrets, secret_file: Option<PathBuf>) -> std::io:
             "\nGive the secret in {} to the receiver, to verify signatures.",
             path.display()
         ))?;
+    }
+    for note in notes {
+        output.line(note)?;
     }
 
     output.line("\nNext, create the tables and start a relay:")?;

@@ -122,3 +122,18 @@ fn the_manual_s_lines_give_the_packaged_file_the_recommended_retries() {
     let checked = fixture.ok(&["config", "check", "--config", &file, "--to", "null"]);
     assert!(checked.contains("retry_period = \"24h\"") && checked.contains("Its key is parked"), "{checked}");
 }
+
+#[test]
+fn the_steps_for_rabbitmq_begin_with_an_exchange() {
+    for (query, lacks_exchange) in [("", true), ("?exchange=", true), ("?heartbeat=5&exchange=shop", false)] {
+        let fixture = Fixture::bare();
+        let url = format!("amqp://127.0.0.1:1{query}");
+        let printed = init(&fixture, DATABASE, &url).succeeded();
+
+        let (setup, _) = printed.split_once("posthaste migrate").unwrap();
+        assert!(setup.contains("Bind one queue"), "{printed}");
+        assert_eq!(setup.contains("?exchange=events"), lacks_exchange, "{printed}");
+        assert!(read(&fixture, "posthaste.toml").contains(&format!("to = {url:?}")));
+    }
+    assert!(!init(&Fixture::bare(), DATABASE, WEBHOOK).succeeded().contains("exchange"));
+}
