@@ -165,7 +165,11 @@ impl Command {
 impl Cli {
     /// Loads the secrets that are configured as files, and validates dependent options.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
-        if matches!(&self.command, Command::Config(args) if args.is_offline()) {
+        // `config route` works without a database URL and without secret files.
+        if let Command::Config(config::Args { command: config::ConfigCommand::Route(route) }) =
+            &mut self.command
+        {
+            route.settings.resolve_serve(sources);
             return Ok(());
         }
         if let Some(url) = sources.secret("database_url", "database_url_file")? {

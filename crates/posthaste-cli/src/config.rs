@@ -10,6 +10,7 @@ mod destination_keys;
 mod effective;
 mod file;
 mod keys;
+mod lists;
 mod nearest;
 mod outboxes;
 mod preview;
@@ -65,6 +66,7 @@ pub(crate) fn parse(
     let invalid = |failure| explain(failure, arguments, &entries);
     let routing = Routing::load(&entries, &matches).map_err(invalid)?;
     let mut config = Configuration::new(&matches, &in_file, routing);
+    config.sources.normalize_lists(|option, _| keys::is_list(option, command))?;
     config.outbox_names =
         outboxes::load(&entries, configured.as_ref().unwrap_or(command), &mut config.sources)?;
     variables::check(command, &matches, &config.routing, &config.outbox_names).map_err(invalid)?;

@@ -372,6 +372,11 @@ fn event_type_pattern(text: String) -> Result<Glob, Error> {
             "allow_unroutable takes a list of event types; for all types, set mandatory to false",
         ));
     }
+    if text.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with(['"', '\''])) {
+        return Err(invalid(
+            "allow_unroutable has a list inside a URL or a string; remove the list's brackets and quotes",
+        ));
+    }
     if text.split('.').any(|word| word == "#") {
         return Err(invalid("allow_unroutable takes event types, not binding keys; write * instead of #"));
     }

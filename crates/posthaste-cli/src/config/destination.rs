@@ -216,7 +216,8 @@ impl Destination {
         values.extend(matches.ids().map(ToString::to_string).filter_map(|key| {
             SourcedValue::find(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
         }));
-        let sources = Sources { values, destination: Some(name.to_owned()) };
+        let mut sources = Sources { values, destination: Some(name.to_owned()) };
+        sources.normalize_lists(destination_keys::is_list)?;
         let mut args = DestinationArgs::default();
         if name != DEFAULT_DESTINATION {
             args = DestinationArgs::from_arg_matches(&matches).map_err(invalid)?;

@@ -64,6 +64,15 @@ pub(super) fn options() -> impl Iterator<Item = Arg> {
     })
 }
 
+/// Whether the value of a key is read as a list. Without brackets, secrets have their own rules for quotes.
+pub(super) fn is_list(key: &str, value: &str) -> bool {
+    match find(key) {
+        Some((_, Type::List)) => true,
+        Some((name, Type::Secrets)) => name == key && value.contains('['),
+        _ => false,
+    }
+}
+
 /// Whether the value of a key must not be shown. A proxy is a secret only if it has credentials.
 pub(super) fn is_secret(key: &str, value: &str) -> bool {
     match (find(key), table_entry(key)) {

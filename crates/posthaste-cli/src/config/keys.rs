@@ -74,6 +74,12 @@ pub(crate) const KEYS: &[Key] = &[
     key("log", "level", "log_level"),
 ];
 
+/// Whether an option belongs to a key that takes a list.
+pub(super) fn is_list(option: &str, cli: &Command) -> bool {
+    let key = KEYS.iter().find(|key| key.option == option);
+    key.and_then(|key| key.find_option(cli)?.get_value_delimiter()).is_some()
+}
+
 impl Key {
     /// `table.name`.
     pub(crate) fn path(&self) -> String {
@@ -82,6 +88,12 @@ impl Key {
 
     pub(super) fn is_for_migrate(&self) -> bool {
         self.table == "migrate"
+    }
+
+    /// Whether it configures a relay, as opposed to a migration or the connection of every command.
+    pub(super) fn is_for_relay(&self) -> bool {
+        matches!(self.table, "relay" | "http" | "log")
+            || matches!(self.name, "listen_url" | "listen_url_file" | "no_listen")
     }
 
     /// The commands that take the key's option, unless that is global.

@@ -195,6 +195,10 @@ pub(crate) fn parse_routes(values: &[String]) -> Result<Vec<Route>, Failure> {
     for text in values {
         let usage = "--route is written EVENT_TYPE=DESTINATION or EVENT_TYPE@AGGREGATE_TYPE=DESTINATION";
         let to = match text.rsplit_once('=') {
+            Some((pattern, _)) if pattern.trim_start().starts_with('[') && !pattern.contains(']') => {
+                return Err(Failure::bad_input(usage)
+                    .hint("remove the brackets and quotes around the list of routes"));
+            }
             Some((pattern, to)) => {
                 let mut patterns = pattern.splitn(2, '@').map(str::to_owned);
                 let event_type = patterns.next();

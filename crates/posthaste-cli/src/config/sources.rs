@@ -5,10 +5,11 @@ use std::str::FromStr;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use posthaste::DEFAULT_DESTINATION;
 use posthaste_connect::Secret;
 
-use super::destination_keys;
 use super::keys::{KEYS, Key};
+use super::{destination_keys, lists};
 use crate::failure::Failure;
 
 /// The source of a value, in increasing order of precedence.
@@ -61,6 +62,21 @@ impl Sources {
         };
         let outbox = SourcedValue::find(matches, "outbox", false).map(|value| ("outbox".to_owned(), value));
         Self { values: KEYS.iter().filter_map(value).chain(outbox).collect(), destination: None }
+    }
+
+    /// Gives the lists from variables and options the same form as those from the file.
+    pub(super) fn normalize_lists(&mut self, is_list: impl Fn(&str, &str) -> bool) -> Result<(), Failure> {
+        let mut normalized = Vec::new();
+        for (option, &SourcedValue { ref text, source }) in &self.values {
+            if source > Source::File && is_list(option, text) {
+                let text = lists::normalize(text).map_err(|reason| {
+                    Failure::bad_input(format!("{} ({}): {reason}", self.name(option), source.name()))
+                })?;
+                normalized.push((option.clone(), SourcedValue { text, source }));
+            }
+        }
+        self.values.extend(normalized);
+        Ok(())
     }
 
     pub(crate) fn get(&self, option: &str) -> Option<&SourcedValue> {
@@ -146,7 +162,8 @@ impl Sources {
 
     /// The key of an option, with its table.
     fn name(&self, option: &str) -> String {
-        match &self.destination {
+        match self.destination.as_deref() {
+            Some(DEFAULT_DESTINATION) => format!("destination.{option}"),
             Some(destination) => format!("destinations.{destination}.{option}"),
             None => KEYS.iter().find(|key| key.option == option).map_or_else(|| option.to_owned(), Key::path),
         }

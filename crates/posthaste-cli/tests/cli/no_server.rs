@@ -15,6 +15,7 @@ pub(crate) mod identity;
 pub(crate) mod init;
 mod invisible;
 mod limits;
+mod lists;
 pub(crate) mod migrate;
 mod months;
 mod output;

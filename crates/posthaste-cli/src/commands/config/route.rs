@@ -43,7 +43,7 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
-    settings: RelayArgs,
+    pub(crate) settings: RelayArgs,
 }
 
 const EXAMPLES: &str = "\

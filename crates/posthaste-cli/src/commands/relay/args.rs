@@ -382,6 +382,7 @@ impl RelayArgs {
 
     /// Reads secrets from their files, and records which settings are explicit.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
+        self.resolve_serve(sources);
         self.failures.retain_is_set = sources.is_set("retain");
         sources.check_retry_limits()?;
         self.failures.max_attempts_is_set = sources.applies("max_attempts");
@@ -398,6 +399,12 @@ impl RelayArgs {
             self.listen.listen_url_file = None;
         }
         Ok(())
+    }
+
+    /// Takes `--serve` from the sources, where a list in the file's syntax has been parsed.
+    pub(crate) fn resolve_serve(&mut self, sources: &Sources) {
+        let names = sources.get("serve").into_iter().flat_map(|value| value.text.split(','));
+        self.routing.serve = names.map(|name| name.trim().to_owned()).collect();
     }
 
     /// Whether `--serve` includes a destination. An empty variable counts as not set.
