@@ -91,7 +91,10 @@ pub(crate) fn run<'a>(
         let are_complete =
             outboxes.is_many() && batch.is_ok() && outcomes.clone().all(|it| it.result.is_ok());
         destinations.extend(config.route_warnings(&names, are_complete));
-        destinations.extend(Retries::new(&args.settings, config).warnings());
+        // The defaults say nothing about a relay that is configured elsewhere, as inside a service.
+        if config.describes_relay() {
+            destinations.extend(Retries::new(&args.settings, config).warnings());
+        }
 
         if let Ok(plan) = &plan {
             destinations.extend(startup::of_process(plan, &args.settings).await);

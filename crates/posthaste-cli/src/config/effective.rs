@@ -135,6 +135,14 @@ impl Configuration {
         !self.routing.is_empty() || self.has_to()
     }
 
+    /// Whether there is a file, a destination, or an option or variable of a relay.
+    pub(crate) fn describes_relay(&self) -> bool {
+        self.file.is_some()
+            || self.has_destination()
+            || self.routing.unnamed.as_ref().is_some_and(|unnamed| !unnamed.sources.values.is_empty())
+            || KEYS.iter().any(|key| key.is_for_relay() && self.sources.is_set(key.option))
+    }
+
     /// The name and the URL of each destination in the file. A URL can contain secrets.
     pub(crate) fn destination_urls(&self) -> impl Iterator<Item = (&str, &str)> {
         let named =

@@ -74,6 +74,24 @@ fn the_relay_and_doctor_warn_only_about_short_retries_that_nobody_chose() {
 }
 
 #[test]
+fn doctor_warns_about_retries_only_if_it_is_given_a_setting_of_a_relay() {
+    let fixture = Fixture::new();
+    for (line, warns) in [
+        ("doctor", false),
+        ("doctor --json --table outbox --max-transaction-age 5m", false),
+        ("doctor --to null", true),
+        ("doctor --set destinations.a.to=null", true),
+        ("doctor --lease 20s", true),
+    ] {
+        assert_eq!(fixture.run_line(line).succeeded().contains(WARNING), warns, "{line}");
+    }
+
+    let mut command = fixture.command(&["doctor"]);
+    command.env("POSTHASTE_ON_DEAD", "skip");
+    assert!(crate::support::run(command, b"").succeeded().contains(WARNING));
+}
+
+#[test]
 fn a_retry_period_leaves_the_grace_period_on() {
     let fixture = Fixture::new();
     let receiver = Receiver::new();
