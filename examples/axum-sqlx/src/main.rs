@@ -10,20 +10,21 @@
 
 mod invoicing;
 mod orders;
+mod queue;
 
 use std::env;
 use std::sync::Arc;
 
 use futures_util::TryFutureExt;
-use posthaste::{BoxError, TypedEvent, shutdown_signal};
+use posthaste::{BoxError, shutdown_signal};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
-use posthaste_rabbitmq::{ExchangeType, QueueSpec, RabbitOptions, RabbitPublisher, Topology};
+use posthaste_rabbitmq::{ExchangeType, RabbitOptions, RabbitPublisher, Topology};
 use posthaste_runtime::Runtime;
 use sqlx::PgPool;
+use sqlx::postgres::PgConnectOptions;
 use tokio::net::TcpListener;
 
 use crate::invoicing::Invoicing;
-use crate::orders::OrderCreated;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -35,14 +36,16 @@ async fn main() -> Result<(), BoxError> {
     let exchange = env::var("EXCHANGE").unwrap_or_else(|_| "shop".to_owned());
     let address = env::var("ADDRESS").unwrap_or_else(|_| "127.0.0.1:8080".to_owned());
 
-    let pool = PgPool::connect(&database_url).await?;
+    // Without a timeout, queries that wait for a lock could keep all connections of the pool.
+    let options = database_url.parse::<PgConnectOptions>()?.options([("statement_timeout", "20s")]);
+    let pool = PgPool::connect_with(options).await?;
     let store = Arc::new(PostgresStore::connect(PostgresOptions::new(database_url)).await?);
     posthaste::install(&store).await?;
 
-    let queue = format!("{exchange}.invoicing");
-    let topology = Topology::new(ExchangeType::Topic).queue(QueueSpec::new(&queue).bind(OrderCreated::TYPE));
-    let rabbit =
-        Arc::new(RabbitPublisher::start(RabbitOptions::new(&amqp_url).exchange(exchange).declare(topology))?);
+    let topology = Topology::new(ExchangeType::Topic);
+    let rabbit = Arc::new(RabbitPublisher::start(
+        RabbitOptions::new(&amqp_url).exchange(&exchange).declare(topology),
+    )?);
     let publisher = rabbit.clone();
     let runtime = Runtime::recommended()
         .outbox("outbox", store.clone(), move |relay| relay.publisher(publisher.clone()))
@@ -54,7 +57,7 @@ async fn main() -> Result<(), BoxError> {
 
     let server = axum::serve(listener, app).with_graceful_shutdown(shutdown_signal()?).into_future();
     let relay = runtime.run_until(shutdown_signal()?);
-    let invoicing = Invoicing { amqp_url, queue, pool, inbox: store.inbox() };
+    let invoicing = Invoicing { amqp_url, exchange, pool, inbox: store.inbox() };
     let consumer = tokio::spawn(invoicing.run_until(shutdown_signal()?));
     tokio::try_join!(server.err_into::<BoxError>(), relay.err_into(), consumer.err_into())?;
 

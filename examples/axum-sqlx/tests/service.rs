@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
+use std::time::Duration;
 
 use posthaste_test_program::{Program, SIGNALS};
 use sqlx::Executor;
@@ -35,32 +36,83 @@ async fn execute(pool: &sqlx::PgPool, sql: impl Into<String>) {
     pool.execute(sqlx::raw_sql(sqlx::AssertSqlSafe(sql.into()))).await.unwrap();
 }
 
-async fn delete_exchange_and_queue(broker: &str, name: &str) {
-    let connection = lapin::Connection::connect(broker, Default::default()).await.unwrap();
-    let channel = connection.create_channel().await.unwrap();
-    channel.queue_delete(format!("{name}.invoicing").into(), Default::default()).await.unwrap();
-    channel.exchange_delete(name.into(), Default::default()).await.unwrap();
+/// The database and the exchange of one test.
+struct Shop {
+    name: String,
+    url: String,
+    broker: String,
+    pool: sqlx::PgPool,
+    channel: lapin::Channel,
+}
+
+impl Shop {
+    async fn new(test: &str) -> Self {
+        let name = format!("ph_example_axum_{test}_{}", std::process::id());
+        let url = format!("{}/{name}", server().rsplit_once('/').unwrap().0);
+        let admin = sqlx::PgPool::connect(&server()).await.unwrap();
+        execute(&admin, format!("DROP DATABASE IF EXISTS {name}")).await;
+        execute(&admin, format!("CREATE DATABASE {name}")).await;
+        let pool = sqlx::PgPool::connect(&url).await.unwrap();
+        execute(&pool, include_str!("../schema.sql")).await;
+
+        let broker =
+            std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| "amqp://127.0.0.1".to_owned());
+        let connection = lapin::Connection::connect(&broker, Default::default()).await.unwrap();
+        let channel = connection.create_channel().await.unwrap();
+        Self { name, url, broker, pool, channel }
+    }
+
+    /// Starts a replica, and returns it with its port once it has subscribed.
+    fn start(&self) -> (Program, u16) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-axum-sqlx"));
+        command.envs([("DATABASE_URL", &self.url), ("AMQP_URL", &self.broker), ("EXCHANGE", &self.name)]);
+        let mut program = Program::start(command.env("ADDRESS", "127.0.0.1:0"));
+        let port = program.wait_for_line("listening on 127.0.0.1:").parse().unwrap();
+        program.wait_for_line("consuming ");
+        (program, port)
+    }
+
+    async fn invoiced(&self) -> Vec<i64> {
+        sqlx::query_scalar("SELECT order_id FROM invoices ORDER BY number")
+            .fetch_all(&self.pool)
+            .await
+            .unwrap()
+    }
+
+    async fn count_rejected(&self) -> u32 {
+        let passive = lapin::options::QueueDeclareOptions { passive: true, ..Default::default() };
+        let name = format!("{}.invoicing.rejected", self.name);
+        self.channel.queue_declare(name.into(), passive, Default::default()).await.unwrap().message_count()
+    }
+
+    async fn delete(self) {
+        let name = self.name;
+        let admin = sqlx::PgPool::connect(&server()).await.unwrap();
+        execute(&admin, format!("DROP DATABASE {name} WITH (FORCE)")).await;
+        for suffix in ["invoicing", "invoicing.rejected"] {
+            self.channel.queue_delete(format!("{name}.{suffix}").into(), Default::default()).await.unwrap();
+        }
+        self.channel.exchange_delete(name.into(), Default::default()).await.unwrap();
+    }
+}
+
+async fn until(what: &str, condition: impl AsyncFn() -> bool) {
+    let polling = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), polling).await.expect(what);
 }
 
 #[tokio::test]
 async fn each_order_gets_one_invoice_despite_repeats_failures_and_restarts() {
-    let server = server();
-    let broker = std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| "amqp://127.0.0.1".to_owned());
-    let name = format!("ph_example_axum_{}", std::process::id());
-    let url = format!("{}/{name}", server.rsplit_once('/').unwrap().0);
-    let pool = sqlx::PgPool::connect(&server).await.unwrap();
-    execute(&pool, format!("DROP DATABASE IF EXISTS {name}")).await;
-    execute(&pool, format!("CREATE DATABASE {name}")).await;
-    let shop = sqlx::PgPool::connect(&url).await.unwrap();
-    execute(&shop, include_str!("../schema.sql")).await;
+    let shop = Shop::new("repeats").await;
     // The consumer's first attempt fails.
-    execute(&shop, "ALTER TABLE invoices ADD CHECK (number > 1)").await;
+    execute(&shop.pool, "ALTER TABLE invoices ADD CHECK (number > 1)").await;
 
     for (id, signal) in SIGNALS.into_iter().enumerate() {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-axum-sqlx"));
-        command.envs([("DATABASE_URL", &url), ("AMQP_URL", &broker), ("EXCHANGE", &name)]);
-        let mut program = Program::start(command.env("ADDRESS", "127.0.0.1:0"));
-        let port = program.wait_for_line("listening on 127.0.0.1:").parse().unwrap();
+        let (mut program, port) = shop.start();
 
         let order = format!(r#"{{"id": {id}, "total": "1.00"}}"#);
         assert_eq!([post(port, &order), post(port, &order)], ["HTTP/1.1 201 Created", "HTTP/1.1 200 OK"]);
@@ -70,14 +122,51 @@ async fn each_order_gets_one_invoice_despite_repeats_failures_and_restarts() {
 
         // A copy with the same message id stands in for a redelivery.
         let copy = "INSERT INTO outbox (event_type, payload, idempotency_key) SELECT event_type, payload, id::text FROM outbox";
-        execute(&shop, format!("{copy} WHERE aggregate_id = '{id}'")).await;
+        execute(&shop.pool, format!("{copy} WHERE aggregate_id = '{id}'")).await;
         program.wait_for_line(&format!("skipped a duplicate of order {id}"));
         program.stop_with(signal);
     }
 
-    let invoiced: Vec<i64> =
-        sqlx::query_scalar("SELECT order_id FROM invoices ORDER BY 1").fetch_all(&shop).await.unwrap();
-    assert_eq!(invoiced, [0, 1]);
-    execute(&pool, format!("DROP DATABASE {name} WITH (FORCE)")).await;
-    delete_exchange_and_queue(&broker, &name).await;
+    assert_eq!(shop.invoiced().await, [0, 1]);
+    shop.delete().await;
+}
+
+#[tokio::test]
+async fn a_backlog_stays_in_order_when_a_standby_takes_over_a_failing_message() {
+    let shop = Shop::new("order").await;
+    for id in [5, 10] {
+        execute(
+            &shop.pool,
+            format!("ALTER TABLE invoices ADD CONSTRAINT fail_{id} CHECK (order_id <> {id})"),
+        )
+        .await;
+    }
+    let (mut active, _) = shop.start();
+
+    let enqueue = async |event_type: &str, payload: &str| {
+        let message = posthaste::Message::new(event_type).text(payload).aggregate("customer", 1);
+        let mut tx = shop.pool.begin().await.unwrap();
+        posthaste::Outbox::new("outbox").unwrap().enqueue(&mut tx, &message).await.unwrap();
+        tx.commit().await.unwrap();
+    };
+    enqueue("order.created", "poison").await;
+    enqueue("order.viewed", "another type").await;
+    for id in 0..20 {
+        enqueue("order.created", &format!(r#"{{"id": {id}, "total": "1.00"}}"#)).await;
+    }
+
+    let stops: [fn(Program); 2] = [|program| program.stop_with("TERM"), drop];
+    for (id, stop) in [5, 10].into_iter().zip(stops) {
+        until("the failing message", async || shop.invoiced().await.len() >= id).await;
+        let (standby, _) = shop.start();
+
+        stop(std::mem::replace(&mut active, standby));
+        execute(&shop.pool, format!("ALTER TABLE invoices DROP CONSTRAINT fail_{id}")).await;
+    }
+
+    until("all invoices", async || shop.invoiced().await.len() >= 20).await;
+    assert_eq!(shop.invoiced().await, Vec::from_iter(0..20));
+    assert_eq!(shop.count_rejected().await, 1);
+    active.stop_with("TERM");
+    shop.delete().await;
 }
