@@ -33,6 +33,14 @@ def test_the_testing_page():
 def test_the_consumers_of_the_language_pages():
     assert check_page("python.md", "Consuming") == {"shop.py"}
     assert check_page("typescript.md", "Consuming") == {"src"}
+    assert check_page("python.md", "Consuming from RabbitMQ") == {"consumer.py"}
+    assert check_page("typescript.md", "Consuming from RabbitMQ") == {"src"}
+
+
+def test_the_typescript_page_and_both_examples_have_the_same_transaction_helpers():
+    assert check_page("typescript.md", "Transactions") == {"src"}
+    _, helpers = (ROOT / "examples/amqplib/src/transaction.ts").read_text("utf-8").split("\n\n", 1)
+    assert helpers in (ROOT / "examples/express/src/database.ts").read_text("utf-8")
 
 
 def test_the_frameworks_page():
