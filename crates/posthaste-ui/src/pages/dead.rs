@@ -15,7 +15,12 @@ use crate::view::{
 const MAX_GROUPS: usize = 100;
 
 pub(super) async fn show(cx: Context) -> Response {
-    filters::page(&cx, "dead", "Dead letters", results(&cx).await).await.respond(&cx)
+    let results = results(&cx).await;
+    if cx.app.sampler.dead().capped {
+        // This completes the count in the navigation.
+        cx.app.sampler.snapshot().await;
+    }
+    filters::page(&cx, "dead", "Dead letters", results).await.respond(&cx)
 }
 
 async fn results(cx: &Context) -> Result<Page, Error> {

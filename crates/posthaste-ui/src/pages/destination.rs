@@ -37,7 +37,7 @@ pub(super) async fn show(cx: Context) -> Response {
 
     let page = sampled_page(&cx, &snapshot, |_| {
         html! {
-            div.stack { (failures::table(&cx, &failed)) }
+            div.stack { (failures::table(&cx, failed)) }
             div.columns {
                 (card("Delivery", delivery(&cx, &destination)))
                 (card("Configuration", configuration(&cx, name, &snapshot.health)))

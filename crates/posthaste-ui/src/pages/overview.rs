@@ -22,11 +22,11 @@ pub(super) async fn show(cx: Context) -> Response {
         tokio::join!(sampler.failed_messages(), sampler.blocking_keys(), sampler.snapshot());
     let page = sampled_page(&cx, &snapshot, |reading| {
         html! {
-            div.stack { (failures::table(&cx, &failed)) }
+            div.stack { (failures::table(&cx, failed)) }
             (destinations::table(&cx, reading, &snapshot.health))
             (tiles(&cx, reading))
             (charts::all(&cx, &snapshot.history))
-            (card("Blocked keys", blocked_keys(&cx, &keys)))
+            (card("Blocked keys", blocked_keys(&cx, keys)))
         }
     });
     let toolbar = charts::ranges(&cx);
@@ -53,7 +53,7 @@ fn tiles(cx: &Context, reading: &Reading) -> Markup {
     }
 }
 
-fn blocked_keys(cx: &Context, ranking: &Loaded<BlockingKeys>) -> Markup {
+fn blocked_keys(cx: &Context, ranking: Loaded<BlockingKeys>) -> Markup {
     let complete = html! { "For a complete search, run " code { (cx.command("posthaste explain --timeout forever")) } "." };
     let ranking = match ranking {
         None => return empty("Still searching", "The blocked keys appear with a later update."),

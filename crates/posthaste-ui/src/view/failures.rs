@@ -13,7 +13,7 @@ use crate::query::Query;
 const MAX_GROUPS: usize = 8;
 
 /// The largest groups. It is empty if no message has failed.
-pub(crate) fn table(cx: &Context, failures: &Loaded<Failures>) -> Markup {
+pub(crate) fn table(cx: &Context, failures: Loaded<Failures>) -> Markup {
     let failures = match failures {
         None => return notice(Tone::Neutral, "Still searching for failed messages."),
         Some(Err(error)) => return notice(Tone::Warn, format!("Cannot list the failed messages: {error}")),

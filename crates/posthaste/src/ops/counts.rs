@@ -14,6 +14,8 @@ use crate::{Count, Error, Stats};
 const FIRST_CAP: u64 = 10_000;
 /// With this many rows, the ready or the waiting messages reach the first cap.
 const SECOND_CAP: u64 = 2 * FIRST_CAP;
+/// This many blocked messages can hide the oldest ready one from a first count.
+const MAY_HIDE_OLDEST: u64 = 100;
 
 /// Where counting stops, so that its cost does not grow with the table.
 #[derive(Debug, Clone, Copy)]
@@ -122,7 +124,7 @@ impl CountLimit {
         if later > 0 && scheduled <= FIRST_CAP.min(self.cap) {
             self.count_behind_blockers(indexes, stats, scheduled).await?;
         }
-        if !self.lacks_pending(stats) {
+        if !self.lacks_pending(stats) && stats.blocked.count < MAY_HIDE_OLDEST {
             return Ok(None);
         }
 

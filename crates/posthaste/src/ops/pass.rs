@@ -109,6 +109,11 @@ impl Pass {
         Ok((keys, self.is_complete && self.keys.is_empty()))
     }
 
+    /// Whether it holds matches, which a step of another kind would overtake.
+    pub(super) fn holds_matches(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
     /// Forgets the matches, because the scan has moved back.
     pub(super) fn reset(&mut self) {
         self.keys.clear();

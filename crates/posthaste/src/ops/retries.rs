@@ -177,7 +177,7 @@ async fn still_waiting(
     found: &FailedIds,
 ) -> Result<(Vec<MessageId>, Option<Duration>), Error> {
     let ages: HashMap<_, _> = found.ids.iter().copied().collect();
-    let mut entries = reader.lookup(&Vec::from_iter(ages.keys().copied()), None).await?;
+    let mut entries = reader.lookup(&ages.keys().copied().collect::<Vec<_>>(), None).await?;
     entries.retain(|entry| entry.is_delayed && (entry.has_failed() || entry.info.attempts > 0));
 
     // A message behind a pending one is due no earlier than that.

@@ -398,9 +398,10 @@ impl Scanner<'_> {
         let backend = self.reader.backend();
         let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { return Ok(None) };
 
-        // Such a store often fills a page with its first small step, which is then much cheaper than a pass.
-        let is_first_small_step = self.examined == 0 && request.rows < self.reader.limits.rows;
-        if indexes.scans_by_id() && is_first_small_step && request.ordering_key().is_none() {
+        // While the first small steps of such a store find matches, they fill a page more cheaply than a pass.
+        let is_promising = self.examined == 0 || (self.skipped < self.examined && !request.only_retries);
+        let is_small = request.rows < self.reader.limits.rows && request.ordering_key().is_none();
+        if indexes.scans_by_id() && is_promising && is_small && !pass.holds_matches() {
             return Ok(None);
         }
 

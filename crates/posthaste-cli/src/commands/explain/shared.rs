@@ -74,7 +74,7 @@ pub(super) fn name_blocker(blocker: &Entry) -> String {
     format!(" by {}{until}", blocker.info.id)
 }
 
-/// One finding for a group of keys. Its commands cover all their blockers. `failures` were printed before.
+/// One finding for a group of keys. `failures` were printed before.
 pub(super) fn common_finding(group: &[&BlockingKey], failures: &Failures) -> Finding {
     let BlockingKey { finding, blocker, .. } = group[0];
     let mut finding = finding.clone();
@@ -93,8 +93,10 @@ pub(super) fn common_finding(group: &[&BlockingKey], failures: &Failures) -> Fin
     finding.summary = format!("The messages that block these {} keys {condition}.{error}", group.len());
 
     let ids: Vec<_> = group.iter().map(|key| key.blocker.info.id.to_string()).collect();
+    // Deliberate delays have no common fault, so each needs its own decision.
+    let selection = if finding.cause == Cause::Delayed { "ID".to_owned() } else { ids.join(" ") };
     for command in &mut finding.commands {
-        *command = command.replace(&ids[0], &ids.join(" "));
+        *command = command.replace(&ids[0], &selection);
     }
     finding
 }

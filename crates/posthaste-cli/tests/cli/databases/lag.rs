@@ -43,6 +43,7 @@ fn a_ready_message_is_found_after_many_blocked_ones(db: &Fixture) {
         &[("created_at", &db.time("1600000000")), ("aggregate_id", key), ("next_attempt_at", &delay)],
     );
     assert_years_late(&db.status());
+    assert!(db.status()["oldest_ready_age_seconds"].as_f64().unwrap() > YEAR_SECONDS);
     let days = (lag(&db.status()).0 / 86_400.0).floor();
     let doctor = db.run(&["doctor"]).stdout;
     assert!(

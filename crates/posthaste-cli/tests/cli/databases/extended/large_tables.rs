@@ -163,3 +163,11 @@ fn the_metrics_show_the_progress_of_a_drain(db: &Fixture) {
     relay.until_metric(DUE_METRIC, 60_000.0);
     relay.until_metric("posthaste_destination_backlog_messages{destination=\"default\"}", 10_000.0);
 }
+
+#[matrix(mysql, slow(mariadb))]
+fn a_page_of_frequent_matches_needs_no_pass(db: &Fixture) {
+    let key = "CASE WHEN n % 20 = 0 THEN 0 ELSE n END";
+    let due = db.time_from_now("200000");
+    db.generate(SMALL, &[("event_type", "'blocked'"), ("aggregate_id", key), ("next_attempt_at", &due)]);
+    assert_lists(db, SMALL / 2, "blocked", 50);
+}
