@@ -51,7 +51,7 @@ def test_the_express_example(artifacts, db, tmp_path):
     assert not {"dependencies", "peerDependencies", "bin"} & manifest.keys()
 
     project = copy_example("express", inner)
-    assert " pass 6\n" in run("npm", "test", cwd=project, TEST_DATABASE_URL=db.plain_url, PATH=PATH)
+    assert " pass 7\n" in run("npm", "test", cwd=project, TEST_DATABASE_URL=db.plain_url, PATH=PATH)
 
 
 @pytest.fixture

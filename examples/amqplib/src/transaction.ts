@@ -32,7 +32,8 @@ export async function transaction<T>(pool: Pool, use: (client: PoolClient) => Pr
   try {
     await client.query("BEGIN");
     const result = await lend(client, use);
-    await client.query("COMMIT");
+    const { command } = await client.query("COMMIT");
+    if (command !== "COMMIT") throw new Error("the transaction was rolled back, because one of its statements failed");
     return result;
   } catch (error) {
     await client.query("ROLLBACK").catch(markBroken);

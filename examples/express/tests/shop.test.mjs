@@ -95,6 +95,11 @@ test("a late branch of a failed request writes nothing in the connection's next 
   assert.deepEqual(await outbox.enqueued(fromPg(pool)), []);
 });
 
+test("a transaction fails if its function has caught the error of a statement", async () => {
+  const catching = transaction(pool, (client) => client.query("SELECT 1 / 0").catch(() => {}));
+  await assert.rejects(catching, /rolled back/);
+});
+
 test("a lost connection fails only its transaction", async () => {
   const losing = transaction(pool, (client) => client.query("SELECT pg_terminate_backend(pg_backend_pid())"));
   await assert.rejects(losing, { code: "57P01" });
