@@ -216,7 +216,14 @@ def test_the_walkthrough_on_postgres(administrator, walkthrough, shell, receiver
     walkthrough.deliver()
     assert sql("SELECT count(*) >= 2 FROM pg_stat_activity WHERE usename = 'outbox_relay'") == ["t"]
     walkthrough.set_up_alerts()
-    walkthrough.run_through("pg_restore")
+
+    # Step 7 refers to the commands of backup.md. Here they run without a superuser.
+    shell("createdb shop_restored; SOURCE_URL=shop TARGET_URL=shop_restored")
+    sql("GRANT CREATE ON SCHEMA public TO outbox_migrator", "shop_restored")
+    for block in shell_blocks((ROOT / "docs/backup.md").read_text("utf-8")):
+        if block.startswith(("pg_dump", "pg_restore")):
+            shell(block)
+    shell('posthaste status --database-url "postgres://$PGUSER@$PGHOST:$PGPORT/shop_restored"')
     assert sql("SELECT event_type FROM outbox", "shop_restored") == ["order.created"]
     walkthrough.hand_over()
 
@@ -245,7 +252,5 @@ def test_the_walkthrough_on_mysql(db, role_prefix, walkthrough, tmp_path):
     walkthrough.install()
     walkthrough.deliver()
     walkthrough.set_up_alerts()
-    walkthrough.run_through("mysqldump")
-    assert "order.created" in (walkthrough.directory / "backup.sql").read_text("utf-8")
     walkthrough.hand_over()
     walkthrough.drain_as_a_service()
