@@ -15,6 +15,9 @@
 //! # Ok(())
 //! # }
 //! ```
+
+// On docs.rs, each optional item shows the feature that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg(any(feature = "sns", feature = "sqs"))]
 
 mod attribute_headers;

@@ -6,6 +6,9 @@
 //! This crate knows syntax and certificates. Each store or destination decides what its parameters mean. No error
 //! quotes a connection string, or any value from one other than the name of a file, host, user or database.
 
+// On docs.rs, each optional item shows the feature that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 #[doc(hidden)]
 pub mod addresses;
 #[doc(hidden)]
