@@ -3,12 +3,14 @@
 #   docker build -f ops/docker/Dockerfile -t posthaste:0.1.7 .
 
 FROM rust:1.95-slim-bookworm AS build
-# For librdkafka.
-RUN apt-get update && apt-get install -y --no-install-recommends g++ libssl-dev make pkg-config zlib1g-dev
+# Python collects the manual. The others are for librdkafka.
+RUN apt-get update && apt-get install -y --no-install-recommends g++ libssl-dev make pkg-config python3 zlib1g-dev
 WORKDIR /src
 # .dockerignore excludes rust-toolchain.toml, which would make rustup download another toolchain.
 COPY . .
 RUN cargo build --release --locked -p posthaste-cli --features full
+# docs/, and the files that its pages link to.
+RUN python3 ops/release/manual.py target/manual
 
 FROM debian:bookworm-slim
 # The base image can lack Debian's latest security fixes.
@@ -18,6 +20,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home posthaste
 COPY --from=build /src/target/release/posthaste /usr/local/bin/posthaste
+COPY --from=build /src/target/manual /usr/share/doc/posthaste
 USER 10001
 EXPOSE 9186
 ENV POSTHASTE_HTTP=0.0.0.0:9186 POSTHASTE_LOG_FORMAT=json

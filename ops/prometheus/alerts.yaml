@@ -1,5 +1,6 @@
 # Alerting rules for Prometheus. Adjust the thresholds to your needs, and prefix each runbook_url with the
-# address of your copy of this repository. An outbox is identified by its job and, if its relay has several, by `outbox`.
+# address of your copy of this repository. The packages also have the runbook; `posthaste --help` says where.
+# An outbox is identified by its job and, if its relay has several, by `outbox`.
 #
 # One cause fires one alert: the alert for a symptom is withheld while the alert for its cause fires. That needs the
 # causes to come first in this one group, and to have a shorter `for` than their symptoms.
