@@ -18,7 +18,7 @@ use crate::outboxes::select::Reach;
 #[derive(Debug, Parser)]
 #[command(name = "posthaste", version, max_term_width = 100, arg_required_else_help = true)]
 #[command(after_help = format!("{EXAMPLES}\n\n{MORE_HELP}"))]
-#[command(after_long_help = format!("{EXAMPLES}\n\n{DETAILS}\n\n{MORE_HELP}"))]
+#[command(after_long_help = format!("{EXAMPLES}\n\n{DETAILS}\n\n{}\n\n{MORE_HELP}", crate::manual::HELP))]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -229,7 +229,7 @@ pub(crate) enum Command {
     Show(show::Args),
     /// Explain why a message or a key is stuck, and how to free it
     Explain(explain::Args),
-    /// Withdraw pending messages by making them dead letters
+    /// Cancel pending messages by making them dead letters
     #[command(after_help = repair::help::CANCEL)]
     Cancel(repair::Args),
     /// End the delay or retry backoff of waiting messages

@@ -15,6 +15,8 @@ mod nearest;
 mod outboxes;
 mod preview;
 mod recipe;
+#[cfg(all(test, feature = "default"))]
+mod reference;
 mod route_warnings;
 mod routes;
 mod routing;

@@ -139,23 +139,4 @@ mod tests {
             }
         }
     }
-
-    #[test]
-    fn the_page_of_each_kind_names_its_keys() {
-        let read = |page: &str| {
-            std::fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap()
-        };
-        let shared = read("destinations.md");
-        for kind in kinds().filter(|kind| !kind.settings.is_empty()) {
-            let row =
-                shared.lines().find(|line| line.starts_with(&format!("| [`{}", kind.schemes[0]))).unwrap();
-            // The page of SNS lists only how it differs from SQS.
-            let page = read(&row.split(['(', ')']).nth(1).unwrap().replace("sns", "sqs"));
-            for (name, _) in kind.keys() {
-                let is_named =
-                    |text: &str| ["`", "."].iter().any(|end| text.contains(&format!("`{name}{end}")));
-                assert!(is_named(&page) || is_named(&shared), "{}: {name}", kind.name);
-            }
-        }
-    }
 }

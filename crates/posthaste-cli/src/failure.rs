@@ -110,6 +110,7 @@ impl Failure {
 }
 
 /// The reason why the program ends without completing a command.
+#[derive(Debug)]
 pub(crate) enum ExitError {
     /// An invalid option, on the command line or in its variable, or a request for help or the version.
     Usage(clap::Error),

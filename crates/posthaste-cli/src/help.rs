@@ -2,10 +2,11 @@
 //!
 //! The texts belong to the commands. Of an option's doc comment, `-h` shows only the first paragraph.
 
+use clap::builder::StyledStr;
 use clap::{Arg, Command};
 
 /// The headings of the top-level help, and the commands under each.
-const GROUPS: &[(&str, &[&str])] = &[
+pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "migrate", "adopt", "config", "doctor"]),
     ("Publish", &["enqueue", "relay", "pause", "resume"]),
     ("Inspect", &["status", "list", "show", "tail", "explain", "ui"]),
@@ -103,7 +104,21 @@ pub(crate) fn lay_out(program: Command) -> Command {
     );
     let groups = grouped_commands(&program);
 
-    program.help_template(template).before_help(groups).mut_subcommands(|command| shorten(command, None))
+    let manual = crate::manual::location();
+    let summary = format!("{}\n{manual}", text_of(program.get_after_help()));
+    let details = format!("{}\n{manual}", text_of(program.get_after_long_help()));
+
+    program
+        .help_template(template)
+        .before_help(groups)
+        .after_help(summary)
+        .after_long_help(details)
+        .mut_subcommands(|command| shorten(command, None, &manual))
+}
+
+/// This runs at every start. Without `ansi`, the conversion would scan each text for styles to remove.
+fn text_of(help: Option<&StyledStr>) -> String {
+    help.map(|text| text.ansi().to_string()).unwrap_or_default()
 }
 
 /// Lists the commands with their descriptions, under the headings of [`GROUPS`].
@@ -128,12 +143,12 @@ fn description(program: &Command, name: &str) -> String {
     if name == "help" {
         return "Print this text, or the full help of a command".to_owned();
     }
-    let about = program.find_subcommand(name).and_then(Command::get_about);
-    about.map(|text| text.ansi().to_string()).unwrap_or_default()
+    text_of(program.find_subcommand(name).and_then(Command::get_about))
 }
 
-/// Limits the `-h` of a command and of its subcommands to the everyday options and the first examples.
-fn shorten(mut command: Command, parent: Option<&str>) -> Command {
+/// Limits the `-h` of a command and of its subcommands to the everyday options and the first examples. Their
+/// `--help` ends with `manual`.
+fn shorten(mut command: Command, parent: Option<&str>, manual: &str) -> Command {
     let path = match parent {
         Some(parent) => format!("{parent} {}", command.get_name()),
         None => command.get_name().to_owned(),
@@ -143,12 +158,15 @@ fn shorten(mut command: Command, parent: Option<&str>) -> Command {
         command = command.mut_args(|option| hide_unless_listed(option, everyday));
     }
 
-    // This runs at every start. Without `ansi`, the conversion would scan each text for styles to remove.
-    let details = command.get_after_help().map(|text| text.ansi().to_string()).unwrap_or_default();
+    let details = text_of(command.get_after_help());
     let examples = first_examples(&details);
     let summary = format!("{examples}Run `posthaste {path} --help` for all options and details.");
+    let details = if details.is_empty() { manual.to_owned() } else { format!("{details}\n\n{manual}") };
 
-    command.after_help(summary).after_long_help(details).mut_subcommands(|inner| shorten(inner, Some(&path)))
+    command
+        .after_help(summary)
+        .after_long_help(details)
+        .mut_subcommands(|inner| shorten(inner, Some(&path), manual))
 }
 
 fn hide_unless_listed(option: Arg, everyday: &[&str]) -> Arg {
@@ -213,9 +231,8 @@ mod tests {
 
             for inner in defined.get_subcommands() {
                 let laid_out = laid_out.find_subcommand_mut(inner.get_name()).unwrap();
-                if let Some(details) = inner.get_after_help() {
-                    assert_eq!(laid_out.get_after_long_help(), Some(details));
-                }
+                let details = text_of(inner.get_after_help());
+                assert!(text_of(laid_out.get_after_long_help()).starts_with(&details), "no {details}");
                 compare(inner, laid_out);
             }
         }

@@ -17,11 +17,14 @@ mod failure;
 mod help;
 mod http;
 mod logging;
+mod manual;
 mod ndjson;
 mod numbers;
 mod outboxes;
 mod output;
 mod progress;
+#[cfg(all(test, feature = "default"))]
+mod reference;
 mod scope;
 mod service;
 mod shutdown;

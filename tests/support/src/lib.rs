@@ -1,4 +1,5 @@
-//! The servers that the tests of several crates use: the shared ones, and those that a test starts for itself.
+//! What several test programs use: the shared servers, those that a test starts for itself, and the check of the
+//! generated reference.
 #![allow(
     missing_docs,
     clippy::missing_panics_doc,
@@ -10,6 +11,7 @@
 mod cluster;
 mod node;
 mod receiver;
+pub mod reference;
 pub mod shared;
 
 use std::path::{Path, PathBuf};

@@ -72,7 +72,23 @@ const URL_VARIABLES: [&str; 4] =
 /// The relay's default, against which the destination's settings are validated.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// What the command writes and prints.
+pub(crate) struct Plan {
+    /// The text of the configuration file.
+    pub(crate) text: String,
+    secrets: Secrets,
+    /// The file with a webhook's signing secret.
+    secret_file: Option<PathBuf>,
+    notes: &'static [&'static str],
+}
+
 pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Result<(), Failure> {
+    let Plan { text, secrets, secret_file, notes } = plan(target, args, config)?;
+    files::write(&text, &secrets)?;
+    Ok(print_next_steps(&secrets, secret_file, notes)?)
+}
+
+pub(crate) fn plan(target: &Target, args: &Args, config: &Configuration) -> Result<Plan, Failure> {
     if config.sources.is_on_command_line("outbox") {
         return Err(Failure::bad_input("init takes no --outbox").hint("name the table with --table"));
     }
@@ -96,9 +112,9 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
         &(destination_section(unquote(&args.to), secret_file.as_deref(), &mut secrets)? + advice),
     ];
 
-    files::write(&(sections.join("\n\n") + "\n"), &secrets)?;
+    let text = sections.join("\n\n") + "\n";
     let notes = if is_rabbitmq { rabbitmq_notes(unquote(&args.to)) } else { &[] };
-    Ok(print_next_steps(&secrets, secret_file, notes)?)
+    Ok(Plan { text, secrets, secret_file, notes })
 }
 
 /// What to set up in RabbitMQ, so that consumers receive a key's events in order.

@@ -40,8 +40,10 @@ pub(crate) enum Backoff {
 /// The settings that all kinds of named destination share. The relay's settings are their defaults.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct DestinationArgs {
+    /// A webhook or broker URL, `stdout` or `null`. A destination needs this key or `to_file`
     #[arg(long)]
     pub(crate) to: Option<String>,
+    /// Read `to` from a file, for a URL that contains a secret
     #[arg(long)]
     pub(crate) to_file: Option<String>,
     #[arg(long, value_parser = at_least_one)]
@@ -50,9 +52,10 @@ pub(crate) struct DestinationArgs {
     pub(crate) fixed_concurrency: Option<bool>,
     #[arg(long)]
     pub(crate) send_position: Option<bool>,
+    /// Give this destination its own table, even if no route fans out to it. See docs/fan-out.md [default: false]
     #[arg(long)]
     pub(crate) branch: Option<bool>,
-    /// Messages per second
+    /// Maximum number of messages per second, for each relay process [default: no limit]
     #[arg(long, value_parser = at_least_one_u32)]
     pub(crate) rate_limit: Option<NonZeroU32>,
     #[arg(long, value_parser = durations::parse)]

@@ -100,7 +100,7 @@ impl Messages {
 
         samples.histograms(
             "publish_duration_seconds",
-            "Time from the start of a publish to its confirmation.",
+            "Time from the start of a publish to its confirmation. Each message of a batch counts.",
             destinations
                 .iter()
                 .map(|(name, it)| (vec![("destination", name.as_str())], &it.publish_duration)),

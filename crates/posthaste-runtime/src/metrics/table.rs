@@ -118,7 +118,12 @@ pub(super) fn collect(samples: &mut Samples<'_>, table: Option<&TableStats>) {
     let counts = || counts.into_iter().flatten();
 
     let values = counts().map(|(state, count)| (vec![("state", state)], count.count as f64));
-    samples.gauges("messages", Sum, "Messages in the table, by state; counting stops at 10000", values);
+    samples.gauges(
+        "messages",
+        Sum,
+        "Messages in the table, by state; counting stops at 10000, and waiting includes blocked",
+        values,
+    );
 
     let values = counts().map(|(state, count)| (vec![("state", state)], f64::from(count.capped)));
     samples.gauges("messages_capped", Max, "Whether the count of messages is a lower bound", values);
@@ -198,9 +203,12 @@ fn collect_backlogs(samples: &mut Samples<'_>, reading: Option<&Reading>) {
         "Whether the lag is that of a message that may be for another destination",
         |it| Some(f64::from(it.is_lag_shared())),
     );
-    gauge("destination_backlog_messages", Sum, "Ready and waiting messages for a destination", |it| {
-        Some(it.backlog().count as f64)
-    });
+    gauge(
+        "destination_backlog_messages",
+        Sum,
+        "Ready and waiting messages for a destination, up to 10000 of each",
+        |it| Some(it.backlog().count as f64),
+    );
     gauge(
         "destination_due_messages",
         Sum,
@@ -210,7 +218,7 @@ fn collect_backlogs(samples: &mut Samples<'_>, reading: Option<&Reading>) {
     gauge(
         "destination_due_approximate",
         Max,
-        "Whether the number of due messages is an estimate or a lower bound",
+        "Whether the number of due messages is an estimate or a lower bound, as it is above 100000",
         |it| Some(f64::from(it.due().is_estimate || it.due().capped)),
     );
     gauge("destination_dead_messages", Sum, "Dead letters of a destination", |it| {

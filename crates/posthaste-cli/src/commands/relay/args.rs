@@ -327,7 +327,7 @@ share an outbox. On SQLite, one of them works and the others stand by.
   On PostgreSQL, producers wake an idle relay. If the database URL points to a connection pooler, set --listen-url \
 to receive these notifications. Without them, the relay polls.
 
-Configuration (see docs/relay.md):
+Configuration (see docs/reference/settings.md):
   Options override environment variables, which override the --config file. `posthaste config check` prints the \
 result.
 
@@ -348,9 +348,9 @@ enqueued_at. The payload is in `payload`, or in `payload_base64` if it is not UT
 has neither field. With many outboxes, each line also has `outbox`.
 
 Examples:
+  posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to http://localhost:8080/events
   posthaste relay --to 'amqp://rabbit.internal/shop?exchange=events'
-  posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to https://shop.example/hooks --set secret_file=/run/secrets/webhook
   posthaste relay --to stdout --drain > events.ndjson
   posthaste relay --config posthaste.toml --drain --strict

@@ -1,6 +1,8 @@
 //! The help: its groups of commands, the length of `-h`, and the notes beside defaults.
 
-use crate::support::{bare_command, run};
+use std::fs;
+
+use crate::support::{bare_command, isolated_command, run};
 
 const MAX_SHORT_HELP_LINES: usize = 80;
 
@@ -85,4 +87,36 @@ fn the_help_says_where_setting_the_default_changes_behaviour() {
 fn misspelled_commands_and_rare_options_get_a_suggestion() {
     run(bare_command(&["realy"]), b"").failed_with(2, &["'relay'"]);
     run(bare_command(&["relay", "--window-row", "1"]), b"").failed_with(2, &["'--window-rows'"]);
+}
+
+#[test]
+fn the_help_finds_the_manual_of_each_package() {
+    for (binary, manual) in [
+        ("tarball/posthaste", "tarball/docs"),
+        ("posthaste/bin/posthaste", "posthaste/docs"),
+        ("usr/bin/posthaste", "usr/share/doc/posthaste/docs"),
+        ("target/release/posthaste", "docs"),
+    ] {
+        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let binary = root.join(binary);
+        fs::create_dir_all(binary.parent().unwrap()).unwrap();
+        fs::hard_link(env!("CARGO_BIN_EXE_posthaste"), &binary).unwrap();
+
+        let manual = root.join(manual);
+        let names_manual = |arguments: &[&str]| {
+            let help = run(isolated_command(&binary, arguments), b"").succeeded();
+            let unwrapped = help.split_whitespace().collect::<Vec<_>>().join(" ");
+            let (_, location) = unwrapped.split_once("The manual is in ").expect(&help);
+            location == manual.to_str().unwrap()
+        };
+
+        fs::create_dir_all(manual.join("adr")).unwrap();
+        assert!(!names_manual(&["--help"]), "another project's docs are not our manual");
+
+        fs::write(manual.join("adr/lanes-and-leases.md"), "").unwrap();
+        for arguments in [&["-h"][..], &["--help"], &["relay", "--help"], &["config", "route", "--help"]] {
+            assert!(names_manual(arguments), "{arguments:?} of {}", binary.display());
+        }
+    }
 }

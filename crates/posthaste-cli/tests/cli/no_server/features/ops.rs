@@ -1,5 +1,8 @@
 //! The files in `ops/` and the documentation of the metrics match the binary.
 
+mod alerts_page;
+mod metrics_page;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Command;
@@ -46,7 +49,14 @@ fn scrape() -> String {
     fixture.enqueue_one(&["--event-type", "e"]);
     relay.until_metric("posthaste_settled_total", 1.0);
     relay.until_metric("posthaste_messages{state=\"ready\"}", 0.0);
-    relay.get("/metrics").1
+    until_matches("every metric has a sample", || relay.get("/metrics").1, |text| has_all_samples(text))
+}
+
+/// Only a sample shows the labels of a metric. `posthaste_listening` has no sample on SQLite, and no labels.
+fn has_all_samples(text: &str) -> bool {
+    let series = text.lines().filter_map(|line| line.split([' ', '{']).next());
+    let sampled: BTreeSet<_> = series.map(|name| name.trim_end_matches("_count")).collect();
+    families(text).iter().all(|name| name == "posthaste_listening" || sampled.contains(name.as_str()))
 }
 
 /// The metric names, including the `_bucket`, `_sum` and `_count` series of histograms.
@@ -151,9 +161,6 @@ fn dashboard_alerts_and_documentation_use_existing_metrics() {
         Vec::<&String>::new(),
         "there are no such metrics"
     );
-    let is_series = |name: &&String| ["_bucket", "_sum", "_count"].iter().any(|part| name.ends_with(part));
-    let undocumented: Vec<_> = known.difference(&documented).filter(|name| !is_series(name)).collect();
-    assert_eq!(undocumented, Vec::<&String>::new(), "these are not documented");
 }
 
 #[test]
