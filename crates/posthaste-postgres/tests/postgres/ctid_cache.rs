@@ -19,8 +19,8 @@ struct Owner {
 
 impl Owner {
     /// Leases all lanes of a new outbox, and inserts this many messages.
-    async fn with_messages(messages: u32) -> Option<Self> {
-        let fixture = PostgresFixture::migrated(|options| options).await?;
+    async fn with_messages(messages: u32) -> Self {
+        let fixture = PostgresFixture::migrated(|options| options).await;
         let relay = RelayId::random();
         let duration = Duration::from_secs(600);
         let request = LeaseRequest::new(relay, duration);
@@ -29,7 +29,7 @@ impl Owner {
             "INSERT INTO {{}}outbox (event_type) SELECT 'e' || n FROM generate_series(1, {messages}) n"
         );
         fixture.schema.execute(&insert).await;
-        Some(Self { fixture, relay, token })
+        Self { fixture, relay, token }
     }
 
     async fn read(&self) -> Vec<Record> {
@@ -61,7 +61,7 @@ fn applied(applied: usize) -> SettleReport {
 #[tokio::test]
 async fn moved_and_unmoved_records_are_settled_together() {
     for delete in [false, true] {
-        let Some(owner) = Owner::with_messages(40).await else { return };
+        let owner = Owner::with_messages(40).await;
         let records = owner.read().await;
         owner
             .fixture
@@ -75,7 +75,7 @@ async fn moved_and_unmoved_records_are_settled_together() {
 
 #[tokio::test]
 async fn rewritten_table_is_settled() {
-    let Some(owner) = Owner::with_messages(40).await else { return };
+    let owner = Owner::with_messages(40).await;
     let records = owner.read().await;
     // Every row gets the ctid of another row.
     let rewrite = "CREATE TEMP TABLE rows AS SELECT seq, id, event_type FROM {}outbox;
@@ -91,7 +91,7 @@ async fn rewritten_table_is_settled() {
 #[tokio::test]
 async fn row_that_reuses_a_ctid_is_not_settled() {
     for delete in [false, true] {
-        let Some(owner) = Owner::with_messages(5).await else { return };
+        let owner = Owner::with_messages(5).await;
         let records = owner.read().await;
         owner.fixture.schema.execute("TRUNCATE {}outbox").await;
         owner.fixture.schema.execute("INSERT INTO {}outbox (event_type) VALUES ('other')").await;
@@ -106,7 +106,7 @@ async fn row_that_reuses_a_ctid_is_not_settled() {
 #[tokio::test]
 async fn lost_lane_does_not_affect_other_lanes() {
     for delete in [false, true] {
-        let Some(owner) = Owner::with_messages(200).await else { return };
+        let owner = Owner::with_messages(200).await;
         let records = owner.read().await;
         let Lane(lost) = records[0].lane;
         let revoke = format!("UPDATE {{}}outbox_lane SET token = token + 1 WHERE lane = {lost}");
@@ -127,7 +127,7 @@ async fn lost_lane_does_not_affect_other_lanes() {
 #[tokio::test]
 async fn already_settled_records_are_reported_as_gone() {
     for delete in [false, true] {
-        let Some(owner) = Owner::with_messages(20).await else { return };
+        let owner = Owner::with_messages(20).await;
         let records = owner.read().await;
         owner.fixture.schema.execute("UPDATE {}outbox SET status = 1 WHERE seq <= 5").await;
         let report = owner.settle(&records, delete).await;
@@ -140,7 +140,7 @@ async fn already_settled_records_are_reported_as_gone() {
 #[tokio::test]
 async fn dead_record_at_its_cached_ctid_stays_dead() {
     for delete in [false, true] {
-        let Some(owner) = Owner::with_messages(1).await else { return };
+        let owner = Owner::with_messages(1).await;
         let (records, schema) = (owner.read().await, &owner.fixture.schema);
         let ctid = "SELECT ctid::text FROM {}outbox";
         let read_at: String = schema.value(ctid).await;
@@ -171,7 +171,7 @@ async fn lanes_are_not_taken_over_while_their_outcomes_are_written() {
         (Outcome::Processed, false, false),
         (retry, false, false),
     ] {
-        let Some(owner) = Owner::with_messages(2).await else { return };
+        let owner = Owner::with_messages(2).await;
         let (records, schema) = (owner.read().await, &owner.fixture.schema);
         let settlements = records
             .iter()
@@ -183,7 +183,7 @@ async fn lanes_are_not_taken_over_while_their_outcomes_are_written() {
 
         schema.execute("BEGIN; SELECT FROM {}outbox FOR UPDATE").await;
         let settling = tokio::spawn(async move { settler.settle(&request).await });
-        let observer = support::client().await.unwrap();
+        let observer = support::client().await;
         let blocker = schema.value::<i32>("SELECT pg_backend_pid()").await;
         let waits = format!(
             "SELECT count(*) > 0 FROM pg_stat_activity WHERE {blocker} = ANY (pg_blocking_pids(pid))"

@@ -15,7 +15,7 @@ const TRANSIENT: &[ErrorKind] = &[ErrorKind::Unavailable, ErrorKind::Database];
 
 /// Enqueues one message on a new connection.
 async fn enqueue(fixture: &PostgresFixture, message: &Message) -> Result<(), Error> {
-    let mut client = support::client().await.unwrap();
+    let mut client = support::client().await;
     let tx = client.transaction().await.unwrap();
     fixture.store.outbox().enqueue(&tx, message).await?;
     tx.commit().await.unwrap();
@@ -24,7 +24,7 @@ async fn enqueue(fixture: &PostgresFixture, message: &Message) -> Result<(), Err
 
 #[tokio::test]
 async fn invalid_url_gives_a_specific_error() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let connect =
         |url: &str| PostgresStore::connect(PostgresOptions::new(url).connect_timeout(Duration::from_mins(1)));
     let role = schema.name.replace("posthaste_test", "role");
@@ -65,7 +65,7 @@ async fn invalid_options_are_refused() {
 
 #[tokio::test]
 async fn foreign_table_is_not_modified() {
-    let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
+    let fixture = PostgresFixture::with(|options| options).await;
     fixture.schema.execute("CREATE TABLE {}outbox (id int)").await;
     assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
     assert_error(fixture.store.pending_migrations().await, ErrorKind::ForeignTable, "another name");
@@ -82,7 +82,7 @@ async fn foreign_table_is_not_modified() {
 
 #[tokio::test]
 async fn foreign_side_table_stops_the_migration_without_changes() {
-    let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
+    let fixture = PostgresFixture::with(|options| options).await;
     fixture.schema.execute("CREATE TABLE {}outbox_lane (id int)").await;
     assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
     let tables = format!("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'", fixture.schema.name);
@@ -94,7 +94,7 @@ async fn foreign_side_table_stops_the_migration_without_changes() {
 
 #[tokio::test]
 async fn a_newer_schema_is_refused() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fixture
         .schema
         .execute("INSERT INTO {}outbox_migrations (version, name) VALUES (99, 'from the future')")
@@ -106,15 +106,13 @@ async fn a_newer_schema_is_refused() {
 
 #[tokio::test]
 async fn relay_without_tables_reports_not_migrated() {
-    let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
+    let fixture = PostgresFixture::with(|options| options).await;
     assert_error(
         fixture.store.lease(&lease_request(RelayId::random())).await,
         ErrorKind::NotMigrated,
         "posthaste migrate",
     );
-    let Some(missing) = PostgresFixture::with(|options| options.table("no_such_schema.outbox")).await else {
-        return;
-    };
+    let missing = PostgresFixture::with(|options| options.table("no_such_schema.outbox")).await;
     assert_error(missing.store.read(&all_lanes()).await, ErrorKind::NotMigrated, "posthaste migrate");
 }
 
@@ -124,12 +122,12 @@ async fn unusual_table_names_are_migrated_and_used() {
     for table in
         ["select", "My \"Table\"", "with space", "Ünïcode", "a'b", "{outbox}", "a\\b", &"x".repeat(63), &long]
     {
-        let Some(schema) = Schema::new().await else { return };
+        let schema = Schema::new().await;
         let quoted = format!("{}.\"{}\"", schema.name, table.replace('"', "\"\""));
         let store = PostgresStore::new(schema.options().table(quoted.as_str()).wake_trigger(true)).unwrap();
         store.migrate().await.unwrap();
         assert!(store.pending_migrations().await.unwrap().is_empty(), "{table}");
-        let mut client = support::client().await.unwrap();
+        let mut client = support::client().await;
         let tx = client.transaction().await.unwrap();
         store.outbox().enqueue(&tx, &Message::new("e").idempotency_key("k")).await.unwrap();
         assert!(store.inbox().first_time(&tx, "c", "1").await.unwrap());
@@ -143,7 +141,7 @@ async fn unusual_table_names_are_migrated_and_used() {
 
 #[tokio::test]
 async fn missing_schema_is_created() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let name = format!("{}_x", schema.name);
     let store = PostgresStore::new(PostgresOptions::new(format!("{}?schema={name}", server_url()))).unwrap();
     assert_eq!(store.migrate().await.unwrap().len(), 3);
@@ -152,7 +150,7 @@ async fn missing_schema_is_created() {
 
 #[tokio::test]
 async fn sequence_can_exceed_32_bits() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fixture.schema.execute("ALTER TABLE {}outbox ALTER seq RESTART WITH 9223372036854775800").await;
     enqueue(&fixture, &Message::new("e").aggregate("a", 1)).await.unwrap();
     let page = fixture.store.read(&all_lanes()).await.unwrap();
@@ -161,7 +159,7 @@ async fn sequence_can_exceed_32_bits() {
 
 #[tokio::test]
 async fn a_plain_insert_is_a_complete_message() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fixture.schema.execute("INSERT INTO {}outbox (event_type) VALUES ('bare')").await;
     fixture
         .schema
@@ -182,7 +180,7 @@ async fn a_plain_insert_is_a_complete_message() {
 /// The error names the constraint or column, and the whole statement is rolled back.
 #[tokio::test]
 async fn plain_insert_that_violates_a_constraint_is_refused() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let names = "outbox_names_have_128_characters";
     let too_long = format!("(event_type) VALUES ('{}')", "ü".repeat(129));
     let too_long_key = format!("(event_type, aggregate_type) VALUES ('e', '{}')", "x".repeat(129));
@@ -209,7 +207,7 @@ async fn plain_insert_that_violates_a_constraint_is_refused() {
 #[tier(slow)]
 #[tokio::test]
 async fn blackholed_connection_times_out_and_is_replaced() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let proxy = FaultProxy::start(support::address());
     let options = PostgresOptions::new(support::url_through(&proxy))
         .table(schema.table())
@@ -233,7 +231,7 @@ async fn blackholed_connection_times_out_and_is_replaced() {
 
 #[tokio::test]
 async fn a_connection_that_breaks_is_replaced() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let proxy = FaultProxy::start(support::address());
     let options = PostgresOptions::new(support::url_through(&proxy)).table(schema.table());
     let store = PostgresStore::new(options).unwrap();
@@ -252,7 +250,7 @@ async fn a_connection_that_breaks_is_replaced() {
 
 #[tokio::test]
 async fn sessions_that_are_killed_are_replaced() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let name = schema.name.clone();
     let options =
         PostgresOptions::new(format!("{}?application_name={name}", server_url())).table(schema.table());
@@ -276,7 +274,7 @@ async fn sessions_that_are_killed_are_replaced() {
 
 #[tokio::test]
 async fn read_only_server_is_reported_and_recovers() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let store = PostgresStore::new(schema.options()).unwrap();
     store.migrate().await.unwrap();
     let role = schema.name.replace("posthaste_test", "ro");
@@ -298,7 +296,7 @@ async fn read_only_server_is_reported_and_recovers() {
 
 #[tokio::test]
 async fn statement_times_out_waiting_for_a_lock() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let store = PostgresStore::new(schema.options().statement_timeout(Duration::from_millis(300))).unwrap();
     PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
     let relay = RelayId::random();
@@ -312,7 +310,7 @@ async fn statement_times_out_waiting_for_a_lock() {
 
 #[tokio::test]
 async fn store_overrides_the_default_isolation_level() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     for isolation in ["serializable", "repeatable read"] {
         let role = format!("{}{}", schema.name.replace("posthaste_test", "iso"), isolation.len());
         schema.execute(&format!("CREATE ROLE {role} LOGIN SUPERUSER; ALTER ROLE {role} SET default_transaction_isolation = '{isolation}'")).await;
@@ -342,11 +340,11 @@ async fn store_overrides_the_default_isolation_level() {
 
 #[tokio::test]
 async fn enqueue_reports_conflicts_at_every_isolation_level() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fixture.schema.execute("CREATE TABLE {}stock (n int); INSERT INTO {}stock VALUES (0)").await;
     let update = fixture.schema.expand("UPDATE {}stock SET n = n + 1");
     for isolation in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
-        let (mut a, mut b) = (support::client().await.unwrap(), support::client().await.unwrap());
+        let (mut a, mut b) = (support::client().await, support::client().await);
         for client in [&a, &b] {
             client
                 .batch_execute(&format!(
@@ -373,9 +371,7 @@ async fn enqueue_reports_conflicts_at_every_isolation_level() {
 
 #[tokio::test]
 async fn one_connection_is_enough() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options.connections(1).wake(false)).await else {
-        return;
-    };
+    let fixture = PostgresFixture::migrated(|options| options.connections(1).wake(false)).await;
     enqueue(&fixture, &Message::new("e")).await.unwrap();
     let tasks: Vec<_> = (0..6)
         .map(|_| {
@@ -395,7 +391,7 @@ async fn one_connection_is_enough() {
 /// Debian's server has a self-signed certificate.
 #[tokio::test]
 async fn tls_follows_sslmode() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let on: String = schema.value("SHOW ssl").await;
     let connect = |mode: &str| {
         let url =
@@ -441,8 +437,8 @@ async fn tls_follows_sslmode() {
 
 #[tokio::test]
 async fn prepared_enqueue_behaves_like_unprepared() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
-    let mut client = support::client().await.unwrap();
+    let fixture = PostgresFixture::migrated(|options| options).await;
+    let mut client = support::client().await;
     let outbox = fixture.store.outbox();
     let prepared = Prepared::new(&client, &outbox).await.unwrap();
     let tx = client.transaction().await.unwrap();

@@ -32,7 +32,7 @@ async fn inbox_rows(fixture: &PostgresFixture) -> i64 {
 
 #[tokio::test]
 async fn expired_inbox_rows_are_purged_in_bounded_steps() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fill_inbox(&fixture, "SELECT 'c', n::text, now() - interval '25 hours' FROM generate_series(1, 25) n")
         .await;
     fill_inbox(
@@ -54,7 +54,7 @@ async fn expired_inbox_rows_are_purged_in_bounded_steps() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_purges_the_inbox() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fill_inbox(&fixture, "VALUES ('c', 'old', now() - interval '31 days'), ('c', 'young', now())").await;
     let relay = Relay::builder(Arc::new(fixture.store.clone()))
         .publisher(publish_fn(async |_| Ok::<_, BoxError>(())))
@@ -71,7 +71,7 @@ async fn a_relay_purges_the_inbox() {
 /// Each kind of row exists twice, and another session locks the first.
 #[tokio::test]
 async fn every_purge_skips_locked_rows() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let old = "now() - interval '2 days'";
     let rows = format!(
         "INSERT INTO {{}}outbox (event_type, aggregate_type, aggregate_id)

@@ -24,9 +24,9 @@ fn start(
 /// A design that waits for all earlier transactions is stalled by unrelated sessions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unrelated_open_transaction_delays_nothing() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     fixture.schema.execute("CREATE TABLE {}other (n int)").await;
-    let unrelated = support::client().await.unwrap();
+    let unrelated = support::client().await;
     let begin =
         "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_current_xact_id(); INSERT INTO {}other VALUES (1)";
     unrelated.batch_execute(&fixture.schema.expand(begin)).await.unwrap();
@@ -44,7 +44,7 @@ async fn an_unrelated_open_transaction_delays_nothing() {
 /// While a destination is slow, the relay must have no open transaction, which would hold locks and delay vacuum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_transaction_is_open_while_publishing() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let name = schema.name[15..].to_owned();
     let url = format!("{}?application_name={name}", server_url());
     let store = PostgresStore::new(PostgresOptions::new(url).table(schema.table())).unwrap();
@@ -74,7 +74,7 @@ async fn no_transaction_is_open_while_publishing() {
 /// with message content.
 #[tokio::test]
 async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let namespace = format!("'{}'::regnamespace", fixture.schema.name);
     for (what, sql) in [
         ("triggers", format!("SELECT count(*) FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid WHERE relnamespace = {namespace}")),
@@ -93,7 +93,7 @@ async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
 #[needs(private_postgres)]
 #[tokio::test]
 async fn renewing_a_lease_writes_one_row() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let request = posthaste::LeaseRequest::new(posthaste::RelayId::random(), Duration::from_secs(60));
     fixture.store.lease(&request).await.unwrap();
     let versions = async || -> (i64, String) {
@@ -117,7 +117,7 @@ async fn renewing_a_lease_writes_one_row() {
 async fn outboxes_in_one_database_are_independent() {
     let mut running = Vec::new();
     for n in 0..3_u64 {
-        let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+        let fixture = PostgresFixture::migrated(|options| options).await;
         let publisher = ScriptedPublisher::default();
         let log = publisher.log().clone();
         let messages: Vec<_> = (0..=n)
@@ -165,7 +165,7 @@ async fn reconnects_back_off_when_the_server_closes_connections() {
 /// A numeric header keeps its stored text, and does not affect other headers.
 #[tokio::test]
 async fn headers_are_returned_as_stored() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let insert = r#"INSERT INTO {}outbox (event_type, headers)
         VALUES ('e', '{"tenant": "acme", "no": 12345678901234567890123, "price": 1.10, "large": 1e400}')"#;
     fixture.schema.execute(insert).await;
@@ -178,7 +178,7 @@ async fn headers_are_returned_as_stored() {
 /// The query detects empty headers by their size, and omits them.
 #[tokio::test]
 async fn the_smallest_headers_are_read() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let insert = r#"INSERT INTO {}outbox (event_type, headers) VALUES ('e', DEFAULT), ('e', '{"a": ""}')"#;
     fixture.schema.execute(insert).await;
     let page = fixture.store.read(&support::all_lanes()).await.unwrap();

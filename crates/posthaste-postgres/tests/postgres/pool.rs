@@ -23,7 +23,7 @@ struct Outboxes {
 
 impl Outboxes {
     async fn new(max_connections: usize) -> Self {
-        let schema = Schema::new().await.unwrap();
+        let schema = Schema::new().await;
         let mut options = schema.options().lanes(1);
         options.url = format!("{}?application_name={}", support::url_as("postgres"), schema.name);
         Self { pool: PostgresPool::new(options.clone(), max_connections).unwrap(), schema, options }
@@ -127,7 +127,7 @@ async fn locked_and_dropped_outboxes_neither_block_nor_close_connections() {
     let stores = outboxes.migrated(6).await;
     let [healthy, dropped, locked @ ..] = &stores[..] else { unreachable!() };
     outboxes.schema.execute("DROP TABLE {}o1, {}o1_lane, {}o1_relay CASCADE").await;
-    let holder = support::client().await.unwrap();
+    let holder = support::client().await;
     holder.batch_execute(&outboxes.schema.expand("BEGIN; LOCK TABLE {}o2, {}o3, {}o4, {}o5")).await.unwrap();
     let (request, before) = (all_lanes(), outboxes.backends("true").await);
     let (failed, read) =
@@ -240,7 +240,7 @@ async fn branches_share_a_private_pool_and_its_listener_although_one_is_locked()
     }
     assert_eq!(outboxes.backends("true").await, before);
 
-    let holder = support::client().await.unwrap();
+    let holder = support::client().await;
     holder
         .batch_execute(&outboxes.schema.expand("BEGIN; LOCK TABLE {}outbox_to_locked__branch"))
         .await

@@ -44,7 +44,7 @@ fn relay(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_relay_is_woken_by_an_enqueue() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     // With this poll interval, only a notification can cause a timely publish.
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     let idle = || async { fixture.schema.value::<bool>("SELECT idle FROM {}outbox_wake").await };
@@ -63,7 +63,7 @@ async fn an_idle_relay_is_woken_by_an_enqueue() {
 /// The test listens directly, because a relay that has just become idle polls a few more times by itself.
 #[tokio::test]
 async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let (listener, mut connection) = tokio_postgres::connect(&server_url(), NoTls).await.unwrap();
     let (sender, mut notifications) = mpsc::unbounded_channel();
     tokio::spawn(async move {
@@ -82,7 +82,7 @@ async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
         assert!(notification.is_ok(), "{what} sent no notification");
     };
 
-    let (outbox, mut client) = (fixture.store.outbox(), support::client().await.unwrap());
+    let (outbox, mut client) = (fixture.store.outbox(), support::client().await);
     for (single, key) in [(true, None), (true, Some("a")), (false, None), (false, Some("b"))] {
         let message = Message::new("e");
         let message = if let Some(key) = key { message.idempotency_key(key) } else { message };
@@ -110,7 +110,7 @@ async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_listener_that_is_killed_listens_again() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let name = format!("l{}", &schema.name[15..]);
     let options = PostgresOptions::new(server_url()).table(schema.table());
     let store =
@@ -137,7 +137,7 @@ async fn a_listener_that_is_killed_listens_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_insert_notifies_through_the_trigger() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options.wake_trigger(true)).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options.wake_trigger(true)).await;
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     until("the relay is idle", || async { fixture.schema.value("SELECT idle FROM {}outbox_wake").await })
         .await;
@@ -164,7 +164,7 @@ const CONTRACT: [&str; 3] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn documented_inserts_are_published() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let schema = &fixture.schema;
     schema.execute("CREATE TABLE {}orders (id int, state text)").await;
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
@@ -196,7 +196,7 @@ async fn documented_inserts_are_published() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_polls_through_a_pooler() {
     let pooler = support::pooler_url();
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let address = support::address_of(&pooler);
     let proxy = FaultProxy::start(address.as_str());
     let listen_url = pooler.replace(&address, &proxy.address().to_string());
@@ -222,7 +222,7 @@ async fn relay_polls_through_a_pooler() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
     const KEYS: usize = 7;
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let name = schema.name[15..].to_owned();
     let url = format!("{}?application_name={name}", server_url());
     let stores: Vec<_> = (0..2)
@@ -256,7 +256,7 @@ async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
             let outbox = stores[0].outbox();
             tokio::spawn(async move {
                 let mut random = fastrand::Rng::with_seed(key as u64);
-                let mut client = support::client().await.unwrap();
+                let mut client = support::client().await;
                 let mut committed = Vec::new();
                 for number in 0..120_u64 {
                     let tx = client.transaction().await.unwrap();

@@ -59,14 +59,14 @@ impl<'a> Role<'a> {
     }
 }
 
-async fn migrated() -> Option<Schema> {
-    let schema = Schema::new().await?;
+async fn migrated() -> Schema {
+    let schema = Schema::new().await;
     PostgresStore::new(PostgresOptions::new(support::server_url()).table(schema.table()))
         .unwrap()
         .migrate()
         .await
         .unwrap();
-    Some(schema)
+    schema
 }
 
 async fn assert_denied(client: &Client, sql: &str) {
@@ -76,7 +76,7 @@ async fn assert_denied(client: &Client, sql: &str) {
 
 #[tokio::test]
 async fn migrator_needs_only_create_on_the_schema() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let role = Role::new(&schema, "migrator").await;
     let error = role.store().migrate().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
@@ -88,7 +88,7 @@ async fn migrator_needs_only_create_on_the_schema() {
 
 #[tokio::test]
 async fn a_producer_can_enqueue_and_neither_read_nor_settle() {
-    let Some(schema) = migrated().await else { return };
+    let schema = migrated().await;
     let role = Role::new(&schema, "producer").await;
     let outbox = Outbox::new(&schema.table()).unwrap();
     let mut client = role.client().await;
@@ -131,7 +131,7 @@ fn lease() -> LeaseRequest {
 
 #[tokio::test]
 async fn relay_can_work_but_cannot_change_the_schema() {
-    let Some(schema) = migrated().await else { return };
+    let schema = migrated().await;
     schema.execute("INSERT INTO {}outbox (event_type) VALUES ('a'), ('b')").await;
     let role = Role::new(&schema, "relay").await;
     role.grant("relay").await;
@@ -177,7 +177,7 @@ async fn relay_can_work_but_cannot_change_the_schema() {
 
 #[tokio::test]
 async fn consumer_can_only_record_messages() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let owner =
         PostgresStore::new(PostgresOptions::new(support::server_url()).table(schema.table())).unwrap();
     assert_eq!(owner.migrate_inbox().await.unwrap().len(), 1, "only the inbox is created");
@@ -208,16 +208,16 @@ async fn consumer_can_only_record_messages() {
 /// The second of two concurrent deliveries waits for the first, and takes effect only if the first rolls back.
 #[tokio::test]
 async fn only_one_concurrent_consumer_sees_a_message_first() {
-    let Some(schema) = migrated().await else { return };
+    let schema = migrated().await;
     let inbox = std::sync::Arc::new(Inbox::new(&schema.table()).unwrap());
     for (id, commits) in [("1", true), ("2", false)] {
-        let mut first = support::client().await.unwrap();
+        let mut first = support::client().await;
         let tx = first.transaction().await.unwrap();
         assert!(inbox.first_time(&tx, "c", id).await.unwrap());
         let second = tokio::spawn({
             let inbox = inbox.clone();
             async move {
-                let mut second = support::client().await.unwrap();
+                let mut second = support::client().await;
                 let tx = second.transaction().await.unwrap();
                 let is_first = inbox.first_time(&tx, "c", id).await.unwrap();
                 tx.commit().await.unwrap();

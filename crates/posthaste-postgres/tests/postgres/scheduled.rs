@@ -46,14 +46,14 @@ async fn check_only_scheduled_key_is_blocked(fixture: &PostgresFixture) {
 
 #[tokio::test]
 async fn key_is_blocked_when_the_schedule_index_is_small() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     check_only_scheduled_key_is_blocked(&fixture).await;
     assert!(index_size(&fixture).await <= 65_536);
 }
 
 #[tokio::test]
 async fn key_is_blocked_when_the_schedule_index_is_large() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let many = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, next_attempt_at)
         SELECT 'old', 'k', 'old ' || n, now() + interval '1 day' FROM generate_series(1, 5000) n";
     fixture.schema.execute(many).await;
@@ -65,7 +65,7 @@ async fn key_is_blocked_when_the_schedule_index_is_large() {
 /// A read probes only the keys that have scheduled rows, as long as it can list them all.
 #[tokio::test]
 async fn key_is_blocked_for_any_number_of_scheduled_rows() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     insert(&fixture, "z1", "z", true).await;
     for (event_type, key) in [("z2", "z"), ("x1", "x"), ("y1", "y")] {
         insert(&fixture, event_type, key, false).await;

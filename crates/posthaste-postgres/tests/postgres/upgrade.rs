@@ -8,8 +8,8 @@ use posthaste_testkit::helpers::upgrade::{
 use crate::support::PostgresFixture;
 
 /// Creates the previous version's tables, and leases all lanes to a relay with that version's SQL.
-async fn with_previous_version() -> Option<(PostgresFixture, RelayId)> {
-    let fixture = PostgresFixture::with(|options| options).await?;
+async fn with_previous_version() -> (PostgresFixture, RelayId) {
+    let fixture = PostgresFixture::with(|options| options).await;
     for migration in fixture.store.migration_sql().iter().filter(|migration| migration.version <= 2) {
         fixture.schema.client.batch_execute(&migration.sql).await.unwrap();
     }
@@ -20,18 +20,18 @@ async fn with_previous_version() -> Option<(PostgresFixture, RelayId)> {
          INSERT INTO {{}}outbox (event_type) VALUES ('a'), ('b')"
     );
     fixture.schema.execute(&lease).await;
-    Some((fixture, old))
+    (fixture, old)
 }
 
 #[tokio::test]
 async fn new_relay_requires_the_migration() {
-    let Some((fixture, _)) = with_previous_version().await else { return };
+    let (fixture, _) = with_previous_version().await;
     check_migration_is_required(&fixture).await;
 }
 
 #[tokio::test]
 async fn old_relay_keeps_its_lanes_until_its_lease_expires() {
-    let Some((fixture, old)) = with_previous_version().await else { return };
+    let (fixture, old) = with_previous_version().await;
     assert_eq!(fixture.store.migrate().await.unwrap().len(), 1);
     check_old_relay_keeps_its_lanes(&fixture, old).await;
 }
@@ -39,7 +39,7 @@ async fn old_relay_keeps_its_lanes_until_its_lease_expires() {
 /// In a rolling deployment, a stopping relay releases its lanes with its own version's SQL.
 #[tokio::test]
 async fn lanes_released_by_an_old_relay_are_free_immediately() {
-    let Some((fixture, old)) = with_previous_version().await else { return };
+    let (fixture, old) = with_previous_version().await;
     fixture.store.migrate().await.unwrap();
     let audit = serving("audit");
     fixture.store.lease(&audit).await.unwrap();

@@ -33,7 +33,7 @@ async fn idle_relay(fixture: &PostgresFixture) -> RelayId {
 
 #[tokio::test]
 async fn busy_relay_is_not_notified() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let relay = idle_relay(&fixture).await;
     fixture.store.set_idle(relay, false).await.unwrap();
     assert!(!producers_notify(&fixture).await);
@@ -41,7 +41,7 @@ async fn busy_relay_is_not_notified() {
 
 #[tokio::test]
 async fn relay_that_died_while_idle_is_not_notified() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     idle_relay(&fixture).await;
     fixture.schema.execute("UPDATE {}outbox_relay SET leased_until = now() - interval '1 second'").await;
     let maintenance = maintenance_request(RelayId::random(), Duration::from_secs(1), None, 10);
@@ -51,7 +51,7 @@ async fn relay_that_died_while_idle_is_not_notified() {
 
 #[tokio::test]
 async fn relay_that_does_not_listen_clears_the_request_of_a_dead_one() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let successor = PostgresStore::new(fixture.schema.options().wake(false)).unwrap();
     for idle in [false, true] {
         fixture.schema.execute("UPDATE {}outbox_wake SET idle = true").await;
@@ -63,10 +63,7 @@ async fn relay_that_does_not_listen_clears_the_request_of_a_dead_one() {
 #[tokio::test]
 async fn relay_that_cannot_listen_requests_no_notifications() {
     let proxy = FaultProxy::start(support::address());
-    let Some(fixture) = PostgresFixture::migrated(|options| options.listen_url(url_through(&proxy))).await
-    else {
-        return;
-    };
+    let fixture = PostgresFixture::migrated(|options| options.listen_url(url_through(&proxy))).await;
     let relay = idle_relay(&fixture).await;
     proxy.set(Fault::Refuse);
     proxy.until_open(|open| open == 0).await;
@@ -82,11 +79,11 @@ async fn relay_that_cannot_listen_requests_no_notifications() {
 #[tokio::test]
 async fn listener_probe_succeeds_among_many_notifications() {
     let proxy = FaultProxy::start(support::address());
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let channel = PostgresTable::parse(&fixture.schema.table()).unwrap().channel();
     let mut notifiers = JoinSet::new();
     for _ in 0..4 {
-        let (client, channel) = (support::client().await.unwrap(), channel.clone());
+        let (client, channel) = (support::client().await, channel.clone());
         notifiers.spawn(async move {
             loop {
                 let many = "SELECT pg_notify($1, n::text) FROM generate_series(1, 100) n";
@@ -105,7 +102,7 @@ async fn listener_probe_succeeds_among_many_notifications() {
 /// No notification is sent for a message enqueued between the probe and the setting of the flag.
 #[tokio::test]
 async fn relay_polls_again_after_requesting_notifications() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let relay = relay(&fixture.store).await;
     fixture.schema.execute("BEGIN; SELECT FROM {}outbox_wake FOR UPDATE").await;
     fixture.store.set_idle(relay, true).await.unwrap();
@@ -122,7 +119,7 @@ async fn relay_polls_again_after_requesting_notifications() {
 /// One relay becomes idle while another becomes busy. Without a lock, each would see the other's old state.
 #[tokio::test]
 async fn busy_relay_does_not_clear_the_request_of_an_idle_relay() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let stores = [fixture.store.clone(), PostgresStore::new(fixture.schema.options()).unwrap()];
     let mut relays = Vec::new();
     for store in &stores {

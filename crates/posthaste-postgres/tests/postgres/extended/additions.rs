@@ -11,10 +11,10 @@ const INDEX: &str = Addition::IDEMPOTENCY_KEY_INDEX;
 const INSERT: &str = "INSERT INTO {}outbox (event_type, idempotency_key) VALUES ('e', 'k')";
 
 async fn interrupt_and_resume(options: impl FnOnce(PostgresOptions) -> PostgresOptions) {
-    let fixture = PostgresFixture::migrated(options).await.unwrap();
+    let fixture = PostgresFixture::migrated(options).await;
     let (schema, store) = (&fixture.schema, &fixture.store);
     // An open transaction keeps the build in progress, as a large table would.
-    let producer = support::client().await.unwrap();
+    let producer = support::client().await;
     producer.batch_execute(&schema.expand(&format!("BEGIN; {INSERT}"))).await.unwrap();
     let blocker: i32 = producer.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     // A simple query closes the portal, whose snapshot would delay the builds of other tests.
@@ -64,7 +64,7 @@ async fn partitioned_build_does_not_block_producers_and_resumes_after_interrupti
 #[needs(private_postgres)]
 #[tokio::test]
 async fn an_unknown_name_a_missing_outbox_and_a_pooler_are_refused() {
-    let fixture = PostgresFixture::at(support::pooler_url(), |options| options).await.unwrap();
+    let fixture = PostgresFixture::at(support::pooler_url(), |options| options).await;
     let refusal = async |name| fixture.store.apply_addition(name).await.unwrap_err();
     assert!(refusal("other").await.to_string().contains(INDEX));
     assert_eq!(refusal(INDEX).await.kind(), ErrorKind::NotMigrated);
@@ -77,6 +77,6 @@ async fn an_unknown_name_a_missing_outbox_and_a_pooler_are_refused() {
 #[needs(private_postgres)]
 #[tokio::test]
 async fn optional_indexes_avoid_scanning() {
-    let fixture = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await.unwrap();
+    let fixture = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await;
     posthaste_testkit::store::search::optional_indexes_avoid_scanning(&fixture).await;
 }

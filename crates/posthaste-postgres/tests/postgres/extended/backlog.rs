@@ -12,7 +12,7 @@ async fn a_lane_that_is_far_ahead_slows_down_but_returns_every_row_in_order() {
             options.partition = partition;
             options
         };
-        let Some(fixture) = PostgresFixture::migrated(options).await else { return };
+        let fixture = PostgresFixture::migrated(options).await;
         // Gaps between the positions stand in for a large backlog. One key has nine tenths of the messages.
         let insert = "ALTER TABLE {}outbox ALTER seq SET INCREMENT BY 1000;
             INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id)

@@ -14,7 +14,7 @@ async fn by_fallback<T>(fixture: &PostgresFixture, first: Option<&str>, query: i
     query().await;
     let schema = &fixture.schema;
     let lock = async || {
-        let locker = support::client().await.unwrap();
+        let locker = support::client().await;
         locker.batch_execute(&schema.expand("BEGIN; LOCK TABLE {}outbox")).await.unwrap();
         locker
     };
@@ -46,9 +46,8 @@ async fn by_fallback<T>(fixture: &PostgresFixture, first: Option<&str>, query: i
 
 #[tokio::test]
 async fn slow_counts_and_lists_fall_back_to_a_bitmap_scan() {
-    let fixture = PostgresFixture::migrated(|options| options.statement_timeout(Duration::from_secs(120)))
-        .await
-        .unwrap();
+    let fixture =
+        PostgresFixture::migrated(|options| options.statement_timeout(Duration::from_secs(120))).await;
     let insert = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, status, next_attempt_at) VALUES \
                   ('sent', 'a', '1', 1, NULL), ('ready', 'a', '1', 0, NULL), \
                   ('delayed', 'a', '1', 0, now() + interval '1 day'), ('blocked', 'a', '1', 0, NULL)";

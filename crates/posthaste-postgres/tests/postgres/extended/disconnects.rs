@@ -25,14 +25,14 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn new(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
-        let schema = Schema::new().await?;
+    async fn new(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Self {
+        let schema = Schema::new().await;
         let proxy = CuttingProxy::start().await;
         let mut configured = schema.options().connections(1).wake(false);
         configured.url = proxy.url();
         let store = PostgresStore::new(options(configured)).unwrap();
         store.migrate().await.unwrap();
-        Some(Self { schema, proxy, store })
+        Self { schema, proxy, store }
     }
 
     /// Runs `step` with the connection cut after 0, 1, 2… messages until it succeeds, and calls `check` after each
@@ -85,7 +85,7 @@ fn lease(relay: RelayId) -> LeaseRequest {
 
 #[tokio::test]
 async fn interrupted_lease_is_completed_by_the_next_call() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     fixture
         .cut_after_each_message(
             async || RelayId::random(),
@@ -102,7 +102,7 @@ async fn interrupted_lease_is_completed_by_the_next_call() {
 
 #[tokio::test]
 async fn interrupted_leave_can_be_retried() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     fixture
         .cut_after_each_message(
             async || {
@@ -122,7 +122,7 @@ async fn interrupted_leave_can_be_retried() {
 
 #[tokio::test]
 async fn interrupted_reads_change_nothing() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     enqueue(&fixture.store, &[Message::new("e").aggregate("a", 1), Message::new("e")]).await;
     let everything = ListFilter { state: None, event_type: None, limit: 9 };
     let id = fixture.store.list(&everything).await.unwrap()[0].id;
@@ -142,7 +142,7 @@ async fn interrupted_reads_change_nothing() {
 
 /// Checks that no outcome is lost. Those persisted before the cut are reported as gone when the settle is repeated.
 async fn check_settle(delete_processed: bool, outcome: impl Fn(usize) -> Outcome) {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let relay = RelayId::random();
     fixture
         .cut_after_each_message(
@@ -206,7 +206,7 @@ async fn interrupted_deleting_settle_is_atomic() {
 
 #[tokio::test]
 async fn interrupted_begin_attempt_counts_once() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     enqueue(&fixture.store, &[Message::new("e").aggregate("a", 1)]).await;
     let relay = RelayId::random();
     fixture
@@ -226,7 +226,7 @@ async fn interrupted_begin_attempt_counts_once() {
 
 #[tokio::test]
 async fn interrupted_cleanup_purges_only_expired_rows() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let relay = RelayId::random();
     let request = maintenance_request(relay, Duration::from_mins(10), Some(DAY), 10);
     let old = "now() - interval '2 days'";
@@ -257,7 +257,7 @@ async fn interrupted_cleanup_purges_only_expired_rows() {
 
 #[tokio::test]
 async fn interrupted_redrive_discard_and_purge_can_be_retried() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let dead = async || {
         fixture
             .schema
@@ -305,7 +305,7 @@ async fn interrupted_redrive_discard_and_purge_can_be_retried() {
 /// it committed enqueues the same messages again.
 #[tokio::test]
 async fn an_interrupted_enqueue_is_atomic() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let outbox = fixture.store.outbox();
     let mut expected = 0;
     for messages in 0..1_000 {
@@ -325,7 +325,7 @@ async fn an_interrupted_enqueue_is_atomic() {
         assert_eq!(result.is_none(), has_cut, "cut after {messages}");
         drop(client);
         // The server may still be running the first transaction. If so, the repeated enqueue waits for it.
-        let mut client = support::client().await.unwrap();
+        let mut client = support::client().await;
         let again = enqueue(&mut client).await.is_some();
         assert!(!again || has_cut, "a committed transaction cannot be repeated");
         expected += 3;
@@ -339,7 +339,7 @@ async fn an_interrupted_enqueue_is_atomic() {
 
 #[tokio::test]
 async fn interrupted_migration_is_atomic() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let number = std::cell::Cell::new(0);
     let url = fixture.proxy.url();
     let messages = fixture
@@ -375,7 +375,7 @@ async fn interrupted_migration_is_atomic() {
 #[tokio::test]
 async fn interrupted_partition_maintenance_resumes() {
     posthaste_testkit::avoid_midnight();
-    let Some(fixture) = Fixture::new(|options| options.partition(Partition::Day)).await else { return };
+    let fixture = Fixture::new(|options| options.partition(Partition::Day)).await;
     let plan = PartitionPlan::new(Partition::Day).lookahead(31 * DAY);
     let partitions = "pg_inherits WHERE inhparent = '{}outbox'::regclass";
     let created = fixture.count(partitions).await;
@@ -415,7 +415,7 @@ async fn interrupted_partition_maintenance_resumes() {
 /// Notifications must arrive again wherever the listener's connection is cut.
 #[tokio::test]
 async fn interrupted_listener_reconnects() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
     // The limit exceeds the messages of connecting, LISTEN and the probe. Each case uses three connections, so twelve
     // run at a time.
@@ -453,7 +453,7 @@ async fn listens_again(schema: &Schema, messages: u64) {
 /// Fewer round trips mean fewer points of failure and less cost on a slow network.
 #[tokio::test]
 async fn enqueueing_reading_and_settling_take_one_round_trip_each() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let (relay, outbox) = (RelayId::random(), fixture.store.outbox());
     let since = |before: u64| fixture.proxy.round_trips() - before;
     let mut producer = connect(&fixture.proxy.url()).await;
@@ -498,7 +498,7 @@ async fn enqueueing_reading_and_settling_take_one_round_trip_each() {
 /// Even an idle relay renews its lease and polls continuously.
 #[tokio::test]
 async fn unchanged_renewal_and_read_use_few_statements() {
-    let Some(fixture) = Fixture::new(|options| options).await else { return };
+    let fixture = Fixture::new(|options| options).await;
     let (relay, outbox) = (RelayId::random(), fixture.store.outbox());
     let held = fixture.lanes(relay).await;
     let before = fixture.proxy.statements();

@@ -12,7 +12,7 @@ async fn watermark(fixture: &PostgresFixture) -> Option<Position> {
 
 #[tokio::test]
 async fn watermark_is_reset_after_failover() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let schema = &fixture.schema;
     schema.execute("INSERT INTO {}outbox (event_type) SELECT 'e' FROM generate_series(1, 100)").await;
     until("the watermark covers all rows", async || {

@@ -25,7 +25,7 @@ struct Fixture {
 #[async_trait]
 impl NetworkFixture for Fixture {
     async fn new(limit: Duration) -> Option<Self> {
-        let schema = Schema::new().await?;
+        let schema = Schema::new().await;
         let proxy = FaultProxy::start(support::address());
         PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
         let url = format!("{}&application_name={}", support::url_through(&proxy), schema.name);
@@ -36,7 +36,7 @@ impl NetworkFixture for Fixture {
             .statement_timeout(limit)
             .migration_timeout(limit);
         let store = PostgresStore::new(options).unwrap();
-        let producer = tokio::sync::Mutex::new(support::client().await?);
+        let producer = tokio::sync::Mutex::new(support::client().await);
         Some(Self { schema, proxy, store, limit, producer })
     }
 

@@ -15,7 +15,7 @@ use crate::support::{self, PostgresFixture, Schema, all_lanes};
 
 const DAY: Duration = Duration::from_hours(24);
 
-async fn partitioned() -> Option<PostgresFixture> {
+async fn partitioned() -> PostgresFixture {
     posthaste_testkit::avoid_midnight();
     PostgresFixture::migrated(|options| options.partition(Partition::Day)).await
 }
@@ -25,7 +25,7 @@ fn plan() -> PartitionPlan {
 }
 
 async fn enqueue(fixture: &PostgresFixture, message: &Message) {
-    let mut client = support::client().await.unwrap();
+    let mut client = support::client().await;
     let tx = client.transaction().await.unwrap();
     fixture.store.outbox().enqueue(&tx, message).await.unwrap();
     tx.commit().await.unwrap();
@@ -96,8 +96,8 @@ fn names(records: &[Record]) -> Vec<&str> {
 
 #[tokio::test]
 async fn a_key_is_read_in_order_across_partitions_including_a_late_commit() {
-    let Some(fixture) = partitioned().await else { return };
-    let late = support::client().await.unwrap();
+    let fixture = partitioned().await;
+    let late = support::client().await;
     let begin = format!("BEGIN; {}", insert_on(10, "a", 9, "NULL"));
     late.batch_execute(&fixture.schema.expand(&begin)).await.unwrap();
     for (number, day) in SCATTERED.into_iter().enumerate() {
@@ -110,7 +110,7 @@ async fn a_key_is_read_in_order_across_partitions_including_a_late_commit() {
 
 #[tokio::test]
 async fn a_scheduled_row_in_any_partition_blocks_its_key() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     for day in SCATTERED {
         fixture.schema.execute("DELETE FROM {}outbox").await;
         fixture.schema.execute(&insert_on(0, "b", 0, "NULL")).await;
@@ -127,7 +127,7 @@ async fn a_scheduled_row_in_any_partition_blocks_its_key() {
 #[tokio::test]
 async fn rows_with_the_same_ctid_in_other_partitions_are_not_settled() {
     for delete_processed in [false, true] {
-        let Some(fixture) = partitioned().await else { return };
+        let fixture = partitioned().await;
         let relay = RelayId::random();
         let token = fixture.store.lease(&LeaseRequest::new(relay, DAY)).await.unwrap().lanes[0].token;
         for (number, day) in SCATTERED.into_iter().enumerate() {
@@ -152,7 +152,7 @@ async fn rows_with_the_same_ctid_in_other_partitions_are_not_settled() {
 
 #[tokio::test]
 async fn partitions_are_created_in_advance_and_receive_messages() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     enqueue(&fixture, &Message::new("e")).await;
     assert_eq!(rows_in(&fixture, "outbox_default").await, 0, "the row is in today's partition");
     let report = fixture.store.maintain_partitions(&plan()).await.unwrap();
@@ -163,7 +163,7 @@ async fn partitions_are_created_in_advance_and_receive_messages() {
 
 #[tokio::test]
 async fn partitions_are_created_without_standard_conforming_strings() {
-    let Some(schema) = Schema::new().await else { return };
+    let schema = Schema::new().await;
     let url = format!("{}?options=-c%20standard_conforming_strings%3Doff", support::server_url());
     let options = PostgresOptions::new(url).table(schema.table()).partition(Partition::Day);
     let store = PostgresStore::new(options).unwrap();
@@ -173,14 +173,14 @@ async fn partitions_are_created_without_standard_conforming_strings() {
 
 #[tokio::test]
 async fn a_table_that_is_not_partitioned_is_refused() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     let error = fixture.store.maintain_partitions(&plan()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
 }
 
 #[tokio::test]
 async fn expired_partition_is_dropped_once_all_rows_are_settled() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     let finished = old_partition(&fixture, 20, "1, 1, 1").await;
     let open = old_partition(&fixture, 19, "1, 0").await;
     let dead = old_partition(&fixture, 18, "1, -1").await;
@@ -196,7 +196,7 @@ async fn expired_partition_is_dropped_once_all_rows_are_settled() {
 
 #[tokio::test]
 async fn rows_in_the_default_partition_are_moved_to_a_new_partition() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     fixture.schema.execute("DO $$ DECLARE p text; BEGIN FOR p IN SELECT inhrelid::regclass FROM pg_inherits WHERE inhparent = '{}outbox'::regclass AND inhrelid <> '{}outbox_default'::regclass LOOP EXECUTE 'DROP TABLE ' || p; END LOOP; END $$").await;
     enqueue(&fixture, &Message::new("before").aggregate("a", 1)).await;
     assert_eq!(
@@ -231,7 +231,7 @@ async fn rows_in_the_default_partition_are_moved_to_a_new_partition() {
 /// Simulates weeks without partition maintenance.
 #[tokio::test]
 async fn old_rows_in_the_default_partition_are_moved_and_dropped_too() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     old_rows(&fixture, 12, "(VALUES (1, 1), (1, 2)) u(s, n)").await;
     old_rows(&fixture, 40, "(VALUES (1, 1), (0, 2)) u(s, n)").await;
     let forever = fixture.store.maintain_partitions(&plan().retention(None)).await.unwrap();
@@ -254,7 +254,7 @@ async fn large_day_in_the_default_partition_is_split() {
     let options = |options: PostgresOptions| {
         options.partition(Partition::Day).statement_timeout(Duration::from_secs(60))
     };
-    let Some(fixture) = PostgresFixture::migrated(options).await else { return };
+    let fixture = PostgresFixture::migrated(options).await;
     old_rows(&fixture, 3, "(SELECT 1 AS s, n FROM generate_series(1, 100001) n) u").await;
     let report = fixture.store.maintain_partitions(&plan()).await.unwrap();
     assert_eq!((report.created.len(), report.postponed.len()), (2, 0), "{report:?}");
@@ -267,7 +267,7 @@ async fn large_day_in_the_default_partition_is_split() {
 #[tier(slow)]
 #[tokio::test]
 async fn long_reader_postpones_maintenance_without_blocking_producers() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     let finished = old_partition(&fixture, 20, "1").await;
     fixture.schema.execute("BEGIN; SELECT count(*) FROM {}outbox").await;
     let plan_now = plan();
@@ -289,7 +289,7 @@ async fn long_reader_postpones_maintenance_without_blocking_producers() {
 
 #[tokio::test]
 async fn concurrent_maintainers_do_not_conflict() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     let finished = old_partition(&fixture, 20, "1").await;
     let tasks: Vec<_> = (0..4)
         .map(|_| {
@@ -315,9 +315,7 @@ async fn concurrent_maintainers_do_not_conflict() {
 
 #[tokio::test]
 async fn monthly_partitions_are_created() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await else {
-        return;
-    };
+    let fixture = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await;
     enqueue(&fixture, &Message::new("e")).await;
     assert_eq!(rows_in(&fixture, "outbox_default").await, 0);
 }
@@ -346,7 +344,7 @@ fn spawn_maintainer(
 
 #[tokio::test]
 async fn maintainer_runs_until_stopped() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     let every = Duration::from_millis(20);
     let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan().check_every(every));
     assert_eq!(rounds.recv().await.unwrap(), Ok(PartitionReport::default()));
@@ -367,7 +365,7 @@ async fn maintainer_runs_until_stopped() {
 
 #[tokio::test]
 async fn maintainer_reports_errors_and_recovers() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan().check_every(Duration::from_millis(20)));
     rounds.recv().await.unwrap().unwrap();
     fixture.schema.execute("ALTER TABLE {}outbox RENAME TO gone").await;
@@ -381,14 +379,14 @@ async fn maintainer_reports_errors_and_recovers() {
 #[tier(slow)]
 #[tokio::test]
 async fn stopped_maintainer_finishes_its_change_and_starts_no_other() {
-    let Some(fixture) = partitioned().await else { return };
+    let fixture = partitioned().await;
     let (first, second) = (old_partition(&fixture, 20, "1").await, old_partition(&fixture, 21, "1").await);
     fixture.schema.execute(&format!("BEGIN; SELECT count(*) FROM {{}}{first}")).await;
     let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan());
     // The first change waits for its lock.
     let waiting =
         format!("SELECT count(*) = 1 FROM pg_locks WHERE NOT granted AND relation = '{{}}{first}'::regclass");
-    let (waiting, observer) = (fixture.schema.expand(&waiting), support::client().await.unwrap());
+    let (waiting, observer) = (fixture.schema.expand(&waiting), support::client().await);
     until("the change waits", async || observer.query_one(&waiting, &[]).await.unwrap().get(0)).await;
     stop.send(()).unwrap();
     let report = rounds.recv().await.unwrap().unwrap();
@@ -399,7 +397,7 @@ async fn stopped_maintainer_finishes_its_change_and_starts_no_other() {
 
 #[tokio::test]
 async fn misconfigured_maintainer_fails_immediately() {
-    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
+    let fixture = PostgresFixture::migrated(|options| options).await;
     for (plan, text) in
         [(plan(), "not partitioned"), (plan().check_every(Duration::ZERO), "check_every is 0")]
     {

@@ -28,8 +28,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn new() -> Option<Self> {
-        let schema = Schema::new().await?;
+    async fn new() -> Self {
+        let schema = Schema::new().await;
         let proxy = FaultProxy::start(support::address());
         PostgresStore::new(schema.options().partition(Partition::Month)).unwrap().migrate().await.unwrap();
         let options = PostgresOptions::new(support::url_through(&proxy))
@@ -40,7 +40,7 @@ impl Fixture {
             .migration_timeout(LIMIT)
             .wake_trigger(true);
         let store = PostgresStore::new(options).unwrap();
-        let mut client = support::client().await.unwrap();
+        let mut client = support::client().await;
         let tx = client.transaction().await.unwrap();
         store.outbox().enqueue(&tx, &Message::new("e").aggregate("a", 1)).await.unwrap();
         tx.commit().await.unwrap();
@@ -49,7 +49,7 @@ impl Fixture {
         let lanes = direct.lease(&lease(relay)).await.unwrap().lanes;
         let record = direct.read(&all_lanes()).await.unwrap().records.remove(0);
         let record = record_ref(&record, lane_token(&lanes, &record));
-        Some(Self { schema, proxy, store, direct, relay, record })
+        Self { schema, proxy, store, direct, relay, record }
     }
 
     /// Runs an operation with a test deadline that is far longer than the store's timeouts.
@@ -106,7 +106,7 @@ fn lease(relay: RelayId) -> LeaseRequest {
 #[tier(slow)]
 #[tokio::test]
 async fn every_operation_on_a_network_that_drops_all_traffic_times_out() {
-    let Some(fixture) = Fixture::new().await else { return };
+    let fixture = Fixture::new().await;
     for name in OPERATIONS {
         // Connect first, so that the fault affects an existing connection.
         until("the store is connected", async || fixture.store.stats(Some(1)).await.is_ok()).await;
@@ -124,7 +124,7 @@ async fn every_operation_on_a_network_that_drops_all_traffic_times_out() {
 
 #[tokio::test]
 async fn every_operation_blocked_by_a_lock_times_out() {
-    let Some(fixture) = Fixture::new().await else { return };
+    let fixture = Fixture::new().await;
     let tables = ["outbox", "outbox_lane", "outbox_relay", "outbox_key", "outbox_inbox", "outbox_wake"];
     let lock: Vec<_> = tables.iter().map(|table| format!("{{}}{table}")).collect();
     // The migration has to add the trigger, so it also waits for the lock.
@@ -148,7 +148,7 @@ async fn every_operation_blocked_by_a_lock_times_out() {
 /// count as a temporary outage.
 #[tokio::test]
 async fn commit_that_fails_on_a_full_disk_is_rolled_back() {
-    let Some(fixture) = Fixture::new().await else { return };
+    let fixture = Fixture::new().await;
     fixture.schema
         .execute(
             "CREATE TABLE {}disk (is_full boolean); INSERT INTO {}disk VALUES (true);
@@ -161,7 +161,7 @@ async fn commit_that_fails_on_a_full_disk_is_rolled_back() {
         )
         .await;
     let outbox = fixture.store.outbox();
-    let mut client = support::client().await.unwrap();
+    let mut client = support::client().await;
     let enqueue = async |client: &mut tokio_postgres::Client| {
         let tx = client.transaction().await.unwrap();
         outbox.enqueue(&tx, &Message::new("more").idempotency_key("k")).await.unwrap();

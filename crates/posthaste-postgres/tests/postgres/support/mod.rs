@@ -53,11 +53,11 @@ fn server() -> tokio_postgres::Config {
 }
 
 /// Opens a new connection. A missing server fails the test.
-pub async fn client() -> Option<Client> {
+pub async fn client() -> Client {
     match tokio_postgres::connect(&server_url(), NoTls).await {
         Ok((client, connection)) => {
             tokio::spawn(connection);
-            Some(client)
+            client
         }
         Err(error) => panic!("no PostgreSQL at {}: {error}", server_url()),
     }
@@ -70,11 +70,11 @@ pub struct Schema {
 }
 
 impl Schema {
-    pub async fn new() -> Option<Self> {
+    pub async fn new() -> Self {
         let name = format!("posthaste_test_{}", uuid::Uuid::new_v4().simple());
-        let client = client().await?;
+        let client = client().await;
         client.batch_execute(&format!("CREATE SCHEMA \"{name}\"")).await.unwrap();
-        Some(Self { name, client })
+        Self { name, client }
     }
 
     pub fn table(&self) -> String {
@@ -124,33 +124,33 @@ pub struct PostgresFixture {
 }
 
 impl PostgresFixture {
-    pub async fn with(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
+    pub async fn with(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Self {
         Self::at(server_url(), options).await
     }
 
-    pub async fn at(url: String, options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
-        let schema = Schema::new().await?;
+    pub async fn at(url: String, options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Self {
+        let schema = Schema::new().await;
         let mut configured = options(schema.options());
         configured.url.clone_from(&url);
         let store = PostgresStore::new(configured).unwrap();
-        Some(Self { schema, store, url })
+        Self { schema, store, url }
     }
 
-    pub async fn migrated(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
-        let fixture = Self::with(options).await?;
+    pub async fn migrated(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Self {
+        let fixture = Self::with(options).await;
         fixture.store.migrate().await.unwrap();
-        Some(fixture)
+        fixture
     }
 }
 
 #[async_trait]
 impl StoreFixture for PostgresFixture {
     async fn new() -> Option<Self> {
-        Self::migrated(|options| options).await
+        Some(Self::migrated(|options| options).await)
     }
 
     async fn unmigrated() -> Option<Self> {
-        Self::with(|options| options).await
+        Some(Self::with(|options| options).await)
     }
 
     fn store(&self) -> Arc<dyn Store> {
@@ -230,7 +230,7 @@ async fn serve(outbox: Outbox, mut client: Client, mut requests: mpsc::Receiver<
 
 /// Enqueues a batch in a transaction on a new connection.
 pub async fn enqueue(store: &PostgresStore, messages: &[Message]) {
-    let mut client = client().await.unwrap();
+    let mut client = client().await;
     let tx = client.transaction().await.unwrap();
     store.outbox().enqueue_all(&tx, messages).await.unwrap();
     tx.commit().await.unwrap();
@@ -260,9 +260,9 @@ impl<const POOLED: bool> StoreFixture for Variant<POOLED> {
     async fn unmigrated() -> Option<Self> {
         if POOLED {
             let pooler = pooler_url();
-            PostgresFixture::at(pooler, |options| options).await.map(Self)
+            Some(Self(PostgresFixture::at(pooler, |options| options).await))
         } else {
-            PostgresFixture::with(|options| options.partition(Partition::Month)).await.map(Self)
+            Some(Self(PostgresFixture::with(|options| options.partition(Partition::Month)).await))
         }
     }
 
