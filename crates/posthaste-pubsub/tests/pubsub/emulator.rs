@@ -26,7 +26,9 @@ impl Broker for Topic {
     }
 
     fn publisher_through(&self, proxy: SocketAddr, timeout: Duration) -> Arc<dyn Publisher> {
-        Arc::new(publisher(&self.0.resource, proxy, timeout))
+        let publisher = publisher(&self.0.resource, proxy, timeout);
+        assert!(publisher.batching().is_some(), "the suite would skip its tests of batches");
+        Arc::new(publisher)
     }
 
     async fn arrived(&self) -> Vec<Arrival> {

@@ -59,7 +59,9 @@ impl Broker for Server {
 
     fn publisher_through(&self, proxy: SocketAddr, timeout: Duration) -> Arc<dyn Publisher> {
         let options = RedisOptions::from_url(&format!("redis://{proxy}?stream=events")).unwrap();
-        Arc::new(RedisPublisher::new(options.publish_timeout(timeout)))
+        let publisher = RedisPublisher::new(options.publish_timeout(timeout));
+        assert!(publisher.batching().is_some(), "the suite would skip its tests of batches");
+        Arc::new(publisher)
     }
 
     async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {

@@ -76,6 +76,10 @@ impl<const REAL_TIME: bool> StoreFixture for SqliteFixture<REAL_TIME> {
         true
     }
 
+    fn is_posthaste_store(&self) -> bool {
+        true
+    }
+
     fn payloads(&self) -> Payloads {
         Payloads::AnyBytes
     }

@@ -190,18 +190,11 @@ async fn idempotency_key_can_be_claimed_in_plain_sql() {
     assert_eq!(database.read().await.len(), 1);
 }
 
-/// Runs another program's SQLite on the file. Returns `false` if the program is not installed.
-fn run(program: &str, arguments: &[&str]) -> bool {
-    match Command::new(program).args(arguments).output() {
-        Ok(output) => {
-            assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-            true
-        }
-        Err(error) => {
-            eprintln!("SKIPPED: {program} cannot be run: {error}");
-            false
-        }
-    }
+/// Runs another program's SQLite on the file.
+fn run(program: &str, arguments: &[&str]) {
+    let output = Command::new(program).args(arguments).output();
+    let output = output.unwrap_or_else(|error| panic!("{program} cannot be run: {error}"));
+    assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// The statements that both external programs run.
@@ -225,18 +218,16 @@ async fn python_can_enqueue() {
     let script = format!(
         "import sqlite3, sys\nconnection = sqlite3.connect(sys.argv[1])\nconnection.executescript('''{INSERTS}''')\n"
     );
-    if run("python3", &["-c", &script, path.to_str().unwrap()]) {
-        assert_inserted(&database).await;
-    }
+    run("python3", &["-c", &script, path.to_str().unwrap()]);
+    assert_inserted(&database).await;
 }
 
 #[tokio::test]
 async fn the_sqlite_shell_can_enqueue() {
     let database = Database::migrated().await;
     let path = database.path();
-    if run("sqlite3", &[path.to_str().unwrap(), INSERTS]) {
-        assert_inserted(&database).await;
-    }
+    run("sqlite3", &[path.to_str().unwrap(), INSERTS]);
+    assert_inserted(&database).await;
 }
 
 #[test]

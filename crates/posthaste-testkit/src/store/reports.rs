@@ -1,6 +1,6 @@
 //! Tests for relays' reports, and for the operator's calls that go with them.
 //!
-//! These methods have defaults, so a store that leaves one out passes its tests.
+//! These methods have defaults, so a third-party store that leaves one out passes its tests.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use posthaste::{
 };
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, enqueue_and_join, everything, ok, read, read_all, unkeyed};
+use super::support::{LONG, Relay, allow_missing, enqueue_and_join, everything, ok, read, read_all, unkeyed};
 
 fn report(reach: Reach, text: &str) -> RelayReport {
     let mut outage = Outage::default();
@@ -44,7 +44,11 @@ async fn reports(f: &dyn StoreFixture) -> Vec<StoredReport> {
 async fn stores_reports(f: &dyn StoreFixture) -> bool {
     let additions = ok(f.admin().additions().await, "additions");
     let is_applied = additions.iter().any(|it| it.name == posthaste::Addition::RELAY_HEALTH && it.applied);
-    is_applied || !reports(f).await.is_empty()
+    let is_supported = is_applied || !reports(f).await.is_empty();
+    if !is_supported {
+        allow_missing(f, "relay_reports");
+    }
+    is_supported
 }
 
 pub async fn a_report_is_stored_until_the_lease_ends(f: &dyn StoreFixture) {
@@ -124,8 +128,9 @@ pub async fn processed_messages_are_counted_up_to_a_cap(f: &dyn StoreFixture) {
         relay.settle(record, Outcome::Processed).await;
     }
     for (cap, count, capped) in [(None, 3, false), (Some(4), 3, false), (Some(2), 2, true)] {
-        if let Some(counted) = ok(f.admin().count_processed(cap).await, "count_processed") {
-            assert_eq!(counted, Count { count, capped }, "cap {cap:?}");
+        match ok(f.admin().count_processed(cap).await, "count_processed") {
+            Some(counted) => assert_eq!(counted, Count { count, capped }, "cap {cap:?}"),
+            None => allow_missing(f, "count_processed"),
         }
     }
 }

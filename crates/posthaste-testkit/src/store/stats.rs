@@ -6,8 +6,8 @@ use posthaste::{Count, Outcome, Stats};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, delayed, enqueue, enqueue_and_join, enqueue_and_wait, enqueue_many, find, keyed, ok,
-    read_all, retry, show, stats, unkeyed, with_outcome,
+    LONG, Relay, allow_missing, dead, delayed, enqueue, enqueue_and_join, enqueue_and_wait, enqueue_many,
+    find, keyed, ok, read_all, retry, show, stats, unkeyed, with_outcome,
 };
 
 fn exactly(count: u64) -> Count {
@@ -120,7 +120,7 @@ pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
     assert_age(&stats(f).await, LONG);
 }
 
-/// Skipped for a store without [`Admin::oldest_overdue_age`](posthaste::Admin::oldest_overdue_age).
+/// Skipped for a third-party store without [`Admin::oldest_overdue_age`](posthaste::Admin::oldest_overdue_age).
 pub async fn lag_counts_from_when_a_message_was_first_due(f: &dyn StoreFixture) {
     let overdue = async || ok(f.admin().oldest_overdue_age(1_000).await, "oldest_overdue_age");
     let assert_lag = async |periods: u32, why: &str| {
@@ -131,6 +131,7 @@ pub async fn lag_counts_from_when_a_message_was_first_due(f: &dyn StoreFixture) 
     relay.settle_now(f, "a1", retry(LONG * 2)).await;
     f.advance(LONG).await;
     if overdue().await.is_none() {
+        allow_missing(f, "oldest_overdue_age");
         return;
     }
     assert_lag(1, "backing off").await;

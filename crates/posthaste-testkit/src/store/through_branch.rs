@@ -52,6 +52,10 @@ impl<F: StoreFixture> StoreFixture for ThroughBranch<F> {
         self.outbox.concurrent_transactions()
     }
 
+    fn is_posthaste_store(&self) -> bool {
+        self.outbox.is_posthaste_store()
+    }
+
     fn payloads(&self) -> Payloads {
         self.outbox.payloads()
     }

@@ -316,6 +316,10 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> StoreFixt
         true
     }
 
+    fn is_posthaste_store(&self) -> bool {
+        true
+    }
+
     fn payloads(&self) -> Payloads {
         if BINARY { Payloads::AnyBytes } else { Payloads::Json }
     }
