@@ -1,6 +1,6 @@
 """Narrows a build to the targets that can contain the selected tests, and keeps the build's features.
 
-    selection.py default|full|all NEXTEST_ARGUMENT…
+    selection.py default|full|all [--without FILTERSET] NEXTEST_ARGUMENT…
 
 Prints the arguments for `cargo nextest run`, each followed by NUL. Exits with 4 if the build can add no such test.
 """
@@ -110,6 +110,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(prog="./test", usage=argparse.SUPPRESS, add_help=False, allow_abbrev=False)
     parser.add_argument("-p", "--package", action="append", default=[])
     parser.add_argument("-E", "--filterset", "--filter-expr", action="append", default=[])
+    parser.add_argument("--without")
     parser.add_argument("--exclude", action="append", default=[])
     parser.add_argument("--all-features", action="store_true")
     parser.add_argument("--lib", dest="targets", action="append_const", const="--lib")
@@ -161,6 +162,8 @@ def select(build: str, arguments: list[str]) -> list[str] | None:
     filterset = " | ".join(f"package(={package})" for package in sorted(packages))
     if options.filterset:
         filterset = f"({filterset}) & ({' | '.join(options.filterset)})"
+    if options.without:
+        filterset = f"({filterset}) - ({options.without})"
 
     target_options = sorted({target.option for target in targets})
     return [*package_arguments(build, packages), *target_options, "-E", filterset, *others]

@@ -30,28 +30,6 @@ export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 # Under root, some servers run as another user and must be able to read their files.
 umask 022
 
-# Parts run side by side, and apt fails instead of waiting for another process.
-with_apt_lock() { flock --close ci/runner/environment.sh "$@"; }
-
-install_packages() {
-  {
-    with_apt_lock apt-get -qq update &&
-      DEBIAN_FRONTEND=noninteractive with_apt_lock apt-get -qq -y install "$@"
-  } >&2 </dev/null
-}
-
-need_programs() { # PROGRAM:DEBIAN_PACKAGE…
-  local pair missing=()
-  for pair in "$@"; do
-    type -P "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
-  done
-  [ ${#missing[@]} = 0 ] || retry_download install_packages "${missing[@]}"
-}
-
-need_base_programs() {
-  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3 sqlite3:sqlite3
-}
-
 need_tools() {
   step "tools and dependencies"
   cargo --version
@@ -59,15 +37,8 @@ need_tools() {
   retry_download cargo fetch
 }
 
-# What librdkafka needs to be built.
-need_kafka_toolchain() {
-  need_programs make:make g++:g++ pkg-config:pkg-config
-  pkg-config --exists openssl zlib || retry_download install_packages libssl-dev zlib1g-dev
-}
-
 # Installs the pinned Python packages, and exports the variable by which tests find them.
 need_python_packages() {
-  python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
   POSTHASTE_TEST_PYTHON=$(retry_download ci/tools/python/install)
   export POSTHASTE_TEST_PYTHON
 }
@@ -75,25 +46,6 @@ need_python_packages() {
 # The same for both Python and Node.js.
 need_script_packages() {
   need_python_packages
-  need_programs node:nodejs npm:npm
   POSTHASTE_TEST_NODE_MODULES=$(retry_download ci/tools/node/install)
   export POSTHASTE_TEST_NODE_MODULES
-}
-
-# Diesel's blocking connections link to the C clients.
-need_client_libraries() {
-  need_programs pkg-config:pkg-config
-  pkg-config --exists libpq 2>/dev/null || need_programs pg_config:libpq-dev
-  pkg-config --exists libmariadb 2>/dev/null || pkg-config --exists mysqlclient 2>/dev/null ||
-    need_programs mysql_config:libmariadb-dev
-}
-
-# Prints a nextest filter for the tests that this machine cannot run, so that they count as skipped.
-unsupported_tests() {
-  printf 'none()'
-  skip() { echo "skipping $1: $2" >&2; printf ' | test(%s)' "$1"; }
-  type -P systemd-analyze >/dev/null || skip the_systemd_unit_is_valid "systemd-analyze is not installed"
-  mkdir -p "$scratch/mount"
-  { mount -t tmpfs -o size=1m tmpfs "$scratch/mount" && umount "$scratch/mount"; } 2>/dev/null ||
-    skip relay_waits_while_the_disk_is_full "this user cannot mount a file system"
 }

@@ -22,18 +22,13 @@ with_servers='(test(/::(on_(postgres|mysql|mariadb)\b|needs_\w+(::|$))/)
 # Many tests wait for a server or a timer, so it takes more tests than cores to keep the cores busy.
 threads=${NEXTEST_TEST_THREADS:-$(($(nproc) + 2))}
 
-use_build() { # default|full|all
-  [ "$1" = default ] || need_kafka_toolchain
-  select_build "$1"
-}
-
 # Compiles the tests and the binary. Later parts reuse them without Cargo, whose lock clippy may hold.
 compile() { # default|full
   need_scratch
   [ "${compiled:-}" != "$scratch/$1" ] || return 0
 
   step "$1 build"
-  use_build "$1"
+  select_build "$1"
   cargo nextest list "${build[@]}" --list-type binaries-only --message-format json >"$scratch/binaries.json"
   cargo metadata --all-features --format-version 1 >"$scratch/cargo.json"
   compiled=$scratch/$1
@@ -59,16 +54,17 @@ test_names() { # default|full FILTER
 # Runs a selection in the smallest build that has such tests, and compiles only the targets that can contain them.
 selected_tests() { # NEXTEST_ARGUMENT…
   # nextest and selection.py exit with this code if no test matches.
-  local no_tests=4 name arguments code
+  local no_tests=4 name arguments code unsupported
   need_scratch
   step "tests: $*"
+  unsupported=$(unsupported_tests)
 
   for name in default full all; do
     code=0
-    python3 ci/build/selection.py $name "$@" >"$scratch/selection" || code=$?
+    python3 ci/build/selection.py $name --without "$unsupported" "$@" >"$scratch/selection" || code=$?
     if [ $code = 0 ]; then
       [ $name = default ] || echo "Looking in the build \"$name\", which has more features. Its first compilation takes minutes."
-      use_build $name
+      [ $name = default ] || require "${kafka_needs[@]}"
       mapfile -d '' arguments <"$scratch/selection"
       NEXTEST_TEST_THREADS=$threads cargo nextest run "${arguments[@]}" || code=$?
     fi

@@ -8,13 +8,12 @@ formatting() {
 
 clippy() { # default|all TARGET_OPTION…
   step "clippy: $1 features"
-  use_build "$1"
+  select_build "$1"
   cargo clippy "${build[@]}" "${@:2}" -- -D warnings
 }
 
 public_api() {
   step "documentation and public API"
-  need_kafka_toolchain
   ci/api/check
 }
 
@@ -37,7 +36,7 @@ lints() {
   need_script_packages
   ci/lints/python
   ci/lints/node
-  "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider ci/{api,build,runner}/tests
+  "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider ci/{api,build,runner}/tests -k "$(supported_python_tests)"
   clippy all --all-targets
   # Finds code that is unused without a feature. With --examples, Cargo reuses the dependencies of the previous step.
   clippy default --bins --examples
@@ -60,7 +59,7 @@ repeated_faults() {
 
 documentation_tests() { # default|full
   step "documentation tests: $1 build"
-  use_build "$1"
+  select_build "$1"
   cargo test "${build[@]}" --doc --quiet
 }
 
@@ -71,7 +70,6 @@ readme_example() {
 
 unlocked() {
   step "crates, features and version ranges without a lock file"
-  need_kafka_toolchain
   ci/releases/unlocked ranges features crates
 }
 
@@ -117,7 +115,6 @@ drivers() { # WORKSPACE
   need_servers
   local -x "${server_urls[@]}"
   step "$1: dependencies"
-  need_client_libraries
   retry_download in_workspace "$1" cargo fetch
   step "$1: clippy"
   in_workspace "$1" cargo clippy --workspace --all-targets -- -D warnings
@@ -136,24 +133,19 @@ drivers() { # WORKSPACE
 
 producers() {
   step "producers: install"
-  need_programs curl:curl
   need_script_packages
   retry_download with_apt_lock ci/lints/alerts --install
   need_servers
   compile default
   step "producers in other languages"
   with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual \
-    --ignore tests/manual/frameworks
+    --ignore tests/manual/frameworks -k "$(supported_python_tests)"
 }
 
 # Sets `client_packages` to the directory of the drivers and frameworks.
 prepare_clients() { # TITLE
   step "$1: install"
   need_script_packages
-  need_client_libraries
-  need_programs make:make g++:g++
-  python3 -c 'import os, sysconfig; os.stat(sysconfig.get_path("include") + "/Python.h")' 2>/dev/null ||
-    retry_download install_packages python3-dev
   client_packages=$(retry_download ci/tools/clients/install)
   need_servers
   compile default
@@ -201,20 +193,17 @@ old_clients() {
 
 frameworks() {
   step "frameworks: install"
-  local packages=(ruby-railties ruby-activerecord ruby-pg ruby-mysql2 default-jdk-headless junit4 libpostgresql-jdbc-java
-    libmariadb-java golang-go golang-github-lib-pq-dev golang-github-go-sql-driver-mysql-dev)
-  dpkg -s "${packages[@]}" >/dev/null 2>&1 || retry_download install_packages --no-install-recommends "${packages[@]}"
   need_script_packages
   need_servers
   compile default
   step "frameworks"
-  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual/frameworks
+  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual/frameworks \
+    -k "$(supported_python_tests)"
 }
 
 browser_tests() {
   step "browser: install"
   need_script_packages
-  [ -n "${POSTHASTE_TEST_CHROMIUM:-}" ] || need_programs chromium:chromium
   compile default
   step "browser: tests"
   POSTHASTE_TEST_BINARY=$CARGO_TARGET_DIR/debug/posthaste \
@@ -223,9 +212,6 @@ browser_tests() {
 
 installation() {
   step "installation"
-  need_kafka_toolchain
-  need_programs dpkg-shlibdeps:dpkg-dev lintian:lintian systemd-analyze:systemd node:nodejs npm:npm
-  python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
   ci/releases/install
   # It has replaced the binary of the tests.
   compiled=''
@@ -233,7 +219,6 @@ installation() {
 
 mixed_deployment() {
   local release binary
-  need_kafka_toolchain
   for release in ${POSTHASTE_TEST_RELEASE:-$(ls crates/posthaste-cli/tests/cli/releases/released)}; do
     step "released binary $release"
     binary=$(ci/releases/released-binary "$release")

@@ -61,11 +61,17 @@ need_servers() {
   mapfile -t server_urls <"$scratch/urls"
 }
 
+check_servers() { # SERVER…
+  local server
+  for server in "$@"; do
+    [ -n "${url_variables[$server]:-}" ] || { echo "unknown server: $server (known: ${!url_variables[*]})" >&2; exit 2; }
+  done
+}
+
 servers_up() { # [SERVER…]
   [ $# -gt 0 ] || set -- "${default_servers[@]}"
-  need_base_programs
-  # This refuses an unknown name before anything is created.
-  ci/servers/shared install "$@"
+  check_servers "$@"
+  require kill flock "$@"
 
   if [ ! -O $kept_servers ]; then
     local directory
@@ -96,7 +102,6 @@ install_server() { # SERVER VERSION
   mkdir -p "${prefix%/*}"
   [ -O "${prefix%/*}" ] || { echo "${prefix%/*} belongs to another user" >&2; return 1; }
   if [ ! -f "$prefix/.complete" ]; then
-    type -P micromamba >/dev/null || { echo "installing $1 $2 needs micromamba: https://mamba.readthedocs.io" >&2; return 1; }
     rm -rf "$prefix"
     retry_download micromamba create -q -y -p "$prefix" --override-channels -c conda-forge "$package=$2" >&2 || return
     touch "$prefix/.complete"

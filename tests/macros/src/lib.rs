@@ -13,7 +13,7 @@ use syn::punctuated::Punctuated;
 use syn::{Error, Ident, ItemFn, Token, parse_macro_input};
 
 /// `CONTRIBUTING.md` describes these.
-const NEEDS: [&str; 11] = [
+const NEEDS: [&str; 16] = [
     "postgres",
     "pooler",
     "mysql",
@@ -21,7 +21,12 @@ const NEEDS: [&str; 11] = [
     "rabbitmq",
     "emulators",
     "python",
-    "own_server",
+    "own_postgres",
+    "own_pooler",
+    "own_mysql",
+    "own_mariadb",
+    "own_nats",
+    "own_redis",
     "own_rabbitmq",
     "private_postgres",
     "no_other_test",

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use posthaste::{Admin, ErrorKind, RelayId, Store};
 use posthaste_postgres::{PasswordProvider, PostgresOptions, PostgresStore};
+use posthaste_test_macros::needs;
 use posthaste_test_support::Cluster;
 use posthaste_testkit::helpers::until;
 use tokio_postgres::Client;
@@ -25,6 +26,7 @@ fn options(url: &str) -> PostgresOptions {
         .statement_timeout(Duration::from_mins(1))
 }
 
+#[needs(own_postgres)]
 #[tokio::test]
 async fn url_and_password_files_are_read_again_and_the_last_working_value_is_kept() {
     let (cluster, admin) = server().await;
@@ -65,6 +67,7 @@ async fn url_and_password_files_are_read_again_and_the_last_working_value_is_kep
     }
 }
 
+#[needs(own_postgres)]
 #[tokio::test]
 async fn open_connections_move_to_a_new_user() {
     let (cluster, admin) = server().await;
@@ -81,6 +84,7 @@ async fn open_connections_move_to_a_new_user() {
     .await;
 }
 
+#[needs(own_postgres)]
 #[tokio::test]
 async fn provider_supplies_the_password_of_every_connection() {
     let (cluster, admin) = server().await;

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use posthaste::fan_out::Branches;
 use posthaste::{Admin, BoxError, ErrorKind, LeaseRequest, Message, Relay, RelayId, Store, publish_fn};
 use posthaste_postgres::{PostgresOptions, PostgresPool, PostgresStore};
+use posthaste_test_macros::needs;
 use posthaste_test_support::Cluster;
 use posthaste_testkit::helpers::{eventually, until};
 
@@ -160,6 +161,7 @@ async fn schema_that_is_dropped_and_created_again_is_read_from_the_start() {
 }
 
 /// Crash recovery can lose commits, and keeps the server's start time.
+#[needs(own_postgres)]
 #[tokio::test]
 async fn every_reader_starts_again_after_a_crash_but_not_after_a_lost_connection() {
     let cluster = Cluster::start(&[]);

@@ -90,7 +90,7 @@ fn a_binary_without_kafka_names_the_feature() {
         .failed_with(2, &["--features kafka"]);
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_receives_all_but_an_oversized_message() {
     let address = format!("127.0.0.1:{}", reserve_port());
@@ -128,7 +128,7 @@ pub(crate) async fn start_nats() -> (ServerProcess, async_nats::jetstream::strea
     (server, stream, format!("nats://{address}?subject=e"))
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
     let (_server, mut stream, url) = start_nats().await;
@@ -161,7 +161,7 @@ async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
     }
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
     let (_server, mut stream, url) = start_nats().await;
@@ -192,7 +192,7 @@ async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
     assert_eq!(stream.info().await.unwrap().state.messages, 8, "both adopted rows have the id 1");
 }
 
-#[needs(own_server)]
+#[needs(own_redis)]
 #[tokio::test]
 async fn redis_receives_all_but_an_oversized_message() {
     let port = reserve_port().to_string();
@@ -208,7 +208,7 @@ async fn redis_receives_all_but_an_oversized_message() {
     assert_eq!(length.unwrap().stdout, b"50\n");
 }
 
-#[needs(own_server)]
+#[needs(own_redis)]
 #[tokio::test]
 async fn doctor_and_fail_fast_refuse_a_redis_replica() {
     let (fixture, port) = (Fixture::new(), reserve_port());

@@ -157,7 +157,7 @@ fn the_log_names_the_node_of_a_lost_connection() {
     assert!(line.contains(&address), "{line}");
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_is_reached() {
     let (_server, _, url) = start_nats().await;
@@ -165,7 +165,7 @@ async fn nats_is_reached() {
     check_slow_destination(&url).await;
 }
 
-#[needs(own_server)]
+#[needs(own_redis)]
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_is_reached() {
     let port = reserve_port();

@@ -10,6 +10,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
 use posthaste::{Admin, ErrorKind, LeaseRequest, Message, RelayId, Store};
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
+use posthaste_test_macros::needs;
 use tokio::time::Instant;
 
 use crate::support::everything;
@@ -94,6 +95,7 @@ fn lease(relay: RelayId) -> LeaseRequest {
     LeaseRequest::new(relay, Duration::from_secs(60))
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn store_survives_read_only_mode_and_a_restart() {
     // With these defaults, a session never sees commits made after its first read.
@@ -140,6 +142,7 @@ async fn store_survives_read_only_mode_and_a_restart() {
     store.read(&everything()).await.or(store.read(&everything()).await).unwrap();
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn message_larger_than_a_packet_is_refused_before_sending() {
     let server = DedicatedServer::start("packet", &["--max-allowed-packet=256K"]);
@@ -161,6 +164,7 @@ async fn message_larger_than_a_packet_is_refused_before_sending() {
     assert_eq!(records.len(), 6, "the transaction stayed usable, and the batch was split");
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn server_with_small_pages_uses_its_default_row_format() {
     let server = DedicatedServer::start("pages", &["--innodb-page-size=8k"]);

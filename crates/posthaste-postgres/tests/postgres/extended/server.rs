@@ -10,7 +10,7 @@ use posthaste::{
     RelayId, Store, Summary, publish_fn,
 };
 use posthaste_postgres::{PostgresOptions, PostgresStore};
-use posthaste_test_macros::tier;
+use posthaste_test_macros::{needs, tier};
 use posthaste_test_support::{Cluster, Halt};
 use posthaste_testkit::helpers::until;
 use posthaste_testkit::{Fault, FaultProxy};
@@ -122,16 +122,19 @@ async fn check_survives_restarts(mode: Halt) {
     relay.stop().await;
 }
 
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_survives_a_clean_restart_under_load() {
     check_survives_restarts(Halt::Fast).await;
 }
 
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_survives_a_server_crash_under_load() {
     check_survives_restarts(Halt::Immediate).await;
 }
 
+#[needs(own_postgres)]
 #[tier(slow)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_survives_a_server_kill_under_load() {
@@ -139,6 +142,7 @@ async fn relay_survives_a_server_kill_under_load() {
 }
 
 /// Two relays and eight producers share two sessions. The test kills the sessions and the pooler.
+#[needs(own_postgres, own_pooler)]
 #[tier(slow)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relays_survive_session_and_pooler_kills_with_a_small_pool() {
@@ -186,6 +190,7 @@ async fn relays_survive_session_and_pooler_kills_with_a_small_pool() {
 }
 
 /// The payload is written to the WAL by the insert, and not again by the settle.
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn payload_is_written_to_the_wal_once() {
     const MESSAGES: i64 = 2_000;
@@ -215,6 +220,7 @@ async fn payload_is_written_to_the_wal_once() {
 }
 
 /// The relay must not wait for sequence numbers that were allocated before a crash and never used.
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequence_numbers_lost_in_a_crash_block_nothing() {
     let cluster = Cluster::start(&[]);
@@ -236,6 +242,7 @@ async fn sequence_numbers_lost_in_a_crash_block_nothing() {
     relay.stop().await;
 }
 
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_limit_is_reported_and_the_relay_waits() {
     // The limit must allow for the relay's five connections and those of the test.
@@ -287,6 +294,7 @@ async fn exhaust_connections(url: &str) -> Vec<Client> {
     taken
 }
 
+#[needs(own_postgres)]
 #[tokio::test]
 async fn wrong_password_is_refused_and_not_revealed() {
     let cluster = Cluster::start(&["password_encryption=scram-sha-256"]);
@@ -325,6 +333,7 @@ impl Drop for SmallDisk {
     }
 }
 
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_waits_while_the_disk_is_full() {
     let cluster = Cluster::start(&[]);
@@ -371,6 +380,7 @@ async fn relay_waits_while_the_disk_is_full() {
 }
 
 /// The primary is lost. Only a read-only standby is available until it is promoted.
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_survives_a_failover() {
     // With synchronous replication, no confirmed commit is lost with the primary.
@@ -415,6 +425,7 @@ async fn relay_survives_a_failover() {
     relay.stop().await;
 }
 
+#[needs(own_postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_survives_a_server_crash() {
     let cluster = Cluster::start(&[]);

@@ -46,7 +46,7 @@ fn publish_and_replay(fixture: &Fixture, outbox: &str, urls: [&str; 2], selectio
     fixture.ok(&["replay", "--all", "--yes", "--table", outbox]);
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[test]
 fn each_drained_branch_reaches_the_stream() {
     let broker = Broker::start();
@@ -63,7 +63,7 @@ fn each_drained_branch_reaches_the_stream() {
     }
 }
 
-#[needs(postgres, mysql, own_server)]
+#[needs(postgres, mysql, own_nats)]
 #[test]
 fn a_drain_repeats_the_ids_of_the_fan_out_relay() {
     let broker = Broker::start();

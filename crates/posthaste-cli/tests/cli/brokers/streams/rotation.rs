@@ -14,7 +14,7 @@ fn redis(port: &str, command: &str) -> String {
     String::from_utf8(output.unwrap().stdout).unwrap()
 }
 
-#[needs(own_server)]
+#[needs(own_redis)]
 #[tier(extended)]
 #[tokio::test]
 async fn a_redis_acl_password_is_rotated() {
@@ -46,7 +46,7 @@ async fn a_redis_acl_password_is_rotated() {
     relay.stop();
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[tier(extended)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nats_token_client_certificate_and_ca_are_rotated() {

@@ -91,7 +91,7 @@ fn an_open_transaction_is_a_warning() {
     });
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
     let cluster =
@@ -121,7 +121,7 @@ fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
     assert!(doctor(&fixture, &options).expect("connection", "error").contains("read-only"));
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn what_holds_back_vacuum_is_named() {
     let cluster = Cluster::start(&["max_prepared_transactions=1"]);

@@ -59,13 +59,13 @@ fn check_postgres(create_replica: impl FnOnce(&Cluster) -> Cluster) {
     check_stalled_primary(&Fixture::bare(), &url, "POSTHASTE_DATABASE_URL", &url, &replica.url("postgres"));
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn a_postgres_standby_does_not_hide_its_primary() {
     check_postgres(|primary| primary.standby(&[]));
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn a_read_only_postgres_copy_does_not_hide_the_primary() {
     check_postgres(|primary| {
@@ -76,7 +76,7 @@ fn a_read_only_postgres_copy_does_not_hide_the_primary() {
     });
 }
 
-#[needs(own_server)]
+#[needs(own_mariadb)]
 #[test]
 fn a_read_only_mariadb_server_does_not_hide_the_primary() {
     let fixtures = [Fixture::bare(), Fixture::bare()];
@@ -91,7 +91,7 @@ fn a_read_only_mariadb_server_does_not_hide_the_primary() {
     check_stalled_primary(&fixtures[0], &url, "POSTHASTE_DATABASE_URL", &url, &replica_url);
 }
 
-#[needs(own_server)]
+#[needs(own_redis)]
 #[test]
 fn a_redis_replica_does_not_hide_its_primary() {
     let start = |port: u16, options: &str| {

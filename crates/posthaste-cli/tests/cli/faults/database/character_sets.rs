@@ -42,7 +42,7 @@ fn check(store: impl Store + Admin, url: &str, stored: &str, max_chars: usize) {
     assert_eq!(json_lines(&ok("relay --drain --quiet")).len(), 1);
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn postgres_stores_errors_and_names_in_any_encoding() {
     let cluster = Cluster::start(&[]);

@@ -76,7 +76,7 @@ fn engines_that_imitate_mysql_are_named() {
     assert_reported(&fixture, &untested, "OceanBase", "warning");
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn engines_that_imitate_postgres_are_named() {
     let cluster = Cluster::start(&["allow_system_table_mods=on"]);

@@ -24,7 +24,7 @@ impl Drop for Server {
     }
 }
 
-#[needs(own_server)]
+#[needs(own_mariadb)]
 #[test]
 fn a_mariadb_galera_node_is_a_warning() {
     let fixture = Fixture::bare();
@@ -51,7 +51,7 @@ fn a_mariadb_galera_node_is_a_warning() {
     assert_warns(&fixture, &url, "Galera");
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn a_postgres_subscription_to_the_outbox_is_a_warning() {
     let (cluster, fixture) = (Cluster::start(&["wal_level=logical"]), Fixture::bare());

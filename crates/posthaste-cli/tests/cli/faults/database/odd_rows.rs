@@ -138,7 +138,7 @@ fn unusual_rows_stop_neither_the_relay_nor_any_command(db: &Fixture) {
     assert!(db.list(&[]).is_empty());
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[slow_repeat(through_branches)]
 #[test]
 fn postgres_with_sql_ascii_delivers_text_that_is_not_utf8() {

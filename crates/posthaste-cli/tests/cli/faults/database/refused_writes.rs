@@ -72,7 +72,7 @@ fn postgres_reports_a_trigger_that_skips_updates() {
 }
 
 /// `NOTHING` fails the same check on every version as `FULL` does on PostgreSQL 18.
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn postgres_names_the_fix_for_a_replica_identity_that_forbids_updates() {
     let (cluster, fixture) = (Cluster::start(&[]), Fixture::bare());

@@ -56,7 +56,7 @@ fn postgres_keeps_order_after_setval() {
     check_rewinds(Engine::Postgres, SETVAL);
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn postgres_keeps_order_after_promotion_of_a_lagging_standby() {
     let (primary, fixture) = (Cluster::start(&[]), Fixture::bare());

@@ -7,7 +7,7 @@ use posthaste_test_support::Cluster;
 
 use crate::support::{Fixture, block_on, doctor, postgres_sql, run};
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn postgres_uses_the_schema_that_psql_would() {
     let (cluster, fixture) = (Cluster::start(&[]), Fixture::bare());

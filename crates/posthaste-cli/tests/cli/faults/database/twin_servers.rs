@@ -37,7 +37,7 @@ pub(crate) fn start(fixture: &Fixture, host: &str, port: u16) -> (Server, String
     (server, url)
 }
 
-#[needs(own_server)]
+#[needs(own_mariadb)]
 #[test]
 fn the_outboxes_of_identical_mariadb_servers_are_both_served() {
     let fixture = Fixture::bare();

@@ -363,13 +363,13 @@ fn check(workload: &Workload, file: &Path, with_kills: bool) {
     assert!(!with_kills || counts.broken > 0, "no restart was noticed: {counts:?}");
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn relays_that_start_and_stop_publish_each_message_once_and_in_order() {
     run_workload(false);
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn kills_and_server_restarts_lose_nothing_and_keep_the_order() {
     run_workload(true);

@@ -52,7 +52,7 @@ fn amqp_fields(delivery: &lapin::message::Delivery) -> Fields {
     fields
 }
 
-#[needs(own_server)]
+#[needs(own_nats)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nats() {
     check("nats", async |case| {
@@ -73,7 +73,7 @@ async fn nats() {
     .await;
 }
 
-#[needs(own_server)]
+#[needs(own_redis)]
 #[tokio::test]
 async fn redis() {
     let port = reserve_port();

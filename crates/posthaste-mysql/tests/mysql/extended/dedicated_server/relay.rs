@@ -10,6 +10,7 @@ use posthaste::{
     Admin, BoxError, Destination, Message, MessageId, Record, Relay, RelayId, Route, State, Store, publish_fn,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore};
+use posthaste_test_macros::needs;
 use posthaste_testkit::FaultProxy;
 use posthaste_testkit::helpers::until;
 use tokio::sync::mpsc;
@@ -72,6 +73,7 @@ async fn insert(conn: &mut Conn, payload: &str, headers: &str) -> MessageId {
     id
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn json_larger_than_a_packet_is_delivered_whole_or_dead_lettered() {
     let server = DedicatedServer::start("json", &[]);
@@ -121,6 +123,7 @@ async fn check_large_json(server: &DedicatedServer, database: &str, fans_out: bo
     assert!(dead.last_error.unwrap().contains("max_allowed_packet"));
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn a_switchover_moves_every_connection_to_the_new_primary() {
     let old = DedicatedServer::start("switchover", &[]);
@@ -159,6 +162,7 @@ async fn a_switchover_moves_every_connection_to_the_new_primary() {
     }
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn statement_logging_is_reported_with_a_fix_that_needs_no_restart() {
     let server = DedicatedServer::start("binlog", &["--log-bin=binlog", "--sync-binlog=0"]);
@@ -176,6 +180,7 @@ async fn statement_logging_is_reported_with_a_fix_that_needs_no_restart() {
     assert!(store.warnings().await.unwrap().is_empty());
 }
 
+#[needs(own_mysql)]
 #[tokio::test]
 async fn a_scheduled_time_is_exact_in_the_repeated_autumn_hour() {
     /// 2024-10-27 01:00 UTC, when Central European clocks went back.
@@ -213,6 +218,7 @@ mod slow {
     use super::*;
     use crate::{fan_out, other_rows};
 
+    #[needs(own_mysql)]
     #[tokio::test]
     async fn the_smallest_buffers_and_other_join_methods_affect_neither_locks_nor_moves() {
         let server = DedicatedServer::start("buffers", &[]);

@@ -173,20 +173,20 @@ async fn check_tls(script: &str, reload: &str, loads: fn(&str) -> bool) {
     certificates::damage_client_files(server.home.path(), async || drop(store.client().await.unwrap())).await;
 }
 
-#[needs(own_server)]
+#[needs(own_mysql)]
 #[tokio::test]
 async fn urls_and_certificates_work_on_mysql() {
     // MySQL validates its own certificate and refuses to load an X.509 v1 one.
     check_tls("mysql", "ALTER INSTANCE RELOAD TLS", |name| ["modern", "other-name"].contains(&name)).await;
 }
 
-#[needs(own_server)]
+#[needs(own_mariadb)]
 #[tokio::test]
 async fn urls_and_certificates_work_on_mariadb() {
     check_tls("mariadb", "FLUSH SSL", |_| true).await;
 }
 
-#[needs(own_server)]
+#[needs(own_mariadb)]
 #[tokio::test]
 async fn a_server_without_tls_is_used_only_if_the_url_allows_it() {
     let server = Server::start("mariadb", false).await;

@@ -103,7 +103,7 @@ impl Server {
     }
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn addresses_credentials_and_tls_modes_work_as_in_psql() {
     let server = Server::start();
@@ -159,7 +159,7 @@ fn addresses_credentials_and_tls_modes_work_as_in_psql() {
     server.compare("$APP?sslmode=require | | certificate");
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn server_certificates_are_verified_as_in_psql() {
     let server = Server::start();
@@ -178,7 +178,7 @@ fn server_certificates_are_verified_as_in_psql() {
     }
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[test]
 fn urls_of_other_drivers_work() {
     let server = Server::start();
@@ -208,7 +208,7 @@ fn urls_of_other_drivers_work() {
     );
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[tokio::test]
 async fn each_host_gets_the_whole_connect_timeout() {
     let primary = Cluster::start(&[]);
@@ -235,7 +235,7 @@ async fn each_host_gets_the_whole_connect_timeout() {
     tokio::join!(store(hosts, "connect_timeout=6"), store(format!("127.0.0.1:{slow}"), "connect_timeout=90"));
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[tokio::test]
 async fn a_renewed_ca_file_needs_no_restart() {
     let server = Server::start();
@@ -247,7 +247,7 @@ async fn a_renewed_ca_file_needs_no_restart() {
     store.client().await.unwrap();
 }
 
-#[needs(own_server)]
+#[needs(own_postgres)]
 #[tokio::test]
 async fn a_client_certificate_that_does_not_work_leaves_the_previous_one_in_use() {
     let server = Server::start();
