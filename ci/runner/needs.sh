@@ -17,6 +17,7 @@ needs_of() { # PART
     producers) echo "${servers[@]}" "${scripts[@]}" curl promtool ;;
     clients | client-repeats | old-clients) echo "${servers[@]}" "${scripts[@]}" make g++ libpq libmariadb python-headers ;;
     browser) echo "${scripts[@]}" chromium ;;
+    book) echo "${scripts[@]}" chromium micromamba ;;
     api | unlocked) echo "${kafka_needs[@]}" ;;
     examples | old-drivers) echo "${servers[@]}" clippy libpq libmariadb ;;
     fault-repeats) echo mysql mariadb ;;

@@ -210,6 +210,23 @@ browser_tests() {
     node --test --test-reporter spec --test-timeout 1200000 crates/posthaste-ui/e2e/dashboard.test.mjs
 }
 
+book() {
+  local mdbook lychee
+  local -x POSTHASTE_TEST_BOOK=$CARGO_TARGET_DIR/book
+  step "book: install"
+  need_script_packages
+  mdbook=$(ci/tools/conda mdbook)
+  lychee=$(ci/tools/conda lychee)
+
+  step "book: build and links"
+  # mdBook only warns about text that it takes for an HTML tag, and then hides that text.
+  "$mdbook" build --dest-dir "$POSTHASTE_TEST_BOOK" 2>&1 | awk '{ print } /WARN/ { failed = 1 } END { exit failed }'
+  "$lychee" --offline --include-fragments --no-progress --root-dir "$POSTHASTE_TEST_BOOK" "$POSTHASTE_TEST_BOOK/**/*.html"
+
+  step "book: browser"
+  node --test --test-reporter spec --test-timeout 1200000 tests/manual/book.test.mjs
+}
+
 installation() {
   step "installation"
   ci/releases/install
@@ -264,6 +281,7 @@ run_part() { # PART
     traces | kafka | cloud) optional_tests "$1" ;;
     slow) slow_tests ;;
     browser) browser_tests ;;
+    book) book ;;
     examples) drivers examples ;;
     old-drivers) drivers compat ;;
     producers) producers ;;

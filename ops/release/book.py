@@ -50,7 +50,8 @@ def chapters(items: list[Any]) -> Iterator[Chapter]:
 
 def appendix(number: int) -> Chapter:
     """Returns a chapter that lists the linked files, and has each of them as a section."""
-    parent = new_chapter("Linked files", Path("linked-files.md"), "# Linked files\n\nThe manual links to these files of the repository.\n\n")
+    introduction = "# Linked files\n\nThe manual links to these files of the repository.\n\n"
+    parent = new_chapter("Linked files", Path("linked-files.md"), introduction)
     parent["number"] = [number]
 
     outside = [file for file in files() if not file.is_relative_to(DOCS)]

@@ -24,7 +24,7 @@ def resolve(page: Path, link: str) -> Path:
         target /= "README.md"
 
     if not target.is_file() or not target.is_relative_to(ROOT):
-        raise SystemExit(f"error: {page.relative_to(ROOT)} links to {link}, which is neither a file nor a directory with a README.md")
+        raise SystemExit(f"error: {page} links to {link}, which is neither a file nor a directory with a README.md")
     return target
 
 
