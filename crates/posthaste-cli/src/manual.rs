@@ -1,4 +1,4 @@
-//! Where the manual is. Messages and alerts name its pages as `docs/NAME.md`.
+//! Where the manual is. Messages and alerts name its pages by paths that begin with `docs/`.
 
 use std::path::PathBuf;
 
