@@ -15,7 +15,8 @@ mod nearest;
 mod outboxes;
 mod preview;
 mod recipe;
-#[cfg(all(test, feature = "default"))]
+#[cfg(test)]
+#[cfg(feature = "default")]
 mod reference;
 mod route_warnings;
 mod routes;

@@ -23,7 +23,8 @@ mod numbers;
 mod outboxes;
 mod output;
 mod progress;
-#[cfg(all(test, feature = "default"))]
+#[cfg(test)]
+#[cfg(feature = "default")]
 mod reference;
 mod scope;
 mod service;
