@@ -15,9 +15,6 @@ mod nearest;
 mod outboxes;
 mod preview;
 mod recipe;
-#[cfg(test)]
-#[cfg(feature = "default")]
-mod reference;
 mod route_warnings;
 mod routes;
 mod routing;
@@ -100,4 +97,15 @@ fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Failu
     let missing =
         texts.find_map(|text| missing_feature(unquote(&text).split_once("://")?.0.rsplit('=').next()?));
     missing.unwrap_or(failure)
+}
+
+/// What the generated reference needs to know about the keys.
+#[cfg(test)]
+#[cfg(feature = "default")]
+pub(crate) mod schema {
+    pub(crate) use crate::config::destination::variable as destination_variable;
+    pub(crate) use crate::config::file::{Entry, File, Value};
+    pub(crate) use crate::config::keys::{KEYS, Key};
+    pub(crate) use crate::config::outboxes::{keys as outbox_keys, variables as outbox_variables};
+    pub(crate) use crate::config::routing::ROUTE_KEYS;
 }

@@ -181,7 +181,7 @@ fn table(name: &str) -> String {
 }
 
 /// The variable of a destination's setting.
-pub(super) fn variable(name: &str, key: &str) -> String {
+pub(crate) fn variable(name: &str, key: &str) -> String {
     let suffix = if name == DEFAULT_DESTINATION { key.to_owned() } else { format!("{name}_{key}") };
     format!("{DESTINATION_VARIABLE}{}", suffix.to_uppercase().replace(['-', '.'], "_"))
 }

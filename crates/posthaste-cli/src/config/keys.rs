@@ -110,7 +110,7 @@ impl Key {
     }
 
     /// The key's option, among the global options and those of its command.
-    pub(super) fn find_option<'a>(&self, cli: &'a Command) -> Option<&'a Arg> {
+    pub(crate) fn find_option<'a>(&self, cli: &'a Command) -> Option<&'a Arg> {
         let command = if self.is_for_migrate() { "migrate" } else { "relay" };
         let own = cli.find_subcommand(command).into_iter().flat_map(Command::get_arguments);
         cli.get_arguments().chain(own).find(|option| option.get_id() == self.option)

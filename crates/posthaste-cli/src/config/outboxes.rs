@@ -15,7 +15,7 @@ use crate::failure::Failure;
 pub(super) const OUTBOX_VARIABLE: &str = "POSTHASTE_OUTBOX_";
 
 /// The keys of `[database]` that an outbox can override.
-pub(super) fn keys() -> impl Iterator<Item = &'static Key> {
+pub(crate) fn keys() -> impl Iterator<Item = &'static Key> {
     KEYS.iter().filter(|key| key.table == "database" && !["outboxes", "max_connections"].contains(&key.name))
 }
 
@@ -29,7 +29,7 @@ fn variable(name: &str, key: &str) -> String {
 }
 
 /// The variables of these outboxes.
-pub(super) fn variables(names: &[String]) -> impl Iterator<Item = String> {
+pub(crate) fn variables(names: &[String]) -> impl Iterator<Item = String> {
     names.iter().flat_map(|name| keys().map(move |key| variable(name, key.name)))
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Routing {
 }
 
 /// The keys of a route.
-pub(super) const ROUTE_KEYS: [&str; 4] = ["outbox", "event_type", "aggregate_type", "to"];
+pub(crate) const ROUTE_KEYS: [&str; 4] = ["outbox", "event_type", "aggregate_type", "to"];
 
 /// The spellings of a route's table of headers.
 const HEADER_KEYS: [&str; 2] = ["header", "headers"];

@@ -8,15 +8,15 @@ use posthaste_test_support::reference::{code, code_list, prose};
 const DEFAULT_NOTE: &str = "[default: ";
 
 /// The long name of an option, or the placeholder of a positional argument.
-pub(crate) fn name(option: &Arg) -> String {
+pub(super) fn name(option: &Arg) -> String {
     option.get_long().map_or_else(|| option.to_string(), |long| format!("--{long}"))
 }
 
-pub(crate) fn variable(option: &Arg) -> Option<String> {
+pub(super) fn variable(option: &Arg) -> Option<String> {
     option.get_env().map(|name| code(name.to_string_lossy()))
 }
 
-pub(crate) fn default(option: &Arg) -> Option<String> {
+pub(super) fn default(option: &Arg) -> Option<String> {
     let values = option.get_default_values();
     if values.is_empty() {
         let (_, stated) = split_help(option);
@@ -26,7 +26,7 @@ pub(crate) fn default(option: &Arg) -> Option<String> {
 }
 
 /// The help without the default, followed by the possible values.
-pub(crate) fn description(option: &Arg) -> String {
+pub(super) fn description(option: &Arg) -> String {
     let (help, _) = split_help(option);
     let mut sentences: Vec<_> = help.split("\n\n").map(prose).collect();
 

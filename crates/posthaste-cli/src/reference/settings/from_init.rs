@@ -8,7 +8,7 @@ use posthaste_test_support::reference::{code, code_list};
 
 use crate::cli::{Cli, Command};
 use crate::commands::init;
-use crate::config::file::{Entry, File, Value};
+use crate::config::schema::{Entry, File, Value};
 
 /// The URLs of a database and a destination, and the condition of the keys that no earlier case writes.
 const CASES: [(&str, &str, &str); 5] = [

@@ -3,7 +3,7 @@
 use posthaste_test_support::reference::{code, manual_path, table};
 
 use super::from_init::FromInit;
-use crate::config::destination::variable;
+use crate::config::schema::destination_variable;
 use crate::destinations::{Kind, Setting, Type, kinds};
 
 const INTRODUCTION: &str = "\
@@ -41,7 +41,7 @@ pub(super) fn sections(init: &FromInit) -> Vec<String> {
 
 fn table_of_keys(kind: &Kind, init: &FromInit) -> String {
     let rows = kind.keys().flat_map(spellings).map(|(key, value)| {
-        [code(&key), code(variable("NAME", &key)), value.to_owned(), init.destination_value(&key)]
+        [code(&key), code(destination_variable("NAME", &key)), value.to_owned(), init.destination_value(&key)]
     });
     table(["Key", "Variable", "Value", "From `init`"], rows)
 }

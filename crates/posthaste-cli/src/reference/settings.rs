@@ -7,11 +7,10 @@ use clap::{Arg, Args, Command, CommandFactory};
 use posthaste_test_support::reference::{assert_current, code, table};
 
 use self::from_init::FromInit;
-use super::keys::{KEYS, Key};
-use super::routing::ROUTE_KEYS;
-use super::{DestinationArgs, destination, outboxes};
+use super::option;
 use crate::cli::Cli;
-use crate::reference::option;
+use crate::config::DestinationArgs;
+use crate::config::schema::{KEYS, Key, ROUTE_KEYS, destination_variable, outbox_keys, outbox_variables};
 
 const INTRODUCTION: &str = "\
 # Settings
@@ -76,7 +75,7 @@ fn inherited(table: &str, name: &str) -> String {
 
 fn named_outboxes() -> Vec<String> {
     let names = ["NAME".to_owned()];
-    let keys = outboxes::keys().zip(outboxes::variables(&names));
+    let keys = outbox_keys().zip(outbox_variables(&names));
     let rows = keys.map(|(key, variable)| [code(key.name), code(variable), inherited(key.table, key.name)]);
     vec![OUTBOXES.to_owned(), table(["Key", "Variable", "Default"], rows)]
 }
@@ -93,12 +92,7 @@ fn named_destinations(init: &FromInit) -> Vec<String> {
         } else {
             inherited("relay", key)
         };
-        rows.push([
-            code(key),
-            code(destination::variable("NAME", key)),
-            default,
-            init.destination_value(key),
-        ]);
+        rows.push([code(key), code(destination_variable("NAME", key)), default, init.destination_value(key)]);
     }
 
     let overview = table(["Key", "Variable", "Default", "From `init`"], rows);
