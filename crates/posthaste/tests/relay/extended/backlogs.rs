@@ -149,6 +149,20 @@ fn runs_of_fast_and_slow_events_do_not_slow_the_drain() {
     assert_as_fast("16 workers", &Case::varying(16, 2_000, runs(100, [1_000, 2_200])), 201.0);
 }
 
+#[test]
+fn a_receiver_whose_latency_grows_less_than_its_load_is_used_in_full() {
+    assert_as_fast("contention", &Case { contention: millis(4), ..Case::new(300, 20_000, 400) }, 113.3);
+}
+
+#[test]
+fn runs_with_many_different_latencies_do_not_slow_the_drain() {
+    let runs = |length: usize, step: usize| {
+        move |index: usize, _: &mut fastrand::Rng| 300 + ((index / length + 3) * step % 13) as u64 * 200
+    };
+    assert_as_fast("runs of 30", &Case::varying(300, 24_000, runs(30, 5)), 147.6);
+    assert_as_fast("runs of 70", &Case::varying(300, 24_000, runs(70, 7)), 148.3);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_cut_for_messages_that_hang_does_not_slow_a_later_backlog() {
     let script =

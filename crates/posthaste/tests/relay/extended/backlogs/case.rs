@@ -38,6 +38,8 @@ pub(super) struct Case {
     pub(super) workers: usize,
     pub(super) messages: usize,
     pub(super) cost: Cost,
+    /// Each busy worker adds this to the time of a request.
+    pub(super) contention: Duration,
     pub(super) types: Types,
     pub(super) keys: usize,
     pub(super) layout: Layout,
@@ -73,6 +75,7 @@ impl Case {
             workers,
             messages,
             cost: Rc::new(cost),
+            contention: Duration::ZERO,
             types: Types::Rotating(1),
             keys: usize::MAX,
             layout: Layout::IsolatedTypes,
@@ -110,6 +113,7 @@ impl Case {
         // The relays divide the lanes.
         pass(secs(10)).await;
 
+        server.set_contention(self.contention);
         server.scale(self.workers, self.cold_start);
         enqueue(&stores[0], &many(self.fast_backlog, |key| event("type0", key, 1)));
         while server.delivered() < self.fast_backlog {

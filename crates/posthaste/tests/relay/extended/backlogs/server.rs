@@ -35,6 +35,8 @@ struct State {
     random: fastrand::Rng,
     /// Multiplies the time of each request.
     slowdown: f64,
+    /// Each busy worker adds this to the time of a request.
+    contention: Duration,
     received: usize,
     delivered: HashSet<MessageId>,
 }
@@ -50,8 +52,14 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn new(layout: Layout, timeout: Duration, seed: u64) -> Self {
         let random = fastrand::Rng::with_seed(seed);
-        let state =
-            State { workers: Vec::new(), random, slowdown: 1.0, received: 0, delivered: HashSet::new() };
+        let state = State {
+            workers: Vec::new(),
+            random,
+            slowdown: 1.0,
+            contention: Duration::ZERO,
+            received: 0,
+            delivered: HashSet::new(),
+        };
         Self { state: Arc::new(Mutex::new(state)), layout, timeout }
     }
 
@@ -66,6 +74,10 @@ impl Server {
 
     pub(super) fn slow_down(&self, factor: f64) {
         self.state().slowdown = factor;
+    }
+
+    pub(super) fn set_contention(&self, contention: Duration) {
+        self.state().contention = contention;
     }
 
     /// How long a request of another client would wait for a worker.
@@ -92,9 +104,12 @@ impl Server {
             return Instant::now();
         }
 
-        let work = millis(cost).mul_f64(state.slowdown * (0.95 + state.random.f64() / 10.0));
+        let now = Instant::now();
+        let busy = state.workers.iter().filter(|free_at| **free_at > now);
+        let contention: Duration = busy.map(|_| state.contention).sum();
+        let work = (millis(cost) + contention).mul_f64(state.slowdown * (0.95 + state.random.f64() / 10.0));
         let free_at = state.workers.iter_mut().min().expect("there is a worker");
-        *free_at = Instant::now().max(*free_at) + work;
+        *free_at = now.max(*free_at) + work;
         *free_at
     }
 
