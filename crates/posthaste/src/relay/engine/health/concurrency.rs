@@ -316,6 +316,9 @@ impl Controller {
         let Some(queue) = &mut self.queue else { return };
         let Some(sample) = queue.ended(start, latency) else { return };
         self.silence.expect(sample.fastest);
+        if let Some(caution) = self.caution {
+            queue.expect_queue(caution.until);
+        }
         let advice = queue.judge(sample, self.limit, now);
         self.follow(advice, now);
     }

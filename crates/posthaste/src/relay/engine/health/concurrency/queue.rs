@@ -1,7 +1,7 @@
 //! Tells a queue at the receiver from messages that are slow.
 //!
 //! A queue delays even the fastest response of a round. So does a run of slow messages, which makes a cut an experiment:
-//! only a queue gets shorter when the load is halved.
+//! only a queue gets shorter when the load is halved, and longer again when it is restored.
 
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,12 @@ use crate::relay::engine::protocol::Start;
 const MIN_MARGIN: Duration = Duration::from_millis(100);
 /// A lower load is not worth an experiment.
 const MIN_LOAD: usize = 4;
+/// Up to this load, a few workers answer in waves, which makes the ratio of two latencies coarse.
+const SMALL_LOAD: usize = 16;
+/// Above this load, a queue is long enough to give a steady latency, and a wrong cut is expensive.
+const LARGE_LOAD: usize = 32;
+/// Above this latency, a cut may cost throughput. A queue that other relays share shrinks less than the load.
+const LONG_LATENCY: Duration = Duration::from_secs(4);
 /// A queue counts as recent for this many round trips.
 const QUEUE_MEMORY_ROUND_TRIPS: u32 = 120;
 /// Evidence that a latency is the messages' own counts for this many round trips.
@@ -32,6 +38,8 @@ struct Experiment {
     before: Sample,
     /// What applies if that cut does not help.
     fallback: Advice,
+    /// The round after that cut, while the earlier load is tried again.
+    unconfirmed: Option<Sample>,
 }
 
 #[derive(Debug)]
@@ -48,6 +56,8 @@ pub(super) struct QueueDetector {
     floor: Duration,
     /// Until then, a queue counts as recent.
     queued_until: Option<Instant>,
+    /// Until then, the receiver is known to be near its capacity.
+    expected_until: Option<Instant>,
     experiment: Option<Experiment>,
 }
 
@@ -61,6 +71,7 @@ impl QueueDetector {
             tolerated: None,
             floor: Duration::ZERO,
             queued_until: None,
+            expected_until: None,
             experiment: None,
         }
     }
@@ -71,6 +82,11 @@ impl QueueDetector {
 
     pub(super) fn is_experimenting(&self) -> bool {
         self.experiment.is_some()
+    }
+
+    /// Lets a single cut prove a short queue, because the receiver has been overloaded.
+    pub(super) fn expect_queue(&mut self, until: Instant) {
+        self.expected_until = Some(until);
     }
 
     pub(super) fn started(&mut self, start: Start, load: usize, limit: usize) {
@@ -94,14 +110,16 @@ impl QueueDetector {
     pub(super) fn judge(&mut self, sample: Sample, limit: usize, now: Instant) -> Option<Advice> {
         let baseline = self.baseline.map_or(sample.median, |baseline| baseline.min(sample.median));
         self.baseline = Some(baseline);
-        let is_delayed = exceeds(sample.fastest, baseline, self.timeout);
         if is_near(sample.median, baseline) {
             self.note_calm(sample, now);
         }
         if let Some(experiment) = self.experiment.take() {
-            return Some(self.conclude(experiment, sample, is_delayed, now));
+            return Some(match experiment.unconfirmed {
+                Some(after) => self.confirm(experiment, after, sample, now),
+                None => self.conclude(experiment, sample, now),
+            });
         }
-        if !is_delayed {
+        if !self.is_delayed(sample) {
             return None;
         }
 
@@ -116,6 +134,10 @@ impl QueueDetector {
         } else {
             Some(self.cut(sample, Advice::Use(limit)))
         }
+    }
+
+    fn is_delayed(&self, sample: Sample) -> bool {
+        self.baseline.is_some_and(|baseline| exceeds(sample.fastest, baseline, self.timeout))
     }
 
     fn note_calm(&mut self, sample: Sample, now: Instant) {
@@ -139,23 +161,31 @@ impl QueueDetector {
     }
 
     fn cut(&mut self, before: Sample, fallback: Advice) -> Advice {
-        self.experiment = Some(Experiment { before, fallback });
+        self.experiment = Some(Experiment { before, fallback, unconfirmed: None });
         Advice::Use(before.load.div_ceil(2))
     }
 
-    fn conclude(&mut self, experiment: Experiment, after: Sample, is_delayed: bool, now: Instant) -> Advice {
-        let Experiment { before, fallback } = experiment;
-        let percent = after.median.as_micros() * 100 / before.median.as_micros().max(1);
-        let percent = usize::try_from(percent).unwrap_or(usize::MAX);
-        let may_cut = after.load >= MIN_LOAD && after.median > MIN_MARGIN;
+    fn conclude(&mut self, experiment: Experiment, after: Sample, now: Instant) -> Advice {
+        let Experiment { before, fallback, .. } = experiment;
+        let percent = latency_percent(before, after);
 
         // The queue was still forming during the earlier round. If that round was calm, a run of slow messages has begun.
-        if percent >= 125 && may_cut && is_delayed && self.calm_load(before.median, now) < before.load {
+        if percent >= 125
+            && may_cut(after)
+            && self.is_delayed(after)
+            && self.calm_load(before.median, now) < before.load
+        {
             return self.cut(after, fallback);
         }
 
-        // The cut has not helped.
-        if percent >= 90 {
+        // A single finding can be chance. Near the timeout, testing it again could cause timeouts.
+        let is_expected = before.load <= LARGE_LOAD && self.queued_until.max(self.expected_until) > Some(now);
+        let needs_proof = !is_expected && before.median < self.timeout / 2;
+
+        // The cut has not helped. A latency that falls much less than the load means a lower throughput.
+        let must_keep_rate = needs_proof && before.load > SMALL_LOAD && before.median < LONG_LATENCY;
+        let most_percent = if must_keep_rate { 60 } else { 90 };
+        if percent >= most_percent {
             self.rebase(after.median, now);
             match fallback {
                 Advice::Use(_) => self.tolerate(after.median, now),
@@ -165,19 +195,56 @@ impl QueueDetector {
         }
 
         // The receiver has been as fast without the cut, so a run of slow messages has ended.
-        let calm_load = self.calm_load(after.median, now);
-        if calm_load * 10 >= before.load * 9 {
+        if self.calm_load(after.median, now) * 10 >= before.load * 9 {
             self.tolerate(before.median, now);
             return fallback;
         }
 
-        // Halving the load cannot explain a larger gain. A few workers answer in waves, which makes the ratio coarse.
-        let least_percent = if before.load <= 16 { 25 } else { 38 };
+        // Halving the load cannot explain a larger gain.
+        let least_percent = if before.load <= SMALL_LOAD { 25 } else { 38 };
         if percent < least_percent {
+            if before.load > LARGE_LOAD {
+                self.tolerate(before.median, now);
+            }
             return fallback;
         }
 
-        // There was a queue. By Little's law, this load gives the earlier throughput at the new latency.
+        if !needs_proof {
+            return self.limit_queue(before, after, now);
+        }
+
+        // The requests that restore the load do not meet the whole queue yet.
+        self.round.skip(before.load / 2);
+        self.experiment = Some(Experiment { unconfirmed: Some(after), ..experiment });
+        Advice::Use(before.load)
+    }
+
+    /// Judges the round at the `restored` load. A queue returns with that load.
+    fn confirm(&mut self, experiment: Experiment, after: Sample, restored: Sample, now: Instant) -> Advice {
+        let Experiment { before, fallback, .. } = experiment;
+        let is_large = before.load > LARGE_LOAD;
+        let with_queue = if is_large {
+            before.median * 7 / 8..=before.median * 9 / 8
+        } else {
+            (before.median + after.median) / 2..=before.median * 3 / 2
+        };
+        if with_queue.contains(&restored.median) {
+            return self.limit_queue(before, after, now);
+        }
+
+        // At a lower load, an unclear result leads to another experiment.
+        if is_large || latency_percent(after, restored) < 110 {
+            self.tolerate(before.median, now);
+        }
+        fallback
+    }
+
+    /// Finds the capacity from the rounds before and after a cut that has shortened a queue.
+    fn limit_queue(&mut self, before: Sample, after: Sample, now: Instant) -> Advice {
+        let percent = latency_percent(before, after);
+        let calm_load = self.calm_load(after.median, now);
+
+        // By Little's law, this load gives the earlier throughput at the new latency.
         self.queued_until = Some(now + after.median * QUEUE_MEMORY_ROUND_TRIPS);
         let capacity =
             Advice::Capacity((before.load * percent).div_ceil(100).max(after.load + 1).max(calm_load));
@@ -187,7 +254,11 @@ impl QueueDetector {
             && after.fastest > after.median / 2
             && !is_near(after.median, self.floor)
             && calm_load <= after.load;
-        if may_cut && (is_delayed || is_saturated) { self.cut(after, capacity) } else { capacity }
+        if may_cut(after) && (self.is_delayed(after) || is_saturated) {
+            self.cut(after, capacity)
+        } else {
+            capacity
+        }
     }
 
     fn tolerate(&mut self, latency: Duration, now: Instant) {
@@ -199,6 +270,16 @@ impl QueueDetector {
 pub(super) fn exceeds(latency: Duration, baseline: Duration, timeout: Duration) -> bool {
     let margin = (baseline * 3 / 4).max(MIN_MARGIN).min(timeout.saturating_sub(baseline) / 3);
     latency > baseline + margin
+}
+
+/// The median of a round, as a percentage of an earlier one.
+fn latency_percent(before: Sample, after: Sample) -> usize {
+    let percent = after.median.as_micros() * 100 / before.median.as_micros().max(1);
+    usize::try_from(percent).unwrap_or(usize::MAX)
+}
+
+fn may_cut(sample: Sample) -> bool {
+    sample.load >= MIN_LOAD && sample.median > MIN_MARGIN
 }
 
 fn is_near(latency: Duration, other: Duration) -> bool {

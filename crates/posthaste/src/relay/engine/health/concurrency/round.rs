@@ -12,6 +12,7 @@ const MAX_REQUESTS: usize = 32;
 /// The result of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sample {
+    /// The fastest response to its own requests, or to later ones that have overtaken them.
     pub(super) fastest: Duration,
     pub(super) median: Duration,
     /// The median number of requests in flight when its own were sent.
@@ -21,6 +22,11 @@ pub(super) struct Sample {
 #[derive(Debug, Default)]
 pub(super) struct Round {
     size: usize,
+    /// The requests to ignore before it begins.
+    skipped: usize,
+    /// The number of its first attempt.
+    first: u64,
+    fastest: Option<Duration>,
     /// The load at the start of each request.
     loads: Vec<usize>,
     /// The requests without a result, in order.
@@ -29,8 +35,20 @@ pub(super) struct Round {
 }
 
 impl Round {
+    /// Begins only after this many requests.
+    pub(super) fn skip(&mut self, requests: usize) {
+        self.skipped = requests;
+    }
+
     pub(super) fn started(&mut self, start: Start, load: usize, limit: usize) {
+        if self.skipped > 0 {
+            self.skipped -= 1;
+            return;
+        }
+
         if self.loads.is_empty() {
+            self.first = start.number;
+            self.fastest = None;
             self.size = limit.clamp(MIN_REQUESTS, MAX_REQUESTS);
         }
         if self.loads.len() < self.size {
@@ -46,6 +64,10 @@ impl Round {
 
     /// Records a result, with its latency if it is a success. Once three quarters have a result, the next round begins.
     pub(super) fn ended(&mut self, start: Start, latency: Option<Duration>) -> Option<Sample> {
+        if start.number >= self.first {
+            self.fastest = self.fastest.into_iter().chain(latency).min();
+        }
+
         let index = self.awaited.binary_search_by_key(&start.number, |it| it.number).ok()?;
         self.awaited.remove(index);
         self.latencies.extend(latency);
@@ -62,13 +84,14 @@ impl Round {
         self.latencies.sort_unstable();
         self.loads.sort_unstable();
         Some(Sample {
-            fastest: *self.latencies.first()?,
-            median: self.latencies[(self.latencies.len() - 1) / 2],
+            fastest: self.fastest?,
+            median: self.latencies[self.latencies.len().checked_sub(1)? / 2],
             load: self.loads[self.loads.len() / 2],
         })
     }
 
     pub(super) fn restart(&mut self) {
+        self.skipped = 0;
         self.loads.clear();
         self.awaited.clear();
         self.latencies.clear();

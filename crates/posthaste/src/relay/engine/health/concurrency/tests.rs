@@ -109,22 +109,36 @@ fn an_experiment_tells_a_queue_from_slow_messages() {
     for (name, rounds) in [
         (
             "a queue",
-            [
+            vec![
                 (8, 300, None),
                 (40, 600, Some(Use(20))),
-                (20, 300, Some(Use(10))),
+                (20, 300, Some(Use(40))),
+                (40, 600, Some(Use(10))),
                 (10, 300, Some(Capacity(21))),
             ],
         ),
         (
+            "a gain by chance",
+            vec![
+                (8, 300, None),
+                (40, 600, Some(Use(20))),
+                (20, 300, Some(Use(40))),
+                (40, 300, Some(Use(50))),
+            ],
+        ),
+        (
+            "a lower throughput",
+            vec![(8, 300, None), (40, 600, Some(Use(20))), (20, 450, Some(Use(50))), (50, 650, None)],
+        ),
+        (
             "slow messages",
-            [(8, 300, None), (40, 600, Some(Use(20))), (20, 600, Some(Use(50))), (50, 600, None)],
+            vec![(8, 300, None), (40, 600, Some(Use(20))), (20, 600, Some(Use(50))), (50, 600, None)],
         ),
         (
             "a run that ends",
-            [(40, 300, None), (40, 600, Some(Use(20))), (20, 300, Some(Use(50))), (50, 600, None)],
+            vec![(40, 300, None), (40, 600, Some(Use(20))), (20, 300, Some(Use(50))), (50, 600, None)],
         ),
-        ("little traffic", [(2, 300, None), (2, 900, None), (8, 900, None), (40, 900, None)]),
+        ("little traffic", vec![(2, 300, None), (2, 900, None), (8, 900, None), (40, 900, None)]),
     ] {
         let mut detector = QueueDetector::new(TIMEOUT);
         for (load, millis, advice) in rounds {
