@@ -186,3 +186,18 @@ async fn a_cut_for_messages_that_hang_does_not_slow_a_later_backlog() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_close_their_connection_do_not_slow_the_others() {
+    let script = |it: &posthaste::Record| if it.event_type == "bad" { Reply::Closed } else { Reply::Slow(1) };
+    let message = |key: usize| Message::new(if key % 5 == 4 { "bad" } else { "good" }).aggregate("key", key);
+    for receiver in [Receiver::new(script), Receiver::new(script).by_key()] {
+        let store = database(6);
+        enqueue(&store, &many(2_500, message));
+        let running = start(relay(&store, &receiver));
+
+        // At the initial limit of one URL, this would take 250 s.
+        within(secs(90), receiver.until_delivered(2_000)).await;
+        running.handle.abandon();
+    }
+}

@@ -24,6 +24,8 @@ pub(crate) enum Reply {
     Slow(u64),
     /// The connection is refused.
     Refused,
+    /// The connection is closed without a response.
+    Closed,
     /// A broker's queue is full.
     Nack,
 }
@@ -193,6 +195,9 @@ impl Receiver {
             }
             Reply::RetryAfter(status, seconds) => return Err(failure(status).with_retry_after(secs(seconds))),
             Reply::Refused => return Err(PublishError::unavailable("connection refused")),
+            Reply::Closed => {
+                return Err(PublishError::unavailable("connection closed").with_scope(FailureScope::Unknown));
+            }
             Reply::Nack => {
                 return Err(
                     PublishError::backpressure(millis(100), "nacked").with_scope(FailureScope::Target)

@@ -70,6 +70,15 @@ fn timeouts_cut_the_load_that_was_sent_unless_they_were_overtaken() {
 }
 
 #[test]
+fn an_early_failure_that_is_blamed_on_its_message_cuts_nothing() {
+    let mut controller = Controller { limit: 100, ..adaptive() };
+    for attempt in start(&mut controller, 40) {
+        controller.on_congestion(&attempt, Congestion::BlamedTimeout, attempt.start.at + TIMEOUT / 10);
+    }
+    assert_eq!(controller.limit, 100);
+}
+
+#[test]
 fn repeats_that_time_out_together_limit_only_the_repeats() {
     let mut controller = Controller { limit: 100, ..adaptive() };
     let mut attempts = start(&mut controller, 40);
