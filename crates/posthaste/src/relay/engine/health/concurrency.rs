@@ -240,6 +240,8 @@ impl Controller {
         let start = attempt.start;
         let is_handled = start.number <= self.marks.cut;
         let is_crowded = self.load >= SEVERAL_REQUESTS;
+        // A closed connection has the class of a timeout, but an early one has not waited in a queue.
+        let has_waited = !self.is_within(now - start.at, 2);
         match congestion {
             Congestion::Refusal if is_handled => {}
             Congestion::Refusal => {
@@ -248,7 +250,7 @@ impl Controller {
             }
             // A later request cannot overtake one that waits in a queue.
             _ if self.marks.fast > start.number => {}
-            Congestion::BlamedTimeout if !is_crowded => {}
+            Congestion::BlamedTimeout if !is_crowded || !has_waited => {}
             Congestion::BlamedTimeout if attempt.group.is_repeat => {
                 self.repeat_limit = Some(self.repeat_limit.map_or(self.load / 2, without_abandoned));
             }
