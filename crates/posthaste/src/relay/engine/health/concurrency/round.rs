@@ -12,7 +12,7 @@ const MAX_REQUESTS: usize = 32;
 /// The result of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sample {
-    /// The fastest response to its own requests, or to later ones that have overtaken them.
+    /// The fastest response to its own requests. If none has failed, later ones that have overtaken them count too.
     pub(super) fastest: Duration,
     pub(super) median: Duration,
     /// The median number of requests in flight when its own were sent.
@@ -83,8 +83,11 @@ impl Round {
     fn sample(&mut self) -> Option<Sample> {
         self.latencies.sort_unstable();
         self.loads.sort_unstable();
+
+        // A request that bypasses the workers must not hide a queue in which others time out.
+        let has_failures = self.latencies.len() + self.awaited.len() < self.loads.len();
         Some(Sample {
-            fastest: self.fastest?,
+            fastest: if has_failures { *self.latencies.first()? } else { self.fastest? },
             median: self.latencies[self.latencies.len().checked_sub(1)? / 2],
             load: self.loads[self.loads.len() / 2],
         })
