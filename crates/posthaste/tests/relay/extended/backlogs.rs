@@ -193,11 +193,17 @@ async fn messages_that_close_their_connection_do_not_slow_the_others() {
     let message = |key: usize| Message::new(if key % 5 == 4 { "bad" } else { "good" }).aggregate("key", key);
     for receiver in [Receiver::new(script), Receiver::new(script).by_key()] {
         let store = database(6);
-        enqueue(&store, &many(2_500, message));
         let running = start(relay(&store, &receiver));
 
+        // Light traffic shows that the failures are the messages' own. Until then, they count as overload.
+        for key in 0..50 {
+            enqueue(&store, &[message(key)]);
+            pass(secs(1)).await;
+        }
+
+        enqueue(&store, &many(2_500, |key| message(50 + key)));
         // At the initial limit of one URL, this would take 250 s.
-        within(secs(90), receiver.until_delivered(2_000)).await;
+        within(secs(90), receiver.until_delivered(2_040)).await;
         running.handle.abandon();
     }
 }
