@@ -69,6 +69,14 @@ fn the_limit_follows_a_receiver_whose_speed_changes() {
 }
 
 #[test]
+fn a_long_queue_after_a_fast_backlog_is_removed_promptly() {
+    for workers in [4, 8] {
+        let case = Case { fast_backlog: 1_000, timeout: secs(30), ..Case::new(workers, workers * 300, 300) };
+        assert_responsive(&format!("{workers} workers"), &case, 90.0);
+    }
+}
+
+#[test]
 fn a_relay_recovers_after_slow_events_have_followed_a_fast_backlog() {
     for after in [1, 5, 12, 25] {
         let incident = Some((secs(after), Incident::InstantEvent));
