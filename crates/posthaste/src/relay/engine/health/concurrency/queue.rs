@@ -18,6 +18,8 @@ const SMALL_LOAD: usize = 16;
 const LARGE_LOAD: usize = 32;
 /// Above this latency, a cut may cost throughput. A queue that other relays share shrinks less than the load.
 const LONG_LATENCY: Duration = Duration::from_secs(4);
+/// A long latency of this many baselines is rarely the messages' own.
+const SEVERE_BASELINES: u32 = 8;
 /// A queue counts as recent for this many round trips.
 const QUEUE_MEMORY_ROUND_TRIPS: u32 = 120;
 /// Evidence that a latency is the messages' own counts for this many round trips.
@@ -178,12 +180,14 @@ impl QueueDetector {
             return self.cut(after, fallback);
         }
 
-        // A single finding can be chance. Near the timeout, testing it again could cause timeouts.
-        let is_expected = before.load <= LARGE_LOAD && self.queued_until.max(self.expected_until) > Some(now);
-        let needs_proof = !is_expected && before.median < self.timeout / 2;
+        let needs_proof = self.needs_proof(experiment, now);
+
+        // The first round of a burst meets only a part of its queue, and overstates the throughput.
+        let was_forming = before.load <= LARGE_LOAD && before.fastest < before.median / 2;
+        let shows_rate = before.load > SMALL_LOAD && !was_forming;
 
         // The cut has not helped. A latency that falls much less than the load means a lower throughput.
-        let must_keep_rate = needs_proof && before.load > SMALL_LOAD && before.median < LONG_LATENCY;
+        let must_keep_rate = needs_proof && shows_rate && before.median < LONG_LATENCY;
         let most_percent = if must_keep_rate { 60 } else { 90 };
         if percent >= most_percent {
             self.rebase(after.median, now);
@@ -217,6 +221,14 @@ impl QueueDetector {
         self.round.skip(before.load / 2);
         self.experiment = Some(Experiment { unconfirmed: Some(after), ..experiment });
         Advice::Use(before.load)
+    }
+
+    /// Whether a gain can be chance, and the earlier load may be tried again. A severe queue must not return.
+    fn needs_proof(&self, Experiment { before, fallback, .. }: Experiment, now: Instant) -> bool {
+        let is_found = matches!(fallback, Advice::Capacity(_));
+        let is_expected = before.load <= LARGE_LOAD && self.queued_until.max(self.expected_until) > Some(now);
+        let severe = LONG_LATENCY.max(self.baseline.unwrap_or_default() * SEVERE_BASELINES);
+        !is_found && !is_expected && before.median < severe.min(self.timeout / 2)
     }
 
     /// Judges the round at the `restored` load. A queue returns with that load.
