@@ -79,6 +79,15 @@ fn an_early_failure_that_is_blamed_on_its_message_cuts_nothing() {
 }
 
 #[test]
+fn unexplained_early_failures_cut_the_limit_to_a_quarter_once() {
+    let mut controller = Controller { limit: 40, ..adaptive() };
+    for attempt in start(&mut controller, 40) {
+        controller.on_congestion(&attempt, Congestion::Timeout, attempt.start.at + TIMEOUT / 10);
+    }
+    assert_eq!(controller.limit, 10);
+}
+
+#[test]
 fn repeats_that_time_out_together_limit_only_the_repeats() {
     let mut controller = Controller { limit: 100, ..adaptive() };
     let mut attempts = start(&mut controller, 40);
