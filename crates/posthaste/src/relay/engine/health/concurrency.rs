@@ -235,13 +235,13 @@ impl Controller {
         self.measure(attempt.start, None, now);
     }
 
-    /// Halves the limit, once for all attempts that were in flight together.
+    /// Cuts the limit, once for all attempts that were in flight together.
     pub(super) fn on_congestion(&mut self, attempt: &Attempt, congestion: Congestion, now: Instant) {
         let start = attempt.start;
         let is_handled = start.number <= self.marks.cut;
         let is_crowded = self.load >= SEVERAL_REQUESTS;
         // A closed connection has the class of a timeout, but an early one has not waited in a queue.
-        let has_waited = !self.is_within(now - start.at, 2);
+        let is_early = self.bounds.timeout.is_some() && self.is_within(now - start.at, 2);
         match congestion {
             Congestion::Refusal if is_handled => {}
             Congestion::Refusal => {
@@ -250,9 +250,15 @@ impl Controller {
             }
             // A later request cannot overtake one that waits in a queue.
             _ if self.marks.fast > start.number => {}
-            Congestion::BlamedTimeout if !is_crowded || !has_waited => {}
+            Congestion::BlamedTimeout if !is_crowded || is_early => {}
             Congestion::BlamedTimeout if attempt.group.is_repeat => {
                 self.repeat_limit = Some(self.repeat_limit.map_or(self.load / 2, without_abandoned));
+            }
+            _ if is_early && is_handled => {}
+            // The retries must find room. If they fail too, their messages are blamed, and nothing cuts the limit.
+            _ if is_early => {
+                self.cut(self.limit / 4);
+                self.slow_down(self.limit, None, now);
             }
             _ if is_handled => self.limit = without_abandoned(self.limit),
             _ => {
