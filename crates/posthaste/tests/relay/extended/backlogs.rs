@@ -115,6 +115,11 @@ fn a_large_receiver_is_used_in_full() {
 }
 
 #[test]
+fn a_large_receiver_that_answers_near_the_timeout_is_used_in_full() {
+    assert_as_fast("9 s", &Case::new(300, 10_000, 9_000), 415.2);
+}
+
+#[test]
 fn many_outboxes_keep_their_rate() {
     assert_as_fast("300 workers", &Case { outboxes: 10, ..Case::new(300, 8_000, 4_000) }, 155.3);
     assert_as_fast("4 workers", &Case { outboxes: 10, ..Case::new(4, 2_000, 300) }, 163.5);
