@@ -25,6 +25,8 @@ const INITIAL_LIMIT: usize = 8;
 const SEVERAL_REQUESTS: usize = 3;
 /// Slow growth takes at least this many accepted requests for a slot, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
+/// The part of a slot that a prompt response still earns near the timeout. With less, a large receiver idles for minutes.
+const MIN_GROWTH_NEAR_TIMEOUT: f64 = 0.4;
 /// Growth is slow for this long after a cut, and for at least this many round trips.
 const CAUTION_PERIOD: Duration = Duration::from_secs(30);
 const CAUTION_ROUND_TRIPS: u32 = 16;
@@ -382,9 +384,9 @@ impl Controller {
 
         // If every worker is busy, the latency grows with the load, and must still stay below the timeout.
         let baseline = self.baseline();
-        self.bounds
-            .timeout
-            .map_or(rate, |timeout| ratio(timeout.saturating_sub(baseline), baseline).min(rate))
+        let headroom =
+            self.bounds.timeout.map_or(1.0, |timeout| ratio(timeout.saturating_sub(baseline), baseline));
+        rate.min(headroom.max(MIN_GROWTH_NEAR_TIMEOUT))
     }
 
     fn grow(&mut self, slots: usize, now: Instant) {

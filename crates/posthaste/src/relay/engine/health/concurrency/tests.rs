@@ -42,7 +42,7 @@ fn the_limit_doubles_while_it_is_used_and_responses_are_prompt() {
     assert_eq!(waves(&mut adaptive(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
     assert_eq!(waves(&mut adaptive(), 20, &[10; 4]), [16, 32, 32, 32]);
     assert_eq!(waves(&mut adaptive(), 1_000, &[1, 30, 60, 90]), [16, 32, 64, 100], "a broker's short queue");
-    assert_eq!(waves(&mut adaptive(), 1_000, &[8_000; 2]), [10, 12], "near the timeout");
+    assert_eq!(waves(&mut adaptive(), 1_000, &[8_000; 2]), [11, 15], "near the timeout");
 }
 
 #[test]
