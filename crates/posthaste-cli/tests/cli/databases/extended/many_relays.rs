@@ -273,6 +273,23 @@ impl Tenants {
 
 #[needs(postgres)]
 #[test]
+fn an_exact_status_shares_its_connections_among_the_outboxes() {
+    let tenants = Tenants(Fixture::bare_on(Engine::Postgres));
+    let schema = tenants.0.schema();
+    let pattern = tenants.pattern();
+    (0..20).for_each(|tenant| _ = schema.sql(&format!("CREATE SCHEMA {{}}_{tenant}")));
+    run_at(&schema.database_url(), &["migrate", "--outboxes", &pattern]).succeeded();
+
+    let url = schema.role().split_once('?').unwrap().0.to_owned();
+    // A connection may be replaced before the server has ended it.
+    schema.sql("ALTER ROLE {} CONNECTION LIMIT 12");
+    (0..20).for_each(|tenant| tenants.grant(tenant));
+
+    run_at(&url, &["status", "--exact", "--outboxes", &pattern, "--max-connections", "4"]).succeeded();
+}
+
+#[needs(postgres)]
+#[test]
 fn forty_postgres_schemas_need_at_most_twenty_connections() {
     let (tenants, receiver) = (Tenants(Fixture::bare_on(Engine::Postgres)), Receiver::new());
     let schema = tenants.0.schema();
