@@ -50,13 +50,14 @@ impl Target {
         Ok(database)
     }
 
-    /// As [`open`](Self::open), for queries that read the whole table. It has its own connections.
+    /// As [`open`](Self::open), for queries that read the whole table.
     pub(crate) async fn open_for_long_queries(&self, timeout: Duration) -> Result<Database, Failure> {
         // A locked table or an unresponsive server still fails within the usual time.
         self.open().await?.admin.stats(Some(0)).await?;
 
         let settings = Settings { query_timeout: Some(timeout), ..self.settings.clone() };
-        Self { pools: None, ..self.with(settings) }.open_unchecked()
+        let pools = self.pools.as_ref().map(Pools::for_long_queries);
+        Self { pools, ..self.with(settings) }.open_unchecked()
     }
 
     /// Fails unless the tables of this target's database are up to date.

@@ -1,7 +1,7 @@
 //! The connection pools that several outboxes share.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use posthaste::Error;
 use posthaste_mysql::{MySqlOptions, MySqlPools, MySqlStore};
@@ -15,6 +15,7 @@ pub(crate) struct Pools {
     postgres: Arc<PostgresPools>,
     mysql: Arc<MySqlPools>,
     sqlite: Arc<SqlitePools>,
+    long_queries: Arc<OnceLock<Self>>,
 }
 
 impl Pools {
@@ -23,7 +24,18 @@ impl Pools {
     /// `max_connections` applies to each database and includes the listener. It must be from 2 to 1,024.
     pub(crate) fn new(max_connections: Option<usize>) -> Self {
         let max_connections = max_connections.unwrap_or(Self::DEFAULT_MAX_CONNECTIONS);
-        Self { max_connections, postgres: Arc::default(), mysql: Arc::default(), sqlite: Arc::default() }
+        Self {
+            max_connections,
+            postgres: Arc::default(),
+            mysql: Arc::default(),
+            sqlite: Arc::default(),
+            long_queries: Arc::default(),
+        }
+    }
+
+    /// The pools for stores with a long query timeout. They are separate, because a connection keeps its pool's timeout.
+    pub(super) fn for_long_queries(&self) -> Self {
+        self.long_queries.get_or_init(|| Self::new(Some(self.max_connections))).clone()
     }
 
     pub(super) fn postgres_store(&self, options: PostgresOptions) -> Result<PostgresStore, Error> {
