@@ -131,10 +131,23 @@ fn a_stuck_key_is_named_if_it_blocks_only_reminders(db: &Fixture) {
     fill(db, SMALL, own_key(db), &due);
     db.sql(&format!("UPDATE outbox SET next_attempt_at = {due} WHERE event_type = 'blocked'"));
 
-    for (command, is_partial) in [("explain", true), ("explain --timeout forever", false)] {
+    for command in ["explain", "explain --timeout forever"] {
         let result = db.run_line(command);
         assert!(result.stdout.contains("5 messages blocked"), "{result:?}");
-        assert_eq!(result.stderr.contains("is partial"), is_partial, "{result:?}");
+        assert!(!result.stderr.contains("is partial"), "{result:?}");
+    }
+}
+
+#[matrix(sqlite, postgres, slow(mysql, mariadb))]
+fn every_blocked_key_of_a_backlog_is_counted(db: &Fixture) {
+    let due = format!("CASE WHEN n < 300 THEN {} END", db.time_from_now("3600"));
+    db.generate(SMALL, &[("aggregate_id", "n % 3000"), ("next_attempt_at", &due)]);
+
+    // One step covers this table, and a search takes that step under any time limit.
+    for timeout in ["1ms", "5s"] {
+        let keys = json_lines(&db.ok(&["explain", "--json", "--limit", "1000", "--timeout", timeout]));
+        let exact = keys.iter().filter(|key| key["blocked"] == 9).count();
+        assert_eq!(exact, 300, "with a time limit of {timeout}");
     }
 }
 
