@@ -1,6 +1,7 @@
-//! Counts the blocked messages by the message that they wait for, at a cost that does not grow with the table.
+//! Counts the blocked messages by the message that they wait for.
 //!
 //! No index has the blocked messages. The search starts from the index of blocking rows, and reads the lanes behind them.
+//! That summary has a bounded cost. If it is partial, a scan completes it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -23,11 +24,14 @@ const MIN_WINDOW_ROWS: u32 = 100;
 const MAX_STUCK: usize = 100;
 /// The rows that are read of one key, or of the dead letters.
 const STEP_ROWS: usize = 1_000;
+/// The rows that a scan is expected to read in a millisecond.
+const UNSCHEDULED_PER_MILLI: u64 = 200;
+const SCHEDULED_PER_MILLI: u64 = 40;
 
 /// The number of blocked messages for each blocker.
 pub(super) type Counts = HashMap<MessageId, u64>;
 
-/// Returns the counts, and whether they are lower bounds. A longer time limit than the default allows a complete scan.
+/// Returns the counts, and whether they are lower bounds.
 pub(super) async fn count(reader: Reader<'_>) -> Result<(Counts, bool), Error> {
     let mut counts = Counts::new();
     if let Some(backend) = reader.backend()
@@ -36,18 +40,37 @@ pub(super) async fn count(reader: Reader<'_>) -> Result<(Counts, bool), Error> {
     {
         let is_partial = summary.is_partial();
         counts = summary.into_counts();
-        if !is_partial || reader.limits.time <= Limits::DEFAULT.time {
+        if !is_partial || !is_worth_scanning(reader, indexes).await? {
             return Ok((counts, is_partial));
         }
     }
 
     let mut scanned = Counts::new();
     let filter = Filter { state: Some(StateFilter::Blocked), ..Filter::default() };
-    let timed_out = reader.visit(&filter, |entry| add(&mut scanned, entry.blocked_by, 1)).await?;
+    let timed_out = reader.restarted().visit(&filter, |entry| add(&mut scanned, entry.blocked_by, 1)).await?;
     if timed_out {
         counts.into_iter().for_each(|(blocker, rows)| raise(&mut scanned, blocker, rows));
     }
     Ok((scanned, timed_out))
+}
+
+/// Whether a scan can be expected to end within the time limit. A pass would not stop there.
+///
+/// A longer time limit than the default always allows the scan.
+async fn is_worth_scanning(reader: Reader<'_>, indexes: &dyn PendingIndexes) -> Result<bool, Error> {
+    if reader.limits.time > Limits::DEFAULT.time {
+        return Ok(true);
+    }
+
+    let millis = u64::try_from(reader.limits.time.as_millis()).unwrap_or_default();
+    let one_step = reader.limits.rows as u64;
+    let unscheduled = (millis * UNSCHEDULED_PER_MILLI).max(one_step);
+    let scheduled = (millis * SCHEDULED_PER_MILLI).max(one_step);
+
+    let census = indexes.census(Entries { unscheduled, due: scheduled, later: scheduled }).await;
+    let Some(census) = reader.unless_too_slow(census)? else { return Ok(false) };
+    let found = census.entries;
+    Ok(found.unscheduled < unscheduled && found.due + found.later < scheduled)
 }
 
 /// The number of blocked messages, from the first part of the search.

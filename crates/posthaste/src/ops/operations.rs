@@ -102,7 +102,7 @@ impl Operations {
 
     /// Returns the `limit` keys that have the most blocked messages.
     ///
-    /// It examines a bounded number of messages, unless the time limit is longer than the default.
+    /// If the table is too large for the time limit, it examines only the messages that are most likely to be blocked.
     ///
     /// # Errors
     /// The store's error.

@@ -77,6 +77,11 @@ impl<'a> Reader<'a> {
         Self { only_scheduled: true, ..self }
     }
 
+    /// The same reader with its whole time budget.
+    pub(super) fn restarted(self) -> Self {
+        Self { started: Instant::now(), ..self }
+    }
+
     pub(super) fn backend(self) -> Option<Arc<dyn Backend>> {
         backend::of_admin(self.admin)
     }

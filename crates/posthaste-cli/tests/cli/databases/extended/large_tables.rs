@@ -81,7 +81,9 @@ fn beside_a_backlog(db: &Fixture, rows: usize) {
 fn beside_reminders(db: &Fixture, rows: usize, key: &str) {
     fill(db, rows, key, &db.time_from_now(&format!("7200 + n * {}", 90 * 86_400 / rows)));
     let summary = rows.min(200_000) + 130_000;
-    check_the_stuck_key(db, rows + FEW, summary);
+    // Reminders with keys are counted. Unless they are too many, one pass then completes the list of blocked keys.
+    let completion = if key == own_key(db) { (3 * rows).min(200_000) } else { 0 };
+    check_the_stuck_key(db, rows + FEW, summary + completion);
     assert_lists(db, FEW, "ready", 3);
     // MySQL also counts each lookup of a blocker.
     assert_lists(db, db.pick(0, rows, 2 * rows) + 2 * FEW, "blocked", 5);
