@@ -186,3 +186,12 @@ fn a_page_of_frequent_matches_needs_no_pass(db: &Fixture) {
     db.generate(SMALL, &[("event_type", "'blocked'"), ("aggregate_id", key), ("next_attempt_at", &due)]);
     assert_lists(db, SMALL / 2, "blocked", 50);
 }
+
+#[matrix(mysql, slow(postgres, mariadb))]
+fn status_finds_the_oldest_of_many_due_reminders(db: &Fixture) {
+    db.generate(15_000, &[("aggregate_id", "''"), ("next_attempt_at", &db.time_from_now("-60"))]);
+    db.sql(&format!("UPDATE outbox SET next_attempt_at = {} WHERE lane = 63", db.time("1600000000")));
+
+    let status = db.status();
+    assert!(status["oldest_ready_age_seconds"].as_f64().unwrap() > 1e8, "{status}");
+}
