@@ -44,7 +44,10 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
         results.push(query(table, &order.bind(statement, &values)).await?);
     }
     if first::<usize>(&results[0], "scanned").map_err(error)? == max_rows {
-        results.push(lane_heads(table, order, all, max_rows).await?);
+        results.push(lane_heads(table, order, Deliverable::Unscheduled, &all, max_rows).await?);
+    }
+    if first::<usize>(&results[3], "scanned").map_err(error)? == max_rows {
+        results.push(lane_heads(table, order, Deliverable::Due, &all, max_rows).await?);
     }
     Ok(Stats { relays, destinations, ..decode_stats(cap, &results, &lanes).map_err(error)? })
 }
@@ -163,23 +166,48 @@ pub(crate) async fn count_enqueued(table: &Table, mark: Option<i64>) -> Result<E
     Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
 }
 
+/// The two ranges of a lane in which a row can be ready.
+#[derive(Clone, Copy)]
+enum Deliverable {
+    Unscheduled,
+    Due,
+}
+
 /// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more
 /// rows, so that the cost does not grow with a blocked backlog.
-async fn lane_heads(table: &Table, order: Order, lanes: Vec<i64>, budget: usize) -> Result<Vec<Row>, Error> {
-    let mut heads = lane_starts(table, order, &lanes, 1).await?;
+async fn lane_heads(
+    table: &Table,
+    order: Order,
+    kind: Deliverable,
+    lanes: &[i64],
+    budget: usize,
+) -> Result<Vec<Row>, Error> {
+    let mut heads = lane_starts(table, order, kind, lanes, 1).await?;
     let is_blocked = |row: &&Row| matches!(get(row, "blocked"), Ok(1));
     let blocked: Vec<i64> = heads.iter().filter(is_blocked).filter_map(|row| get(row, "lane").ok()).collect();
     let rows = (budget / blocked.len().max(1)).max(MIN_LANE_ROWS);
-    heads.extend(lane_starts(table, order, &blocked, rows).await?);
+    heads.extend(lane_starts(table, order, kind, &blocked, rows).await?);
     Ok(heads)
 }
 
-async fn lane_starts(table: &Table, order: Order, lanes: &[i64], rows: usize) -> Result<Vec<Row>, Error> {
-    let order_by = Literal::raw(format!("ORDER BY t.{}, t.id", order.column()));
-    let count_ready = Sql::new(&table.name).count_ready;
+async fn lane_starts(
+    table: &Table,
+    order: Order,
+    kind: Deliverable,
+    lanes: &[i64],
+    rows: usize,
+) -> Result<Vec<Row>, Error> {
+    let sql = Sql::new(&table.name);
+    let (statement, order_by) = match kind {
+        Deliverable::Unscheduled => {
+            (&sql.count_ready, Literal::raw(format!("ORDER BY t.{}, t.id", order.column())))
+        }
+        Deliverable::Due => (&sql.count_due, Literal::raw("ORDER BY t.next_attempt_at")),
+    };
+
     let arm = |lane: &i64| {
         let values = [("lanes", int(*lane)), ("limit", limit(rows)), ("order_by", order_by.clone())];
-        order.bind(&count_ready, &values)
+        order.bind(statement, &values)
     };
     let mut found = Vec::new();
     for lanes in lanes.chunks(MAX_ARMS) {

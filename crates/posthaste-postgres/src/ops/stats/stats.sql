@@ -1,10 +1,9 @@
 -- Counts messages by state. It examines at most $1 rows of each state (NULL: all), so that the cost does not grow with
 -- the table. If $2 is set, it lists the ready rows and their index is not read (see bloat.rs).
 --
--- If a limit is reached, the oldest ready row is searched among the first rows of each lane.
+-- If a limit is reached, the oldest ready row is searched among the first $1 rows of each lane.
 WITH lanes AS MATERIALIZED (
-    SELECT lane, least($1, greatest($1 / count(*) OVER (), 100)) AS share
-    FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default'
+    SELECT lane FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default'
 ), ready AS MATERIALIZED (
     SELECT r.created_at, {blocker:r} IS NOT NULL AS blocked
     FROM ((SELECT seq, aggregate_type, aggregate_id, created_at FROM {outbox}
@@ -40,11 +39,11 @@ SELECT (SELECT count(*) FROM ready) AS ready_examined,
            (SELECT min(o.created_at) FROM lanes l CROSS JOIN LATERAL (
                SELECT r.created_at FROM (
                    SELECT * FROM {outbox} t WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NULL
-                   ORDER BY t.seq LIMIT l.share) r
+                   ORDER BY t.seq LIMIT $1) r
                WHERE {blocker:r} IS NULL LIMIT 1) o WHERE $2 IS NULL AND (SELECT count(*) FROM ready) = $1),
            (SELECT min(o.next_attempt_at) FROM lanes l CROSS JOIN LATERAL (
                SELECT r.next_attempt_at FROM (
                    SELECT * FROM {outbox} t WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at <= now()
-                   ORDER BY t.next_attempt_at LIMIT l.share) r
+                   ORDER BY t.next_attempt_at LIMIT $1) r
                WHERE {blocker:r} IS NULL LIMIT 1) o WHERE (SELECT count(*) FROM due) = $1)
        ) AS oldest
