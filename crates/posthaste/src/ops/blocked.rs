@@ -13,7 +13,7 @@ use super::scanner::{Limits, Order, Reader, Scanner};
 use crate::admin::Entry;
 use crate::internal::backend::{Backend, DueRange};
 use crate::internal::pending::{Entries, PendingIndexes, Window};
-use crate::{Count, Error, Lane, MessageId};
+use crate::{Count, Error, ErrorKind, Lane, MessageId};
 
 /// The rows that one query examines.
 const ROWS: u32 = 20_000;
@@ -33,23 +33,29 @@ pub(super) type Counts = HashMap<MessageId, u64>;
 
 /// Returns the counts, and whether they are lower bounds.
 pub(super) async fn count(reader: Reader<'_>) -> Result<(Counts, bool), Error> {
-    let mut counts = Counts::new();
+    let mut partial = None;
     if let Some(backend) = reader.backend()
         && let Some(indexes) = backend.pending_indexes()
         && let Some(summary) = reader.unless_too_slow(Summary::read(reader, &*backend, indexes).await)?
     {
         let is_partial = summary.is_partial();
-        counts = summary.into_counts();
+        let counts = summary.into_counts();
         if !is_partial || !is_worth_scanning(reader, indexes).await? {
             return Ok((counts, is_partial));
         }
+        partial = Some(counts);
     }
 
     let mut scanned = Counts::new();
     let filter = Filter { state: Some(StateFilter::Blocked), ..Filter::default() };
-    let timed_out = reader.restarted().visit(&filter, |entry| add(&mut scanned, entry.blocked_by, 1)).await?;
+    let scan = reader.restarted().visit(&filter, |entry| add(&mut scanned, entry.blocked_by, 1)).await;
+    let timed_out = match scan {
+        // A query that times out must not discard the summary.
+        Err(error) if partial.is_some() && error.kind() == ErrorKind::Unavailable => true,
+        scan => scan?,
+    };
     if timed_out {
-        counts.into_iter().for_each(|(blocker, rows)| raise(&mut scanned, blocker, rows));
+        partial.into_iter().flatten().for_each(|(blocker, rows)| raise(&mut scanned, blocker, rows));
     }
     Ok((scanned, timed_out))
 }
