@@ -190,3 +190,23 @@ fn the_dashboard_colours_the_failures_and_separates_the_scheduled_messages() {
     let places = [">Key<", ">State<", ">Payload<", ">Explanation<"].map(|part| page.find(part).unwrap());
     assert!(places.is_sorted(), "{page}");
 }
+
+#[test]
+fn explain_names_an_unrouted_message_before_a_failed_one() {
+    let db = Fixture::new();
+    // A redrive or a replay can put a message before one that has failed.
+    db.generate(
+        2,
+        &[
+            ("event_type", "CASE WHEN n = 0 THEN 'unrouted' ELSE 'e' END"),
+            ("aggregate_id", "'7'"),
+            ("last_error", "CASE WHEN n = 1 THEN 'refused' END"),
+            ("next_attempt_at", &format!("CASE WHEN n = 1 THEN {} END", db.time_from_now("3600"))),
+        ],
+    );
+    let config =
+        db.file("routes.toml", "destinations.a.to = 'stdout'\n[[routes]]\nevent_type = 'e'\nto = 'a'");
+
+    let lines = json_lines(&db.ok(&["explain", "--json", "--aggregate", "order/7", "--config", &config]));
+    assert_eq!(lines[0]["cause"], "no_route");
+}
