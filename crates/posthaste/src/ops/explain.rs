@@ -63,10 +63,8 @@ pub(super) async fn message(
     let mut blocker = reader.find(entry.blocked_by).await?;
     let mut timed_out = false;
     // The table does not show that an earlier message waits for another destination, or cannot be settled.
-    // A message that was tried waited for none.
     if blocker.is_none()
         && entry.is_pending()
-        && !entry.has_failed()
         && !entry.info.aggregate_id.is_empty()
         && context.may_hide_blockers()
         && !context.is_stuck(&entry)
@@ -83,7 +81,9 @@ pub(super) async fn key(
     context: &mut Context<'_>,
     key: &Key,
 ) -> Result<Explanation, Error> {
-    let mut entry = failed_head(reader, key).await?.filter(|entry| context.is_stuck(entry));
+    // A redriven message can precede the failed one, and be stuck for a reason of its own.
+    let failed = if context.may_hide_blockers() { None } else { failed_head(reader, key).await? };
+    let mut entry = failed.filter(|entry| context.is_stuck(entry));
     let mut timed_out = false;
     if entry.is_none() {
         (entry, timed_out) =
