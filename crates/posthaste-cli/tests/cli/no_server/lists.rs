@@ -94,3 +94,19 @@ fn a_relay_serves_the_listed_outboxes_and_destinations() {
         assert!(with_variable(&fixture, &relay, name, value).succeeded().contains(&id), "{name}={value}");
     }
 }
+
+#[test]
+fn an_outbox_pattern_can_have_the_quotes_of_sql() {
+    let fixture = Fixture::bare();
+    for patterns in [r#""Shop-*".outbox"#, r#""Shop"."Outbox""#, "`shop-*`.outbox", r#""Outbox",other_*"#] {
+        let arguments = ["config", "check", "--database-url", "postgres://app@127.0.0.1:1/shop"];
+        with_variable(&fixture, &arguments, "POSTHASTE_OUTBOXES", patterns).succeeded();
+    }
+}
+
+#[test]
+fn a_route_can_match_event_types_that_begin_with_a_bracket() {
+    for route in ["--route=[Order*=a", "--route=[Order*=[a]"] {
+        Fixture::bare().run(&["config", "check", "--set=destinations.a.to=null", route]).succeeded();
+    }
+}
