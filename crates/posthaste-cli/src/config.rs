@@ -66,7 +66,10 @@ pub(crate) fn parse(
     let invalid = |failure| explain(failure, arguments, &entries);
     let routing = Routing::load(&entries, &matches).map_err(invalid)?;
     let mut config = Configuration::new(&matches, &in_file, routing);
-    config.sources.normalize_lists(|option, _| keys::is_list(option, command))?;
+    config.sources.normalize_lists(|option, text| {
+        let has_quoted_names = option == "outboxes" && lists::are_sql_names(text);
+        keys::is_list(option, command) && !has_quoted_names
+    })?;
     config.outbox_names =
         outboxes::load(&entries, configured.as_ref().unwrap_or(command), &mut config.sources)?;
     variables::check(command, &matches, &config.routing, &config.outbox_names).map_err(invalid)?;

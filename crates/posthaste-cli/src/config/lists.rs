@@ -22,6 +22,12 @@ pub(super) fn normalize(text: &str) -> Result<String, &'static str> {
     Ok(items.join(","))
 }
 
+/// Whether any quotes in the text belong to SQL names, as in `"Shop".outbox`, and not to a list.
+pub(super) fn are_sql_names(text: &str) -> bool {
+    let is_name = |part: &str| !unquote(part).contains(is_quote) && !part.contains(['[', ']']);
+    text.split([',', '.']).all(is_name) && toml_items(text).is_none()
+}
+
 /// Whether an item has a list's quote or bracket at one end. The event type `[Order] Paid` has neither.
 fn has_list_syntax(item: &str) -> bool {
     let item = item.trim();

@@ -191,11 +191,16 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
 
 /// The values of `--route EVENT_TYPE[@AGGREGATE_TYPE]=DESTINATION[,DESTINATION…]`, after they were split at the commas.
 pub(crate) fn parse_routes(values: &[String]) -> Result<Vec<Route>, Failure> {
+    // A bracket that is never closed belongs to a pattern, as in `[Order*=billing`.
+    let all = values.concat();
+    let are_brackets_closed = all.matches('[').count() == all.matches(']').count();
+    let opens_list = |pattern: &str| pattern.trim_start().starts_with('[') && !pattern.contains(']');
+
     let mut routes = Vec::<Route>::new();
     for text in values {
         let usage = "--route is written EVENT_TYPE=DESTINATION or EVENT_TYPE@AGGREGATE_TYPE=DESTINATION";
         let to = match text.rsplit_once('=') {
-            Some((pattern, _)) if pattern.trim_start().starts_with('[') && !pattern.contains(']') => {
+            Some((pattern, _)) if are_brackets_closed && opens_list(pattern) => {
                 return Err(Failure::bad_input(usage)
                     .hint("remove the brackets and quotes around the list of routes"));
             }
