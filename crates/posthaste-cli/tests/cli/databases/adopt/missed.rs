@@ -263,3 +263,68 @@ fn without_a_status_a_warning_tells_how_to_publish_reused_ids() {
     db.adopt(&format!("{PLAIN} --backlog"));
     assert_eq!(field(&db.drain(), "event_type"), ["deleted", "new"]);
 }
+
+/// Adopts `events` again after a row was saved twice.
+fn record_lost_marks(db: &Fixture) {
+    db.adopt(EVENTS);
+    save_twice(db, "first");
+    db.adopt(EVENTS);
+}
+
+#[matrix(postgres, extended(mysql, mariadb))]
+fn a_row_that_is_saved_twice_and_cannot_be_deleted_is_not_repeated(db: &Fixture) {
+    db.create_events("events");
+    let refusal = if db.is_mysql() {
+        "SIGNAL SQLSTATE '45000'"
+    } else {
+        db.execute(
+            "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'kept'; END$$",
+        );
+        "EXECUTE FUNCTION refuse()"
+    };
+    db.execute(&format!("CREATE TRIGGER audit BEFORE DELETE ON events FOR EACH ROW {refusal}"));
+    record_lost_marks(db);
+
+    save_twice(db, "second");
+    db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.adopt(EVENTS)["imported"], 0);
+}
+
+#[matrix(postgres, extended(mysql), slow(mariadb))]
+fn restoring_the_trigger_repeats_nothing_if_every_row_is_saved_twice(db: &Fixture) {
+    db.create_events("events");
+    record_lost_marks(db);
+    db.execute("DELETE FROM outbox_key");
+    save_twice(db, "second");
+
+    let name = db.value("SELECT name FROM outbox_adopted");
+    db.execute(&format!("DROP TRIGGER {name}_forward {}", db.pick("", "ON events", "")));
+    db.execute(&insert("missed"));
+
+    db.adopt(EVENTS);
+    assert_eq!(field(&db.drain(), "event_type"), ["first", "second", "missed"]);
+}
+
+#[matrix(sqlite, extended(postgres, mysql))]
+fn a_record_of_lost_marks_hides_no_row_of_a_new_table(db: &Fixture) {
+    db.create_events("events");
+    record_lost_marks(db);
+    db.execute("DROP TABLE events");
+    db.create_events("events");
+    db.execute(&insert("new"));
+
+    db.adopt(EVENTS);
+    assert_eq!(field(&db.drain(), "event_type"), ["first", "new"]);
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn renaming_the_table_repeats_no_row_that_was_saved_twice(db: &Fixture) {
+    db.create_events("events");
+    record_lost_marks(db);
+    save_twice(db, "second");
+    save_twice(db, "third");
+    db.execute("ALTER TABLE events RENAME TO moved");
+    db.execute("DELETE FROM outbox_key");
+
+    assert_eq!(db.adopt(&EVENTS.replace("events", "moved"))["imported"], 0);
+}
