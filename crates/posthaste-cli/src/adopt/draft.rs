@@ -73,7 +73,9 @@ impl Draft {
         let starts_marking = adoption.marks_rows && self.earlier.as_ref().is_some_and(|it| !it.marks_rows);
         adoption.may_stay_unmarked |=
             starts_marking || matches!(self.state, Some(AdoptionHealth::Unmarked(_)));
-        adoption.may_stay_undeleted |= matches!(self.state, Some(AdoptionHealth::Unpruned(_)));
+        if matches!(self.state, Some(AdoptionHealth::Unpruned(_))) {
+            adoption.record_missed_pruning();
+        }
     }
 
     /// Without a choice, rows are imported only if the table tells which are unsent.

@@ -116,6 +116,13 @@ impl<'a> Rows<'a> {
         Ok(self.number(session, sql, "TRUE").await?.is_some())
     }
 
+    /// Whether the first row looks like that of a new table. It is unsent, and has the first id or no receipt.
+    pub(super) async fn may_have_restarted(&self, session: &mut Session) -> Result<bool, Fault> {
+        let sql = "SELECT 1 FROM {source} AS NEW WHERE {key} = (SELECT min({key_name}) FROM {source}) \
+                   AND {unsent} AND ({key} <= 1 OR NOT {has_receipt})";
+        Ok(self.number(session, sql, "TRUE").await?.is_some())
+    }
+
     /// The query for [`Skipped`].
     pub(super) fn skipped(&self) -> String {
         let last_id = if self.row.columns.key.is_serial { "max({key})" } else { "NULL" };

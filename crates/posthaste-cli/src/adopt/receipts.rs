@@ -106,5 +106,10 @@ async fn may_have_reused_ids(
         return Ok(true);
     }
     let is_counter = row.columns.key.kind == Kind::Integer;
-    Ok(is_counter && !adoption.relies_on_receipts() && !rows.has_marked(session).await?)
+    if !is_counter || adoption.relies_on_receipts() || rows.has_marked(session).await? {
+        return Ok(false);
+    }
+
+    // An application that overwrites marks may leave none, so their absence is no evidence of a new table.
+    Ok(!adoption.loses_marks || rows.may_have_restarted(session).await?)
 }

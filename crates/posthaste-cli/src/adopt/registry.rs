@@ -101,7 +101,15 @@ impl Adoption {
         recorded_schema(session, source).clone_into(&mut self.schema);
 
         // Since the table was renamed, only SQLite's trigger has continued to delete the rows of expired receipts.
-        self.may_stay_undeleted |= session.dialect != Dialect::Sqlite;
+        if session.dialect != Dialect::Sqlite {
+            self.record_missed_pruning();
+        }
+    }
+
+    /// Records that receipts may have expired while no trigger deleted or marked their rows.
+    pub(super) fn record_missed_pruning(&mut self) {
+        self.may_stay_undeleted = true;
+        self.may_stay_unmarked |= self.loses_marks;
     }
 
     pub(super) async fn all(session: &mut Session) -> Result<Vec<Self>, Fault> {

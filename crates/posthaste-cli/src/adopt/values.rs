@@ -59,26 +59,33 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
         ("find_receipt", Some(find_receipt)),
         ("key_name", Some(key_name)),
     ]);
-    values.extend(expiry_values(row, adoption, &source, &adoption.source(session).table));
+    values.extend(expiry_values(session, row, adoption, &source));
     values
 }
 
-/// The values that decide what happens to a row when its receipt expires. `source` is the quoted name of `table`.
-fn expiry_values(row: &Expressions<'_>, adoption: &Adoption, source: &str, table: &str) -> Values {
+/// The condition that an SQLite table has its forwarding trigger, even if the table was renamed.
+fn is_forwarded(session: &Session, adoption: &Adoption) -> String {
+    let table = session.dialect.literal(&adoption.source(session).table);
+    let keys = session.dialect.literal(&session.own("key").table);
+    let prefix = session.dialect.literal(&adoption.receipt_prefix());
+
+    let is_renamed = format!(
+        "NOT EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = {table} COLLATE NOCASE)"
+    );
+    format!(
+        "EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name <> {keys} COLLATE NOCASE \
+         AND instr(sql, {prefix}) AND (tbl_name = {table} COLLATE NOCASE OR {is_renamed}))"
+    )
+}
+
+/// The values that decide what happens to a row when its receipt expires. `source` is the quoted name of its table.
+fn expiry_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption, source: &str) -> Values {
     let dialect = row.dialect;
     let key = &row.columns.key;
     let prefix = adoption.receipt_prefix();
 
     // While the forwarding trigger is missing, an unsent row may be a new one with the id of the receipt.
-    let owns_receipt = if key.is_reused {
-        format!(
-            "EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = {} COLLATE NOCASE AND instr(sql, {}))",
-            dialect.literal(table),
-            dialect.literal(&prefix),
-        )
-    } else {
-        "1 = 1".to_owned()
-    };
+    let owns_receipt = if key.is_reused { is_forwarded(session, adoption) } else { "1 = 1".to_owned() };
 
     // A row that has lost its mark unexpectedly is kept. Without its receipt it would look missed, so it is marked again.
     let is_deletable = match row.is_sent("") {

@@ -9,6 +9,6 @@ BEGIN
     IF LEFT(OLD.idempotency_key, LENGTH({prefix})) = {prefix} THEN
         {if_deleting}DELETE FROM {source} WHERE {expired} AND {is_deletable} AND NOT {is_payload_kept};
         {if_keeping}UPDATE {source} SET {mark} WHERE {expired} AND {has_lost_mark};
-        {if_deleting}IF ROW_COUNT() = 0 THEN UPDATE {source} SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
+        {if_deleting}IF ROW_COUNT() <= 0 THEN UPDATE {source} SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
     END IF;
 END;

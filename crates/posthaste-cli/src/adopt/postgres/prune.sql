@@ -11,7 +11,14 @@ EXCEPTION
     -- After a lock conflict, the relay retries.
     WHEN lock_not_available OR transaction_rollback THEN RAISE;
     -- A table that refuses the DELETE must not stop the retention of other keys.
-    WHEN OTHERS THEN RETURN NULL;
+    WHEN OTHERS THEN
+        BEGIN
+            UPDATE {source} AS expired SET {mark} WHERE {expired} AND {has_lost_mark};
+            RETURN NULL;
+        EXCEPTION
+            WHEN lock_not_available OR transaction_rollback THEN RAISE;
+            WHEN OTHERS THEN RETURN NULL;
+        END;
 END
 $posthaste$;
 
