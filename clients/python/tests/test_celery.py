@@ -4,10 +4,11 @@ import asyncio
 import os
 import queue
 import uuid
+from contextvars import copy_context
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from functools import partial
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import kombu
 import pytest
@@ -356,4 +357,38 @@ def test_a_send_task_that_cannot_work_can_be_skipped(connection, app, task, over
 
     app.conf.posthaste_skip_send_task = True
     enqueue_task(connection, task)
+    assert len(Outbox().enqueued(connection)) == 1
+
+
+@pytest.mark.parametrize("copies", [1, 3])
+def test_a_send_task_can_enqueue_further_tasks_of_the_same_name(connection, task, override, copies):
+    @override
+    def send_task(self, name, args=None, kwargs=None, **options):
+        if args[0] > 0:
+            enqueue_task(connection, name, [args[0] - 1], queue="shadow")
+        return Celery.send_task(self, name, args, kwargs, **options)
+
+    enqueue_task(connection, task, [copies])
+    assert [message.event_type for message in Outbox().enqueued(connection)] == ["shadow"] * copies + ["celery"]
+
+
+@pytest.mark.parametrize(("sends", "count"), [(True, 2), (False, 1)])
+def test_a_later_call_in_the_context_of_send_task(connection, task, override, sends, count):
+    contexts = []
+
+    @override
+    def send_task(self, *arguments, **options):
+        contexts.append(copy_context())
+        if sends:
+            Celery.send_task(self, *arguments, **options)
+
+    enqueue_task(connection, task)
+    contexts[0].run(enqueue_task, connection, task)
+    assert len(Outbox().enqueued(connection)) == count
+
+
+def test_a_spy_on_celerys_own_send_task_is_called(connection, task):
+    with patch.object(Celery, "send_task", autospec=True, side_effect=Celery.send_task) as spy:
+        enqueue_task(connection, task)
+    spy.assert_called_once()
     assert len(Outbox().enqueued(connection)) == 1
