@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._celery.message import build_task
-from ._celery.overrides import take_back
+from ._celery.overrides import build_once
 from ._fields import Id
 from ._outbox import AsyncOutbox, Outbox
 
@@ -31,10 +31,10 @@ def enqueue_task(
         DuplicateKey: The idempotency key was already used.
         NoTransaction: The task would be committed by itself.
     """
-    if task_id := take_back(task, options):
-        return task_id
+    message = build_once(build_task, task, args, kwargs, options)
+    if isinstance(message, str):
+        return message
 
-    message = build_task(task, args, kwargs, options)
     if isinstance(outbox, AsyncOutbox):
         raise TypeError("an AsyncOutbox needs enqueue_task_async")
     (outbox or Outbox()).enqueue(transaction, idempotency_key=idempotency_key, **message)
@@ -52,9 +52,9 @@ async def enqueue_task_async(
     **options: Any,
 ) -> str:
     """`enqueue_task` for the transactions that `AsyncOutbox` takes."""
-    if task_id := take_back(task, options):
-        return task_id
+    message = build_once(build_task, task, args, kwargs, options)
+    if isinstance(message, str):
+        return message
 
-    message = build_task(task, args, kwargs, options)
     await (outbox or AsyncOutbox()).enqueue(transaction, idempotency_key=idempotency_key, **message)
     return message["headers"]["id"]

@@ -1,20 +1,27 @@
 """Tracks what a replacement of an app's `send_task` does besides sending through the recorder."""
 
 import inspect
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 from uuid import uuid4
 
+from celery import Celery
 from celery.signals import after_task_publish
 
 from .._errors import InvalidMessage
+from .._script import T
 
 SKIP_SETTING = "posthaste_skip_send_task"
 SKIP_ADVICE = f"set app.conf.{SKIP_SETTING} = True to enqueue without the app's own send_task"
 _MAX_DEPTH = 8
+
+
+class _EndlessRecursion(Exception):
+    """Abandons a nested `enqueue_task` whose `send_task` would call it again without end."""
 
 
 @dataclass
@@ -24,11 +31,18 @@ class OverrideCall:
     task_name: str
     options: Mapping[str, Any]
     depth: int
+    cause: str | None
+    """The `nested_request` of the enclosing call."""
+    nested_request: str | None = None
+    """The arguments of the `enqueue_task` that the replacement is calling for a task of the same name."""
     handed_back: dict[str, Any] | None = None
     """The options to send, if the replacement has passed the task to `enqueue_task` again."""
-    has_enqueued_other: bool = False
+    has_enqueued: bool = False
     has_published: bool = False
     """Whether Celery has published a task, to a recorder or to the broker."""
+    has_returned: bool = False
+    is_recorded: bool = False
+    """Whether the replacement has returned after sending the task to the recorder."""
 
 
 _current: ContextVar[OverrideCall | None] = ContextVar("posthaste_override_call", default=None)
@@ -36,8 +50,9 @@ _current: ContextVar[OverrideCall | None] = ContextVar("posthaste_override_call"
 
 @contextmanager
 def calling_override(task_name: str, options: Mapping[str, Any]) -> Iterator[OverrideCall]:
-    outer = _current.get()
-    call = OverrideCall(task_name, options, depth=outer.depth + 1 if outer else 1)
+    outer = _current_call()
+    cause = outer.nested_request if outer else None
+    call = OverrideCall(task_name, options, depth=outer.depth + 1 if outer else 1, cause=cause)
     if call.depth > _MAX_DEPTH:
         raise InvalidMessage(f"send_task and enqueue_task keep calling each other; {SKIP_ADVICE}")
 
@@ -50,20 +65,49 @@ def calling_override(task_name: str, options: Mapping[str, Any]) -> Iterator[Ove
             error.add_note(f"if send_task cannot work with an outbox, {SKIP_ADVICE}")
         raise
     finally:
+        call.has_returned = True
         _current.reset(token)
 
+    if call.handed_back is not None and cause is not None:
+        raise _EndlessRecursion
 
-def take_back(task: Any, options: Mapping[str, Any]) -> str | None:
-    """Returns the task's id if an enclosing `enqueue_task` has passed it to `send_task`, and will store it."""
+
+def _current_call() -> OverrideCall | None:
+    """An asyncio task that a replacement has started keeps the variable after the call."""
     call = _current.get()
-    if call is None:
-        return None
+    return None if call is None or call.is_recorded else call
 
+
+def build_once(build: Callable[..., T], task: Any, args: object, kwargs: object, options: dict[str, Any]) -> T | str:
+    """Builds a task's message. Returns only the task's id if an enclosing `enqueue_task` stores that task.
+
+    A replacement can also enqueue a further task of the same name. Only an endless recursion shows that it does not.
+    """
+    call = _current_call()
+    if call is None:
+        return build(task, args, kwargs, options)
+
+    call.has_enqueued = True
     name = task if isinstance(task, str) else getattr(task, "name", None)
     if name != call.task_name or call.handed_back is not None:
-        call.has_enqueued_other = True
-        return None
+        return build(task, args, kwargs, options)
 
+    request = repr((task, args, kwargs, options))
+    is_endless = request == call.cause or call.depth == _MAX_DEPTH
+    is_passed_on = options.get("producer") is not None or call.has_returned
+    if is_endless or is_passed_on:
+        return _take_back(call, options)
+
+    call.nested_request = request
+    try:
+        return build(task, args, kwargs, dict(options))
+    except _EndlessRecursion:
+        return _take_back(call, options)
+    finally:
+        call.nested_request = None
+
+
+def _take_back(call: OverrideCall, options: Mapping[str, Any]) -> str:
     # The override may have made the enclosing call too. Only new headers are taken, so that no change applies twice.
     headers = {**(options.get("headers") or {}), **(call.options.get("headers") or {})}
     task_id = str(call.options.get("task_id") or uuid4())
@@ -74,12 +118,26 @@ def take_back(task: Any, options: Mapping[str, Any]) -> str | None:
 def is_stub(function: Any, *arguments: object, **options: object) -> bool:
     """Whether a function is a mock, or does not take the arguments that it would have to pass on."""
     if hasattr(function, "assert_not_called"):
-        return True
+        return not _is_spy(function)
+
+    # Other callables need not be hashable.
+    accepts = _accepts if inspect.isfunction(function) else _accepts.__wrapped__
+    return not accepts(function, len(arguments), tuple(options))
+
+
+@lru_cache(maxsize=64)
+def _accepts(function: Any, argument_count: int, option_names: tuple[str, ...]) -> bool:
     try:
-        inspect.signature(function, follow_wrapped=False).bind(*arguments, **options)
+        inspect.signature(function, follow_wrapped=False).bind(*range(argument_count), **dict.fromkeys(option_names))
     except (TypeError, ValueError):
-        return True
-    return False
+        return False
+    return True
+
+
+def _is_spy(mock: Any) -> bool:
+    """Whether a mock of Celery's own method passes its calls to a function. With `autospec`, a mock is a function."""
+    has_function = inspect.isfunction(getattr(mock, "side_effect", None))
+    return has_function and mock is Celery.send_task and inspect.isfunction(mock)
 
 
 def _note_publication(**details: object) -> None:

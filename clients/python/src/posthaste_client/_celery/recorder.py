@@ -102,17 +102,21 @@ class _Recorder:
         earlier = len(self.publications)
 
         for override in self._overrides(name, args, kwargs, options):
+            if self._original.conf.get(SKIP_SETTING):
+                break
+
             with calling_override(name, options) as call:
                 result = override(name, args, kwargs, **options)
 
             count = len(self.publications) - earlier
             if count == 1:
+                call.is_recorded = True
                 return result
             if count > 1:
                 raise InvalidMessage(f"send_task of {name} sent {count} messages, not one; {SKIP_ADVICE}")
             if call.handed_back is not None:
                 return self._send_plain(name, args, kwargs, call.handed_back)
-            if call.has_published or call.has_enqueued_other:
+            if call.has_published or call.has_enqueued:
                 raise InvalidMessage(f"send_task of {name} sent a task by another way; {SKIP_ADVICE}")
             # It has sent nothing, as a test's stub does.
 
@@ -122,9 +126,6 @@ class _Recorder:
         self, name: str, args: object, kwargs: object, options: dict[str, Any]
     ) -> Iterator[Callable[..., Any]]:
         """The replacements of Celery's method, in the order in which Python looks for them."""
-        if self._original.conf.get(SKIP_SETTING):
-            return
-
         assigned = vars(self._original).get("send_task")
         if assigned is not None and not is_stub(assigned, name, args, kwargs, **options):
             yield partial(self._send_through, assigned)
