@@ -99,3 +99,22 @@ def test_a_task_of_a_cursor_can_outlast_the_call(db):
             await asyncio.gather(*tasks)
 
     assert events_after(db, serve) == ["a", "audit", "audit", "b"]
+
+
+@pytest.mark.parametrize(("db", "driver"), [("postgres", "sqlalchemy-psycopg"), *PARTLY_QUEUEING], indirect=["db"])
+def test_a_task_that_its_listener_does_not_await_runs_after_the_call(db, driver):
+    tasks = []
+
+    async def serve():
+        async with connect(db, driver) as (session, begin, _), begin():
+
+            def announce(*_):
+                tasks.append(asyncio.create_task(outbox.enqueue(session, "later")))
+
+            event.listen(session.sync_session, "before_flush", announce, once=True)
+            session.add(Order())
+            await outbox.enqueue(session, "a")
+            await asyncio.gather(*tasks)
+
+    Base.metadata.create_all(db.engine)
+    assert events_after(db, serve) == ["a", "later"]
