@@ -2,12 +2,12 @@
 
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from .._script import Dialect, Result, Statement
 from .base import autocommit_error, ended_error, read_cursor, text_rows, with_placeholders
-from .turns import ReentrantLock, take_turn
+from .turns import ReentrantLock, Turn
 
 # libpq's PQTRANS_IDLE, PQTRANS_INTRANS and PQTRANS_INERROR
 _IDLE = 0
@@ -73,8 +73,8 @@ class AsyncPsycopg(_BasePsycopg):
         connection = self._connection
         lock = connection.lock.original if isinstance(connection.lock, ReentrantLock) else connection.lock
 
-        async with take_turn(lock) as turn:
-            turn.on_release.callback(setattr, connection, "lock", connection.lock)
+        async with Turn(lock) as turn:
+            turn.on_release = partial(setattr, connection, "lock", connection.lock)
             connection.lock = ReentrantLock(lock)
             yield
 

@@ -4,8 +4,7 @@ A call runs the application's listeners and cursors while it holds its connectio
 connection again, also in a task that it starts. Such nested uses wait only for each other.
 """
 
-from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
@@ -16,46 +15,54 @@ _enclosing: ContextVar[tuple["Turn", ...]] = ContextVar("posthaste_turns", defau
 class Turn:
     """Holds a lock until its call and all nested uses have ended."""
 
-    def __init__(self, lock: Any, held: ExitStack) -> None:
-        import asyncio
-
-        self.on_release = held
+    def __init__(self, lock: Any) -> None:
+        self.on_release: Callable[[], None] = lambda: None
+        # A use that is not admitted waits for the end of the turn.
+        self.admits_nested: Callable[[], bool] = lambda: True
         self._lock = lock
-        self._nested_lock = asyncio.Lock()
-        self._nested_uses = 0
+        self._nested_lock: Any = None
+        self._uses = 1
         self._has_ended = False
 
-    def holds(self, lock: Any) -> bool:
-        return lock is self._lock and not self._has_ended
+    async def __aenter__(self) -> "Turn":
+        self._release = await _acquire(self._lock)
+        self._token = _enclosing.set((self, *_enclosing.get()))
+        return self
 
-    def enter_nested(self, use: ExitStack) -> Any:
-        """Extends the turn until `use` is closed. Returns the lock that nested uses share."""
-        self._nested_uses += 1
-        use.callback(self._leave_nested)
-        return self._nested_lock
+    async def __aexit__(self, *error: object) -> None:
+        self.end()
+        _enclosing.reset(self._token)
+
+    def lends(self, lock: Any) -> bool:
+        return lock is self._lock and not self._has_ended and self.admits_nested()
+
+    async def acquire_nested(self) -> Callable[[], None]:
+        """Waits for the earlier nested uses, and extends the turn until the result is called."""
+        import asyncio
+
+        self._nested_lock = self._nested_lock or asyncio.Lock()
+        self._uses += 1
+        try:
+            await self._nested_lock.acquire()
+        except BaseException:
+            self._leave()
+            raise
+        return self._release_nested
 
     def end(self) -> None:
-        self._has_ended = True
-        self._release_if_unused()
+        if not self._has_ended:
+            self._has_ended = True
+            self._leave()
 
-    def _leave_nested(self) -> None:
-        self._nested_uses -= 1
-        self._release_if_unused()
+    def _release_nested(self) -> None:
+        self._nested_lock.release()
+        self._leave()
 
-    def _release_if_unused(self) -> None:
-        if self._has_ended and self._nested_uses == 0:
-            self.on_release.close()
-
-
-@asynccontextmanager
-async def take_turn(lock: Any) -> AsyncIterator[Turn]:
-    turn = Turn(lock, await _acquire(lock))
-    token = _enclosing.set((turn, *_enclosing.get()))
-    try:
-        yield turn
-    finally:
-        turn.end()
-        _enclosing.reset(token)
+    def _leave(self) -> None:
+        self._uses -= 1
+        if self._uses == 0:
+            self.on_release()
+            self._release()
 
 
 class ReentrantLock:
@@ -65,21 +72,21 @@ class ReentrantLock:
         self.original = original
 
     async def __aenter__(self) -> None:
-        self._held = await _acquire(self.original)
+        self._release = await _acquire(self.original)
 
     async def __aexit__(self, *error: object) -> None:
-        self._held.close()
+        self._release()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.original, name)
 
 
-async def _acquire(lock: Any) -> ExitStack:
-    """Closing the result releases the lock."""
-    turn = next((each for each in _enclosing.get() if each.holds(lock)), None)
-    with ExitStack() as held:
-        if turn is not None:
-            lock = turn.enter_nested(held)
-        await lock.acquire()
-        held.callback(lock.release)
-        return held.pop_all()
+async def _acquire(lock: Any) -> Callable[[], None]:
+    """Returns the function that releases the lock."""
+    for turn in _enclosing.get():
+        if turn.lends(lock):
+            return await turn.acquire_nested()
+
+    await lock.acquire()
+    release: Callable[[], None] = lock.release
+    return release
