@@ -3,9 +3,20 @@
 import asyncio
 
 import pytest
-from sqlalchemy import Column, Computed, Integer, event, text
+from sqlalchemy import JSON, Column, Computed, ForeignKeyConstraint, Integer, create_engine, event, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, Session, column_property, mapped_column
+from sqlalchemy.ext.mutable import MutableList
+from sqlalchemy.orm import (
+    DeclarativeBase,
+    Mapped,
+    MappedAsDataclass,
+    Session,
+    column_property,
+    mapped_column,
+    query_expression,
+    undefer,
+    with_expression,
+)
 from sqlmodel import Field, Relationship, SQLModel
 from support import on
 
@@ -33,6 +44,14 @@ class Cart(SQLModel, table=True):
     owner: Owner | None = Relationship()
 
 
+class Post(SQLModel, table=True):
+    id: int = Field(primary_key=True)
+    amount: int = 1
+    tags: list[str] = Field(default_factory=list, sa_column=Column(MutableList.as_mutable(JSON)))
+    edits: int = Field(0, sa_column_kwargs={"onupdate": text("edits + 1")})
+    hidden: int = Field(0, exclude=True, sa_column_kwargs={"onupdate": text("hidden + 1")})
+
+
 class Base(MappedAsDataclass, DeclarativeBase):
     metadata = SQLModel.metadata
 
@@ -45,12 +64,36 @@ class Note(Base):
     doubled: Mapped[int] = column_property(amount + amount)
 
 
+class Score(Base):
+    __tablename__ = "scores"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    amount: Mapped[int] = mapped_column(default=1)
+    tags: Mapped[list[str]] = mapped_column(MutableList.as_mutable(JSON), default_factory=list, onupdate=text("'[]'"))
+    rank: Mapped[int] = query_expression()
+    doubled: Mapped[int] = column_property(amount + amount, deferred=True, raiseload=True)
+
+
+class Line(Base):
+    __tablename__ = "cart_lines"
+    cart: Mapped[int] = mapped_column(primary_key=True)
+    position: Mapped[int] = mapped_column(primary_key=True)
+
+
+class GiftLine(Line):
+    __tablename__ = "gift_lines"
+    __table_args__ = (ForeignKeyConstraint(["cart", "position"], ["cart_lines.cart", "cart_lines.position"]),)
+    cart: Mapped[int] = mapped_column(primary_key=True)
+    position: Mapped[int] = mapped_column(primary_key=True)
+    amount: Mapped[int] = mapped_column(default=1)
+    edits: Mapped[int] = mapped_column(default=0, onupdate=text("edits + 1"))
+
+
 @pytest.fixture
 def session(db):
     db.migrate()
     SQLModel.metadata.create_all(db.engine)
     with Session(db.engine) as session:
-        session.add_all([Cart(id=1), Note(id=1)])
+        session.add_all([Cart(id=1), Note(id=1), Post(id=1), Score(id=1)])
         session.commit()
         yield session
 
@@ -118,3 +161,123 @@ def test_each_message_of_a_generator_keeps_the_value_that_was_assigned(session, 
 
     outbox.enqueue_all(session, changes(session.get(model, 1)))
     assert [payload["amount"] for payload in payloads(session)] == [2, 3]
+
+
+@pytest.mark.parametrize("model", [Post, Note])
+def test_a_message_of_a_generator_lacks_later_assignments(session, model):
+    def changes(instance):
+        instance.edits = 5
+        yield Message("e", {"object": instance})
+        instance.amount = 9
+
+    event.listen(session, "before_flush", lambda *_: None)
+    outbox.enqueue_all(session, changes(session.get(model, 1)))
+    assert payloads(session)[0]["object"]["amount"] == 1
+
+
+@pytest.mark.parametrize("flushes", [False, True])
+def test_a_message_of_a_generator_lacks_later_changes_of_a_list(session, flushes):
+    def changes(post):
+        for tag in "ab":
+            post.tags.append(tag)
+            yield Message("e", post)
+            if flushes:
+                session.flush()
+
+    outbox.enqueue_all(session, changes(session.get(Post, 1)))
+    assert [payload["tags"] for payload in payloads(session)] == [["a"], ["a", "b"]]
+
+
+@pytest.mark.parametrize("model", [Post, Note])
+@pytest.mark.parametrize(("steps", "edits"), [("", 1), ("flush", 1), ("flush expunge_all", 0)])
+def test_a_generator_can_flush_and_expunge(session, model, steps, edits):
+    def changes(instance):
+        instance.amount = 5
+        yield Message("first", instance)
+        yield Message("second", instance)
+        for step in steps.split():
+            getattr(session, step)()
+
+    outbox.enqueue_all(session, changes(session.get(model, 1)))
+    assert [(payload["amount"], payload["edits"]) for payload in payloads(session)] == [(5, edits)] * 2
+
+
+def test_values_that_only_a_query_loads_are_kept(session):
+    score = session.scalar(select(Score).options(with_expression(Score.rank, Score.id + 41), undefer(Score.doubled)))
+    score.amount = 5
+    outbox.enqueue(session, "e", score)
+    assert payloads(session) == [{"id": 1, "amount": 5, "tags": [], "rank": 42, "doubled": 10}]
+
+
+def record_reads(session, table):
+    reads = []
+
+    @event.listens_for(session.connection(), "before_cursor_execute")
+    def record(connection, cursor, statement, *_):
+        if f"FROM {table}" in statement:
+            reads.append(statement)
+
+    return reads
+
+
+@on("sqlite", "postgres", "mysql")
+@pytest.mark.parametrize("model", [Post, Note])
+def test_one_query_reads_the_new_values_of_a_batch(session, model):
+    session.add_all(model(id=number, edits=number - 1) for number in range(2, 11))
+    instances = session.scalars(select(model).order_by(model.id)).all()
+    for instance in instances:
+        instance.amount = 5
+
+    reads = record_reads(session, model.__tablename__)
+    outbox.enqueue_all(session, [Message("e", instance) for instance in instances])
+    assert [payload["edits"] for payload in payloads(session)] == list(range(1, 11))
+    assert len(reads) == 1
+
+
+def test_an_excluded_field_is_not_read(session):
+    post = session.get(Post, 1)
+    post.edits = 5
+    reads = record_reads(session, "post")
+    outbox.enqueue(session, "e", post)
+    assert reads == []
+
+
+def test_the_new_values_are_not_read_from_a_replica(db, session):
+    empty_replica = create_engine("sqlite://")
+    SQLModel.metadata.create_all(empty_replica)
+
+    class RoutingSession(Session):
+        def get_bind(self, mapper=None, **_):
+            return db.engine if self._flushing else empty_replica
+
+    with RoutingSession() as routing:
+        post = Post(id=2)
+        routing.add(post)
+        routing.flush()
+        post.amount = 5
+        outbox.enqueue(routing, "e", post)
+        routing.commit()
+    assert payloads(session)[0]["edits"] == 1
+
+
+@on("sqlite", "postgres", "mysql")
+@pytest.mark.filterwarnings("error::sqlalchemy.exc.SAWarning")
+def test_a_large_batch_with_a_composite_key_and_inheritance(session):
+    lines = [GiftLine(cart=number % 2, position=number // 2, edits=number) for number in range(500)]
+    session.add_all(lines)
+    session.flush()
+    for line in lines:
+        line.amount = 5
+
+    reads = record_reads(session, "cart_lines")
+    outbox.enqueue_all(session, [Message("e", line) for line in lines])
+    assert [payload["edits"] for payload in payloads(session)] == list(range(1, 501))
+    assert len(reads) == 2
+
+
+def test_a_list_that_the_flush_sets_still_tracks_its_changes(session):
+    score = session.get(Score, 1, options=[undefer(Score.doubled)])
+    score.amount = 5
+    outbox.enqueue(session, "e", score)
+    score.tags.append("a")
+    assert score in session.dirty
