@@ -3,18 +3,18 @@
 import dataclasses
 import json
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, NoReturn
 from uuid import UUID
 
 from ._errors import InvalidMessage
 from ._models import contains_model, deferred_dump, dump_loaded, included_fields, is_pydantic_model, unloaded_columns
 from ._script import T
-from ._updates import updated_columns
+from ._updates import UpdatedValue, updated_columns
 
 _EXACT_TYPES = frozenset({str, int, bool, type(None)})
 
@@ -35,7 +35,7 @@ class JsonPayload:
     def __init__(self, payload: Any) -> None:
         self._model = payload if type(payload) is not dict and is_pydantic_model(payload) else None
         self._tree = _explained(_simplify, payload) if self._model is None else None
-        self._deferred = None if self._model is None else deferred_dump(self._model)
+        self._deferred = None if self._model is None else deferred_dump(self._model, str)
 
     def before_flush(self) -> str | None:
         """Returns the text, or `None` if the flush may set values of a mapped object."""
@@ -47,10 +47,22 @@ class JsonPayload:
             # `_simplify` leaves no other unknown type than the functions that read those values.
             return None
 
+    @cached_property
+    def updated_values(self) -> list[UpdatedValue]:
+        return list(_updated_values(self._deferred or self._tree))
+
     def after_flush(self) -> str:
         if self._deferred:
             return _explained(self._deferred)
         return _explained(_READING_ENCODER.encode, self._tree)
+
+
+def _updated_values(tree: object) -> Iterator[UpdatedValue]:
+    if isinstance(tree, UpdatedValue):
+        yield tree
+    elif isinstance(tree, (dict, list)):
+        for item in tree.values() if isinstance(tree, dict) else tree:
+            yield from _updated_values(item)
 
 
 def _explained(convert: Callable[..., T], *values: object) -> T:
@@ -96,10 +108,7 @@ def _simplify(value: Any) -> object:
 
 def _simplify_model(model: Any) -> object:
     """Unlike `model_dump`, this follows the model's setting for NaN."""
-    deferred = deferred_dump(model)
-    if deferred:
-        return lambda: json.loads(deferred())
-    return _simplify(json.loads(dump_loaded(model)))
+    return deferred_dump(model, json.loads) or _simplify(json.loads(dump_loaded(model)))
 
 
 def _simplify_dataclass(instance: Any) -> object:
@@ -108,11 +117,18 @@ def _simplify_dataclass(instance: Any) -> object:
         return _simplify(json.loads(instance.__pydantic_serializer__.to_json(instance)))
 
     fields = included_fields(instance)
-    deferred = unloaded_columns(instance) + updated_columns(instance)
-    return {
-        name: partial(getattr, instance, name) if name in deferred else _simplify(value)
-        for name, value in fields.items()
-    }
+    if not hasattr(type(instance), "_sa_class_manager"):
+        return {name: _simplify(value) for name, value in fields.items()}
+
+    deferred: dict[str, object] = {name: partial(getattr, instance, name) for name in unloaded_columns(instance)}
+    for name in updated_columns(instance):
+        read = partial(_simplify_attribute, instance, name)
+        deferred[name] = UpdatedValue(instance, [name], read, read, field=name)
+    return {name: deferred[name] if name in deferred else _simplify(value) for name, value in fields.items()}
+
+
+def _simplify_attribute(instance: object, name: str) -> object:
+    return _simplify(getattr(instance, name))
 
 
 def _simplify_mapping(mapping: Mapping[Any, object]) -> dict[str, object]:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from . import _fields, _json
 from ._errors import DuplicateKey, InvalidMessage, PayloadTooLarge
 from ._trace import trace_headers
+from ._updates import UpdatedValue, keep_superseded
 
 DEFAULT_MAX_PAYLOAD_BYTES = 1024 * 1024
 MAX_HEADER_BYTES = 64 * 1024
@@ -60,7 +61,13 @@ class JsonText(str):
     """A header's value that is already JSON. It is stored with its type, for RabbitMQ's `typed_headers`."""
 
 
+def updated_values(messages: Iterable[CheckedMessage]) -> list[UpdatedValue]:
+    return [value for message in messages if message.unflushed for value in message.unflushed.updated_values]
+
+
 def check_messages(messages: Iterable[Message], max_payload_bytes: int) -> list[CheckedMessage]:
+    # A generator can change an object again after it has yielded the object's message.
+    is_lazy = not isinstance(messages, (list, tuple))
     checked = []
     for index, message in enumerate(messages):
         if not isinstance(message, Message):
@@ -69,6 +76,11 @@ def check_messages(messages: Iterable[Message], max_payload_bytes: int) -> list[
             checked.append(check_message(message, max_payload_bytes))
         except InvalidMessage as error:
             raise type(error)(f"messages[{index}]: {error}") from None
+
+        if is_lazy and (payload := checked[-1].unflushed):
+            for value in payload.updated_values:
+                value.remember()
+    keep_superseded(updated_values(checked))
 
     keys = set()
     for key in filter(None, (each.idempotency_key for each in checked)):

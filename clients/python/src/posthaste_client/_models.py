@@ -3,10 +3,11 @@
 import copy
 import dataclasses
 from collections.abc import Callable, Mapping
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any
 
-from ._updates import updated_columns
+from ._script import T
+from ._updates import UpdatedValue, updated_columns
 
 
 def is_pydantic_model(value: object) -> bool:
@@ -71,16 +72,32 @@ def dump_loaded(model: Any) -> str:
     return str(model.model_dump_json())
 
 
-def deferred_dump(model: Any) -> Callable[[], str] | None:
-    """A function that serializes a model after the flush, or `None` if its values are final."""
+def deferred_dump(model: Any, convert: Callable[[str], T]) -> Callable[[], T] | None:
+    """A function that serializes a model after the flush and converts the text, or `None` if its values are final."""
     if not hasattr(type(model), "_sa_class_manager"):
         return None
-    if unloaded_columns(model):
-        return partial(dump_loaded, model)
 
-    names = updated_columns(model)
-    # The caller can change the object again before the flush, for the next message of a batch.
-    return partial(_dump_updated, model, copy.copy(model), names) if names else None
+    if unloaded_columns(model):
+        return UpdatedValue(model, [], read_now=None, read_flushed=lambda: convert(dump_loaded(model)))
+
+    names = [name for name in updated_columns(model) if not _is_left_out(type(model), name)]
+    if not names:
+        return None
+
+    # The caller can change the object again before the flush.
+    snapshot = copy.copy(model)
+    return UpdatedValue(
+        model,
+        names,
+        read_now=lambda: convert(model.model_dump_json()),
+        read_flushed=lambda: convert(_dump_updated(model, snapshot, names)),
+    )
+
+
+def _is_left_out(cls: Any, name: str) -> bool:
+    """A computed field may depend on an excluded one."""
+    field = getattr(cls, "model_fields", {}).get(name)
+    return field is not None and field.exclude is True and not getattr(cls, "model_computed_fields", None)
 
 
 def _dump_updated(model: Any, snapshot: Any, names: list[str]) -> str:

@@ -1,6 +1,114 @@
-"""Predicts which columns of a changed SQLAlchemy object its flush will set."""
+"""Predicts which columns of a changed SQLAlchemy object its flush will set, and reads them afterwards."""
 
+from collections.abc import Callable, Sequence
+from operator import eq
 from typing import Any
+
+_UNKNOWN = object()
+# Old versions of SQLite allow 999 parameters.
+_MAX_PARAMETERS = 900
+
+
+class UpdatedValue:
+    """A part of a payload that depends on columns which the flush may set. Calling it returns the value to send."""
+
+    def __init__(
+        self,
+        instance: Any,
+        names: list[str],
+        read_now: Callable[[], Any] | None,
+        read_flushed: Callable[[], Any],
+        field: str | None = None,
+    ) -> None:
+        """Without a `field`, the value stands for the whole object. Without `read_now`, it is not loaded yet."""
+        self.state = instance._sa_instance_state
+        self.names = names
+        self.part = (self.state, field)
+        self._read_now = read_now
+        self._read_flushed = read_flushed
+        self._remembered: Any = _UNKNOWN
+        self._is_superseded = False
+
+    def __call__(self) -> Any:
+        return self._remembered if self._is_superseded else self._read_flushed()
+
+    def remember(self) -> None:
+        """Must precede any code of the application that can change the object again."""
+        self._remembered = self._current()
+
+    def keep_if_superseded(self, last: "UpdatedValue") -> None:
+        """Keeps the remembered value if the object has left its session, or was changed again.
+
+        `last` is the same part in the batch's last message. It reveals a change that has already been flushed.
+        """
+        if self._remembered is _UNKNOWN:
+            return
+
+        if not self.state.persistent or last._remembered != self._remembered:
+            self._is_superseded = True
+        elif self.state.modified:
+            self._is_superseded = self._current() != self._remembered
+
+    def _current(self) -> Any:
+        """An expired column and a SQL expression have no value yet."""
+        if self._read_now is None:
+            return _UNKNOWN
+
+        values = self.state.dict
+        if any(name not in values or _is_sql_expression(values[name]) for name in self.names):
+            return _UNKNOWN
+        try:
+            return self._read_now()
+        except (ValueError, RecursionError):
+            # The serialization after the flush reports the error.
+            return _UNKNOWN
+
+
+def keep_superseded(values: Sequence[UpdatedValue]) -> None:
+    """Keeps a generator's later changes out of its earlier messages."""
+    last = {value.part: value for value in values}
+    for value in values:
+        value.keep_if_superseded(last[value.part])
+
+
+def load_updated(session: Any, connection: Any, values: Sequence[UpdatedValue]) -> None:
+    """Loads the columns that the flush has expired. SQLAlchemy would query once for each object, or ask a replica."""
+    expired: dict[Any, set[str]] = {}
+    for value in values:
+        expired.setdefault(value.state, set()).update(value.state.expired_attributes.intersection(value.names))
+
+    groups: dict[tuple[Any, tuple[str, ...]], list[Any]] = {}
+    for state, loadable in expired.items():
+        names = tuple(sorted(loadable.difference(state.dict)))
+        if names and state.session is session:
+            groups.setdefault((state.mapper, names), []).append(state)
+
+    for (mapper, names), states in groups.items():
+        size = _MAX_PARAMETERS // len(mapper.primary_key)
+        for start in range(0, len(states), size):
+            _load(connection, mapper, names, states[start : start + size])
+
+
+def _load(connection: Any, mapper: Any, names: Sequence[str], states: list[Any]) -> None:
+    from sqlalchemy import and_, or_, select
+    from sqlalchemy.orm.attributes import set_committed_value
+
+    instances = {state.identity: state.obj() for state in states}
+    keys = mapper.primary_key
+    if len(keys) == 1:
+        condition = keys[0].in_([key for [key] in instances])
+    else:
+        # For an IN with tuples, SQLite would scan the table.
+        condition = or_(*(and_(*map(eq, keys, identity)) for identity in instances))
+
+    columns = [getattr(mapper.class_, name) for name in names]
+    for row in connection.execute(select(*keys, *columns).select_from(mapper).where(condition)):
+        instance = instances.get(row[: len(keys)])
+        if instance is not None:
+            for name, value in zip(names, row[len(keys) :], strict=True):
+                set_committed_value(instance, name, value)
+            # Mutable types and composites depend on this event.
+            mapper.class_manager.dispatch.refresh(instance._sa_instance_state, None, set(names))
 
 
 def updated_columns(instance: Any) -> list[str]:
@@ -16,6 +124,9 @@ def updated_columns(instance: Any) -> list[str]:
     has_listener = bool(state.mapper.dispatch.before_update or state.session.dispatch.before_flush)
 
     def may_change(attribute: Any) -> bool:
+        # Only the query that has loaded such a value knows its expression.
+        if ("query_expression", True) in attribute.strategy_key:
+            return False
         if _is_sql_expression(state.dict[attribute.key]):
             return True
         if any(column in linked or _is_generated(column, state.mapper) for column in attribute.columns):

@@ -68,6 +68,8 @@ def run(
     adapter = _ADAPTERS[kind](connection)
     if atomic:
         adapter.join_transaction()
+    if isinstance(adapter, sqlalchemy.Session):
+        adapter.load_payloads(messages)
 
     outcome = _run_script(adapter, operation(adapter.dialect), before_statement)
     if messages and isinstance(adapter, sqlalchemy.Connection):

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from .._errors import PosthasteError
-from .._message import CheckedMessage
+from .._message import CheckedMessage, updated_values
 from .._script import Result, Statement
+from .._updates import load_updated
 from . import mysql, postgres, sqlite
 from .base import autocommit_error, dialect_named, text_rows, with_placeholders
 from .sqlalchemy_binds import writing_bind
@@ -71,6 +72,10 @@ class Session(Connection):
         is_before_flush = session._transaction.origin.name != "SUBTRANSACTION"
         if is_before_flush and (session.dirty or session.deleted):
             raise PosthasteError("in before_flush, no row lock orders concurrent events yet; enqueue in after_flush")
+
+    def load_payloads(self, messages: Sequence[CheckedMessage]) -> None:
+        if values := updated_values(messages):
+            load_updated(self._session, self._connection, values)
 
     @never_failing()
     def watch(self, messages: Sequence[CheckedMessage]) -> None:
