@@ -154,3 +154,16 @@ test("the statement cache of TypeORM does not make a new key a duplicate", () =>
     });
     assert.deepEqual(await db.counts(...TABLES), [2, 2, 0]);
   }));
+
+test("concurrent calls share a prepared statement of TypeORM", (t) =>
+  withDriver("TypeORM", "sqlite", async ({ root, transaction, from }, db) => {
+    await db.migrate();
+    await transaction(async (tx) => {
+      const { mock } = t.mock.method(root.driver.databaseConnection, "prepare");
+      const enqueueMany = () => Promise.all(Array.from({ length: 150 }, () => outbox.enqueue(from(tx), EVENT)));
+      await enqueueMany();
+      mock.resetCalls();
+      await enqueueMany();
+      assert.equal(mock.callCount(), 0);
+    });
+  }));
