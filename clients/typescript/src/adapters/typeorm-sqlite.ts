@@ -1,32 +1,24 @@
-// Keeps statements in order on TypeORM's SQLite drivers.
+// Keeps statements in order on TypeORM's driver for better-sqlite3.
 //
-// With better-sqlite3, a statement that is in TypeORM's cache overtakes one that is not.
+// A statement that is in TypeORM's cache overtakes one that is not. Each of ours is therefore cached before it starts.
 
-/** The driver for node-sqlite3 discards the rows of a statement that starts with INSERT. */
-const PREFIX = "/* posthaste */ ";
+import type { BetterSqlite3Database } from "./better-sqlite3.js";
 
-let runningUncached = 0;
-let uniqueStatements = 0;
-
-/** Runs a statement that returns rows. `cache` is the query runner's private cache of statements. */
-export async function queryInOrder<T>(sql: string, cache: unknown, query: (sql: string) => Promise<T>): Promise<T> {
-  const mayUseCache = cache instanceof Map && runningUncached === 0;
-  const text = mayUseCache ? PREFIX + sql : `/* posthaste ${++uniqueStatements} */ ${sql}`;
-  if (mayUseCache && keep(cache, text)) return query(text);
-
-  runningUncached++;
-  try {
-    return await query(text);
-  } finally {
-    runningUncached--;
-  }
+/** The private state of that driver's query runner. */
+export interface StatementCache {
+  stmtCache?: unknown;
+  cacheSize?: number;
 }
 
-/** Makes a statement the last that the cache would evict. Returns whether it is there. */
-function keep(cache: Map<string, unknown>, sql: string): boolean {
-  const statement = cache.get(sql);
-  if (!cache.delete(sql)) return false;
+/** Makes a statement the last that the cache would evict. */
+export function cacheStatement({ stmtCache, cacheSize }: StatementCache, database: unknown, sql: string): void {
+  if (!(stmtCache instanceof Map) || cacheSize === 0) return;
 
-  cache.set(sql, statement);
-  return true;
+  try {
+    const statement: unknown = stmtCache.get(sql) ?? (database as BetterSqlite3Database).prepare(sql);
+    stmtCache.delete(sql);
+    stmtCache.set(sql, statement);
+  } catch {
+    // TypeORM prepares the statement again, and reports the error with its own type.
+  }
 }

@@ -3,7 +3,7 @@ import { executeAtOnce, executeInTurn } from "../queue.js";
 import { betterSqlite3Guard } from "./better-sqlite3.js";
 import { mysql2Guard } from "./mysql2.js";
 import { pgGuard } from "./pg.js";
-import { queryInOrder } from "./typeorm-sqlite.js";
+import { type StatementCache, cacheStatement } from "./typeorm-sqlite.js";
 
 export interface TypeOrmTransaction {
   query(sql: string, values?: unknown[]): Promise<unknown>;
@@ -16,8 +16,7 @@ interface DataSource {
 }
 
 interface EntityManager {
-  queryRunner?: {
-    stmtCache?: unknown;
+  queryRunner?: StatementCache & {
     isTransactionActive: boolean;
     isReleased: boolean;
     databaseConnection?: unknown;
@@ -41,12 +40,14 @@ export function fromTypeOrm(transaction: TypeOrmTransaction): AsyncAdapter {
     },
 
     async execute(statement) {
-      const sql = nativeSql(statement, dialect);
-      const query = (text: string): Promise<unknown> => transaction.query(text, statement.values);
-      const mayOvertake = dialect === "sqlite" && statement.returnsRows;
-      const result = await (mayOvertake
-        ? queryInOrder(sql, partsOf(transaction).runner?.stmtCache, query)
-        : query(sql));
+      let sql = nativeSql(statement, dialect);
+      if (dialect === "sqlite" && statement.returnsRows) {
+        // TypeORM's driver for node-sqlite3 discards the rows of a statement that starts with INSERT.
+        sql = `/* posthaste */ ${sql}`;
+        const { source, runner } = partsOf(transaction);
+        if (runner) cacheStatement(runner, source.driver?.databaseConnection, sql);
+      }
+      const result = await transaction.query(sql, statement.values);
 
       if (dialect === "mysql") return mysqlResult(statement, result);
       return { rows: statement.returnsRows ? (result as unknown[]) : [] };
