@@ -9,7 +9,7 @@ import pg from "pg";
 import { NoTransaction, Outbox, fromBetterSqlite3, fromDrizzle, fromMysql2 } from "posthaste-client";
 
 import { withDriver } from "./drivers.mjs";
-import { RequestScope } from "./request-scope.mjs";
+import { RequestScope, proxyFor } from "./request-scope.mjs";
 import { rolledBack, withDatabase } from "./support.mjs";
 
 const outbox = new Outbox();
@@ -97,3 +97,39 @@ for (const [from, wrap] of [
     }
   });
 }
+
+const SQLITE_HANDLES = {
+  "a proxy that binds methods": proxyFor,
+  "a proxy without a target": (current) => new Proxy({}, { get: (_, name) => current()[name] }),
+  "a wrapper": (current) => ({ inTransaction: true, prepare: (sql) => current().prepare(sql) }),
+};
+
+for (const [name, createHandle] of Object.entries(SQLITE_HANDLES)) {
+  test(`${name} prepares the INSERT once for each SQLite database`, (t) => {
+    const tenants = [new Sqlite(":memory:"), new Sqlite(":memory:")];
+    for (const database of tenants) outbox.install(fromBetterSqlite3(database));
+    let current = tenants[0];
+    const handle = createHandle(() => current);
+
+    const { mock } = t.mock.method(Sqlite.prototype, "prepare");
+    for (current of [...tenants, ...tenants]) {
+      current.transaction(() => outbox.enqueue(fromBetterSqlite3(handle), EVENT))();
+    }
+
+    assert.equal(mock.calls.filter((call) => call.arguments[0].startsWith("INSERT")).length, 2);
+    for (const database of tenants) assert.equal(outbox.enqueued(fromBetterSqlite3(database)).length, 2);
+  });
+}
+
+test("a proxy of Prisma can wrap each object that it returns", () =>
+  withDriver("Prisma", "sqlite", async ({ transaction, from }, db) => {
+    await db.migrate();
+    function get(target, name) {
+      const value = target[name];
+      if (typeof value === "function") return value.bind(target);
+      return typeof value === "object" && value !== null ? new Proxy(value, { get }) : value;
+    }
+
+    await transaction((tx) => outbox.enqueue(from(new Proxy(tx, { get })), EVENT));
+    assert.deepEqual(await db.counts("outbox"), [1]);
+  }));
