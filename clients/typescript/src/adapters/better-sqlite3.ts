@@ -12,8 +12,17 @@ export interface BetterSqlite3Database {
   prepare(sql: string): Prepared;
 }
 
+/** A proxy or a wrapper can stand for another connection at each call. */
+interface HandleState {
+  /** Returns `undefined` if the connection cannot be identified. */
+  currentConnection(): object | undefined;
+  queries: WeakMap<object, Map<string, Prepared>>;
+}
+
+const TRIVIAL_QUERY = "SELECT 1";
+
 /** Preparing the outbox's INSERT takes longer than running it. */
-const preparedQueries = new WeakMap<BetterSqlite3Database, Map<string, Prepared>>();
+const handles = new WeakMap<BetterSqlite3Database, HandleState>();
 const guardedDatabases = new WeakSet<BetterSqlite3Database>();
 
 /** Adapts a better-sqlite3 database inside `db.transaction()`. Calls on the adapter are synchronous. */
@@ -53,12 +62,54 @@ export function betterSqlite3Guard(given: unknown): Guard | undefined {
 }
 
 function prepareOnce(database: BetterSqlite3Database, sql: string): Prepared {
-  const queries = preparedQueries.get(database) ?? new Map<string, Prepared>();
-  preparedQueries.set(database, queries);
+  const handle = handles.get(database) ?? { currentConnection: connectionFinder(database), queries: new WeakMap() };
+  handles.set(database, handle);
+  const connection = handle.currentConnection();
+  if (connection === undefined) return database.prepare(sql);
+
+  const queries: Map<string, Prepared> = handle.queries.get(connection) ?? new Map();
+  handle.queries.set(connection, queries);
 
   const prepared = queries.get(sql) ?? database.prepare(sql);
-  // A proxy or a wrapper can stand for another connection at the next call.
-  const owner = (prepared as { database?: unknown }).database ?? database;
-  if (owner === database && !types.isProxy(database)) queries.set(sql, prepared);
+  queries.set(sql, prepared);
   return prepared;
+}
+
+function connectionFinder(database: BetterSqlite3Database): HandleState["currentConnection"] {
+  const ownerOfStatement = (): object | undefined =>
+    (database.prepare(TRIVIAL_QUERY) as { database?: object }).database;
+  const firstOwner = ownerOfStatement();
+
+  if (firstOwner !== undefined && firstOwner !== database) {
+    const canUseExec = ownerOfExec(database) === firstOwner;
+    return () => {
+      const owner = (canUseExec && ownerOfExec(database)) || ownerOfStatement();
+      return types.isProxy(owner) ? undefined : owner;
+    };
+  }
+  if (!types.isProxy(database)) return () => database;
+
+  const key = firstOwner && nativeConnectionKey(database);
+  return () => key && (Reflect.get(database, key) as object | undefined);
+}
+
+/** `exec` returns its database, and is faster than `prepare`. It fails while a query is being iterated. */
+function ownerOfExec(database: BetterSqlite3Database & { exec?(sql: string): object }): object | undefined {
+  try {
+    return database.exec?.("");
+  } catch {
+    return undefined;
+  }
+}
+
+/** If a proxy does not bind `prepare`, that method reads the native connection from the proxy with a private symbol. */
+function nativeConnectionKey(database: BetterSqlite3Database): symbol | undefined {
+  let key: symbol | undefined;
+  function get(_: object, name: PropertyKey): unknown {
+    if (typeof name === "symbol") key = name;
+    return Reflect.get(database, name);
+  }
+
+  database.prepare.call(new Proxy({}, { get }), TRIVIAL_QUERY);
+  return key;
 }

@@ -52,8 +52,10 @@ export function fromPrisma(tx: PrismaTransaction): AsyncAdapter {
   };
 }
 
+/** Prefers a string, because a proxy may wrap an object anew at each access. */
 function scopeOf(tx: object): unknown {
-  return Reflect.get(tx, SCOPE) ?? Reflect.get(tx, TRANSACTION_ID) ?? tx;
+  const scope = Reflect.get(tx, SCOPE) as { scopeId?: string } | undefined;
+  return scope?.scopeId ?? scope ?? Reflect.get(tx, TRANSACTION_ID) ?? tx;
 }
 
 function explain(cause: unknown): never {
