@@ -10,7 +10,7 @@ from support import on
 from test_gather import PARTLY_QUEUEING, connect
 from test_sqlalchemy import Base, Order
 
-from posthaste_client import AsyncOutbox
+from posthaste_client import AsyncOutbox, Message
 
 outbox = AsyncOutbox()
 directly_and_in_a_task = pytest.mark.parametrize("start", [lambda call: call, asyncio.create_task], ids=["own", "task"])
@@ -118,3 +118,48 @@ def test_a_task_that_its_listener_does_not_await_runs_after_the_call(db, driver)
 
     Base.metadata.create_all(db.engine)
     assert events_after(db, serve) == ["a", "later"]
+
+
+@pytest.mark.parametrize(("db", "driver"), [("postgres", "sqlalchemy-psycopg"), *PARTLY_QUEUEING], indirect=["db"])
+@pytest.mark.parametrize("listener", ["before_flush", "after_flush"])
+def test_a_call_waits_for_a_task_that_outlasts_its_listener(db, driver, listener):
+    tasks = []
+    steps = []
+
+    async def serve():
+        async with connect(db, driver) as (session, begin, _), begin():
+
+            def announce(*_):
+                tasks.append(asyncio.create_task(outbox.enqueue_all(session, [Message("b"), Message("c")])))
+                await_only(asyncio.sleep(0))
+
+            connection = (await session.connection()).sync_connection
+            event.listen(connection, "before_cursor_execute", lambda *_: steps.append("start"))
+            event.listen(connection, "after_cursor_execute", lambda *_: steps.append("end"))
+            event.listen(session.sync_session, listener, announce, once=True)
+            session.add(Order())
+            await outbox.enqueue(session, "a")
+            await asyncio.gather(*tasks)
+
+    Base.metadata.create_all(db.engine)
+    assert sorted(events_after(db, serve)) == ["a", "b", "c"]
+    assert set(steps[::2]) == {"start"}
+
+
+@pytest.mark.parametrize(("db", "driver"), [("postgres", "sqlalchemy-psycopg"), *PARTLY_QUEUEING], indirect=["db"])
+def test_a_listener_of_a_model_can_gather_calls(db, driver):
+    async def serve():
+        async with connect(db, driver) as (session, begin, _), begin():
+
+            def announce(*_):
+                await_only(asyncio.gather(outbox.enqueue(session, "a"), outbox.enqueue(session, "b")))
+
+            event.listen(Order, "after_insert", announce)
+            try:
+                session.add_all([Order(), Order()])
+                await outbox.enqueue(session, "last")
+            finally:
+                event.remove(Order, "after_insert", announce)
+
+    Base.metadata.create_all(db.engine)
+    assert events_after(db, serve) == ["a", "b", "a", "b", "last"]
