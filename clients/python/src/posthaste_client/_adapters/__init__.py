@@ -56,16 +56,20 @@ def run(
     atomic: bool = False,
     messages: Sequence[CheckedMessage] = (),
     before_statement: Callable[[], None] = lambda: None,
+    flush: Callable[[Any, Any], None] | None = None,
 ) -> T:
     """Runs an operation. If it is `atomic`, it must commit together with the caller's changes.
 
-    `messages` are those that it enqueues.
+    `messages` are those that it enqueues. `flush` replaces a session's own method, and gets the session and its
+    connection.
     """
     kind, connection = _identify(handle)
     if kind not in _ADAPTERS:
         raise TypeError(f"{kind} is asynchronous; use AsyncOutbox, AsyncInbox or enqueue_task_async")
 
     adapter = _ADAPTERS[kind](connection)
+    if flush and isinstance(adapter, sqlalchemy.Session):
+        adapter.flush = flush
     if atomic:
         adapter.join_transaction()
     if isinstance(adapter, sqlalchemy.Session):

@@ -1,6 +1,6 @@
 """The adapters for SQLAlchemy's connections and sessions. Their asynchronous forms use these through `run_sync`."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from .._errors import PosthasteError
@@ -59,13 +59,14 @@ class Session(Connection):
         bind = writing_bind(self._session)
         super().__init__(self._session.connection(bind_arguments={"bind": bind}))
         self._is_borrowed = bind is self._connection
+        self.flush: Callable[[Any, Any], None] = lambda session, connection: session.flush()
 
     def join_transaction(self) -> None:
         """The pending UPDATE takes the row lock that orders concurrent events, so it must come first."""
         super().join_transaction()
         session = self._session
         if not session._flushing:
-            session.flush()
+            self.flush(session, self._connection)
             return
 
         # A listener cannot flush again. A flush starts its subtransaction after the before_flush listeners.

@@ -1,6 +1,5 @@
 """Orders the calls of tasks that share an `AsyncSession` or `AsyncConnection`."""
 
-import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -8,6 +7,7 @@ from weakref import WeakValueDictionary
 
 from .._script import T
 from .base import ended_error
+from .sqlalchemy_flush import flush_in_turn
 from .turns import Turn
 
 # A lock exists only while calls use it, so it is never bound to an earlier event loop.
@@ -33,27 +33,10 @@ async def run_in_turn(handle: Any, run: Callable[..., T], *, is_single_write: bo
         if is_single_write and _uses_psycopg(blocking):
             turn.end()
 
-    def run_in_greenlet(blocking_handle: Any) -> T:
-        greenlet = sys.modules["greenlet"].getcurrent()
-        turn.admits_nested = partial(_waits_for_application, asyncio.current_task(), greenlet)
-        return run(blocking_handle, before_statement=before_statement)
-
-    async with Turn(lock) as turn:
+    async with Turn(lock, admits_other_tasks=False) as turn:
         _check_open(blocking, transaction)
-        outcome: T = await run_sync(run_in_greenlet)
+        outcome: T = await run_sync(run, before_statement=before_statement, flush=partial(flush_in_turn, turn))
         return outcome
-
-
-def _waits_for_application(task: object, greenlet: Any) -> bool:
-    """Whether a listener has suspended a call. Otherwise the call's own statement is using the connection."""
-    import asyncio
-
-    if asyncio.current_task() is task:
-        return True
-
-    # The innermost frame of a suspended greenlet is that of `await_only`.
-    caller = greenlet.gr_frame and greenlet.gr_frame.f_back
-    return caller is not None and not caller.f_globals.get("__name__", "").startswith("sqlalchemy.")
 
 
 def _uses_psycopg(blocking: Any) -> bool:

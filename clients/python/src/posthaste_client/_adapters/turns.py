@@ -15,10 +15,13 @@ _enclosing: ContextVar[tuple["Turn", ...]] = ContextVar("posthaste_turns", defau
 class Turn:
     """Holds a lock until its call and all nested uses have ended."""
 
-    def __init__(self, lock: Any) -> None:
+    def __init__(self, lock: Any, *, admits_other_tasks: bool = True) -> None:
+        import asyncio
+
         self.on_release: Callable[[], None] = lambda: None
-        # A use that is not admitted waits for the end of the turn.
-        self.admits_nested: Callable[[], bool] = lambda: True
+        # A task that is not admitted waits for the end of the turn.
+        self.admits_other_tasks = admits_other_tasks
+        self._task = asyncio.current_task()
         self._lock = lock
         self._nested_lock: Any = None
         self._uses = 1
@@ -34,7 +37,14 @@ class Turn:
         _enclosing.reset(self._token)
 
     def lends(self, lock: Any) -> bool:
-        return lock is self._lock and not self._has_ended and self.admits_nested()
+        return lock is self._lock and not self._has_ended and (self.admits_other_tasks or self._is_own_task())
+
+    def is_current(self) -> bool:
+        """Whether the running code belongs to this turn's call, and not to a nested one."""
+        return self._is_own_task() and _enclosing.get()[:1] == (self,)
+
+    def has_nested_uses(self) -> bool:
+        return self._uses > 1
 
     async def acquire_nested(self) -> Callable[[], None]:
         """Waits for the earlier nested uses, and extends the turn until the result is called."""
@@ -53,6 +63,11 @@ class Turn:
         if not self._has_ended:
             self._has_ended = True
             self._leave()
+
+    def _is_own_task(self) -> bool:
+        import asyncio
+
+        return asyncio.current_task() is self._task
 
     def _release_nested(self) -> None:
         self._nested_lock.release()
