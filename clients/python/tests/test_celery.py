@@ -4,6 +4,7 @@ import asyncio
 import os
 import queue
 import uuid
+from contextlib import contextmanager
 from contextvars import copy_context
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -392,3 +393,60 @@ def test_a_spy_on_celerys_own_send_task_is_called(connection, task):
         enqueue_task(connection, task)
     spy.assert_called_once()
     assert len(Outbox().enqueued(connection)) == 1
+
+
+def test_a_send_task_that_repeats_the_call_runs_once_for_it(connection, task, override):
+    runs = []
+
+    @override
+    def send_task(self, name, args=None, kwargs=None, **options):
+        runs.append(name)
+        return self.AsyncResult(enqueue_task(connection, name, args, kwargs))
+
+    enqueue_task(connection, task, [1])
+    assert runs == ["add"]
+    assert len(Outbox().enqueued(connection)) == 1
+
+
+def test_a_send_task_can_copy_its_task_to_another_outbox(connection, task, override):
+    archive = Outbox("archive")
+    archive.install(connection)
+    remaining = [archive]
+
+    @override
+    def send_task(self, name, args=None, kwargs=None, **options):
+        if remaining:
+            enqueue_task(connection, name, args, kwargs, outbox=remaining.pop())
+        return Celery.send_task(self, name, args, kwargs, **options)
+
+    enqueue_task(connection, task, [1])
+    assert [len(each.enqueued(connection)) for each in (Outbox(), archive)] == [1, 1]
+
+
+def test_the_end_of_a_recursion_raises_nothing_in_the_application(connection, app, override):
+    errors = []
+
+    @contextmanager
+    def catching():
+        try:
+            yield
+        except BaseException as error:
+            errors.append(error)
+
+    class CatchingTask(Task):
+        def apply_async(self, *arguments, **options):
+            with catching():
+                return super().apply_async(*arguments, **options)
+
+    @app.task(base=CatchingTask, shared=False)
+    def notify():
+        pass
+
+    @override
+    def send_task(self, name, args=None, kwargs=None, **options):
+        with catching():
+            return self.AsyncResult(enqueue_task(connection, notify, headers={"tenant": "acme"}))
+
+    enqueue_task(connection, notify)
+    assert errors == []
+    assert [message.headers["tenant"] for message in Outbox().enqueued(connection)] == ["acme"]
