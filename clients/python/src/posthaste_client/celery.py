@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._celery.message import build_task
-from ._celery.overrides import build_once
+from ._celery.overrides import Request, build_once
 from ._fields import Id
 from ._outbox import AsyncOutbox, Outbox
 
@@ -31,7 +31,8 @@ def enqueue_task(
         DuplicateKey: The idempotency key was already used.
         NoTransaction: The task would be committed by itself.
     """
-    message = build_once(build_task, task, args, kwargs, options)
+    request = Request(task, args, kwargs, options, target=(transaction, outbox, idempotency_key))
+    message = build_once(build_task, request)
     if isinstance(message, str):
         return message
 
@@ -52,7 +53,8 @@ async def enqueue_task_async(
     **options: Any,
 ) -> str:
     """`enqueue_task` for the transactions that `AsyncOutbox` takes."""
-    message = build_once(build_task, task, args, kwargs, options)
+    request = Request(task, args, kwargs, options, target=(transaction, outbox, idempotency_key))
+    message = build_once(build_task, request)
     if isinstance(message, str):
         return message
 

@@ -1,6 +1,6 @@
 """Converts what Celery would publish to a message that the relay publishes in the same form."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, TypedDict
 
@@ -11,6 +11,7 @@ from .. import _fields
 from .._errors import InvalidMessage
 from .._json import ENCODER
 from .._message import JsonText
+from .overrides import Request
 from .recorder import record
 
 # The relay would turn these headers into properties, or dead-letter the message.
@@ -29,10 +30,8 @@ class TaskMessage(TypedDict):
     delay: timedelta | None
 
 
-def build_task(
-    task: object, args: Sequence[object] | None, kwargs: Mapping[str, object] | None, options: dict[str, Any]
-) -> TaskMessage:
-    publication = record(task, args, kwargs, options)
+def build_task(request: Request) -> TaskMessage:
+    publication = record(request)
     arguments = publication.arguments
 
     # These can also come from the task, a route or the app.

@@ -6,10 +6,11 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 from celery import Celery
+from celery.canvas import Signature
 from celery.signals import after_task_publish
 
 from .._errors import InvalidMessage
@@ -20,8 +21,28 @@ SKIP_ADVICE = f"set app.conf.{SKIP_SETTING} = True to enqueue without the app's 
 _MAX_DEPTH = 8
 
 
-class _EndlessRecursion(Exception):
+class EndlessRecursion(Exception):
     """Abandons a nested `enqueue_task` whose `send_task` would call it again without end."""
+
+
+class Request(NamedTuple):
+    """The arguments of an `enqueue_task`."""
+
+    task: Any
+    args: object
+    kwargs: object
+    options: dict[str, Any]
+    target: tuple[object, ...]
+    """The transaction, the outbox and the idempotency key."""
+
+    @property
+    def task_name(self) -> object:
+        return getattr(self.task, "name", self.task)
+
+    def describe(self) -> str:
+        """A text, because a replacement can change the arguments in place."""
+        task = dict(self.task) if isinstance(self.task, Signature) else self.task_name
+        return repr((task, self.args or None, self.kwargs or None, self.options))
 
 
 @dataclass
@@ -31,10 +52,11 @@ class OverrideCall:
     task_name: str
     options: Mapping[str, Any]
     depth: int
-    cause: str | None
-    """The `nested_request` of the enclosing call."""
-    nested_request: str | None = None
-    """The arguments of the `enqueue_task` that the replacement is calling for a task of the same name."""
+    request: Request
+    description: str
+    """That of the request, before the replacement ran."""
+    is_repetition: bool
+    """Whether an enclosing call can take this task back."""
     handed_back: dict[str, Any] | None = None
     """The options to send, if the replacement has passed the task to `enqueue_task` again."""
     has_enqueued: bool = False
@@ -44,15 +66,19 @@ class OverrideCall:
     is_recorded: bool = False
     """Whether the replacement has returned after sending the task to the recorder."""
 
+    def can_take_back(self, request: Request) -> bool:
+        return request.task_name == self.task_name and self.handed_back is None
+
 
 _current: ContextVar[OverrideCall | None] = ContextVar("posthaste_override_call", default=None)
 
 
 @contextmanager
-def calling_override(task_name: str, options: Mapping[str, Any]) -> Iterator[OverrideCall]:
+def calling_override(request: Request, task_name: str, options: Mapping[str, Any]) -> Iterator[OverrideCall]:
     outer = _current_call()
-    cause = outer.nested_request if outer else None
-    call = OverrideCall(task_name, options, depth=outer.depth + 1 if outer else 1, cause=cause)
+    depth = outer.depth + 1 if outer else 1
+    is_repetition = outer is not None and outer.can_take_back(request)
+    call = OverrideCall(task_name, options, depth, request, request.describe(), is_repetition)
     if call.depth > _MAX_DEPTH:
         raise InvalidMessage(f"send_task and enqueue_task keep calling each other; {SKIP_ADVICE}")
 
@@ -68,9 +94,6 @@ def calling_override(task_name: str, options: Mapping[str, Any]) -> Iterator[Ove
         call.has_returned = True
         _current.reset(token)
 
-    if call.handed_back is not None and cause is not None:
-        raise _EndlessRecursion
-
 
 def _current_call() -> OverrideCall | None:
     """An asyncio task that a replacement has started keeps the variable after the call."""
@@ -78,33 +101,33 @@ def _current_call() -> OverrideCall | None:
     return None if call is None or call.is_recorded else call
 
 
-def build_once(build: Callable[..., T], task: Any, args: object, kwargs: object, options: dict[str, Any]) -> T | str:
+def build_once(build: Callable[[Request], T], request: Request) -> T | str:
     """Builds a task's message. Returns only the task's id if an enclosing `enqueue_task` stores that task.
 
     A replacement can also enqueue a further task of the same name. Only an endless recursion shows that it does not.
     """
     call = _current_call()
     if call is None:
-        return build(task, args, kwargs, options)
+        return build(request)
 
     call.has_enqueued = True
-    name = task if isinstance(task, str) else getattr(task, "name", None)
-    if name != call.task_name or call.handed_back is not None:
-        return build(task, args, kwargs, options)
+    if not call.can_take_back(request):
+        return build(request)
 
-    request = repr((task, args, kwargs, options))
-    is_endless = request == call.cause or call.depth == _MAX_DEPTH
-    is_passed_on = options.get("producer") is not None or call.has_returned
-    if is_endless or is_passed_on:
-        return _take_back(call, options)
+    is_passed_on = request.options.get("producer") is not None or call.has_returned
+    if is_passed_on or _is_endless(call, request):
+        return _take_back(call, request.options)
 
-    call.nested_request = request
     try:
-        return build(task, args, kwargs, dict(options))
-    except _EndlessRecursion:
-        return _take_back(call, options)
-    finally:
-        call.nested_request = None
+        return build(request)
+    except EndlessRecursion:
+        return _take_back(call, request.options)
+
+
+def _is_endless(call: OverrideCall, request: Request) -> bool:
+    # The first repetition can be a copy for another outbox. A recursion can open a transaction at each level.
+    can_be_copy = not call.is_repetition and request.target != call.request.target
+    return call.depth == _MAX_DEPTH or (not can_be_copy and request.describe() == call.description)
 
 
 def _take_back(call: OverrideCall, options: Mapping[str, Any]) -> str:

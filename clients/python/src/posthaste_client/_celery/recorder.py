@@ -4,7 +4,7 @@ Routes, the task's defaults, signals and an overridden `apply_async` or `send_ta
 connects to the broker or the result backend, and neither the app nor the task is changed.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
@@ -18,7 +18,7 @@ from celery.canvas import Signature
 from .._errors import InvalidMessage
 from .options import check_app, check_options, take_delay
 from .overlay import Overlay
-from .overrides import SKIP_ADVICE, SKIP_SETTING, calling_override, is_stub
+from .overrides import SKIP_ADVICE, SKIP_SETTING, EndlessRecursion, Request, calling_override, is_stub
 
 # A test can also replace the method in Celery's own class.
 _CELERY_SEND_TASK = Celery.send_task
@@ -32,9 +32,8 @@ class Publication:
     delay: timedelta | None
 
 
-def record(
-    task: object, args: Sequence[object] | None, kwargs: Mapping[str, object] | None, options: dict[str, Any]
-) -> Publication:
+def record(request: Request) -> Publication:
+    task, args, kwargs, options, _ = request
     signature = _as_signature(task)
     merged = options
     if isinstance(task, Signature):
@@ -46,7 +45,7 @@ def record(
 
     app = signature.app
     check_app(app)
-    recorder = _Recorder(app)
+    recorder = _Recorder(app, request)
 
     registered = app.tasks.get(signature.task)
     if registered is None:
@@ -54,6 +53,9 @@ def record(
     else:
         recorder.bind(registered).apply_async(args, kwargs, **merged)
 
+    # Raised any earlier, it would reach the handlers and transactions of an overridden `apply_async`.
+    if recorder.is_abandoned:
+        raise EndlessRecursion
     if len(recorder.publications) != 1:
         count = len(recorder.publications)
         raise InvalidMessage(f"apply_async of {signature.task} sent {count} messages, not one")
@@ -73,8 +75,10 @@ def _as_signature(task: object) -> Any:
 
 
 class _Recorder:
-    def __init__(self, app: Any) -> None:
+    def __init__(self, app: Any, request: Request) -> None:
         self.publications: list[Publication] = []
+        self.is_abandoned = False
+        self._request = request
         self._original = app
         self._delay: timedelta | None = None
 
@@ -105,8 +109,12 @@ class _Recorder:
             if self._original.conf.get(SKIP_SETTING):
                 break
 
-            with calling_override(name, options) as call:
+            with calling_override(self._request, name, options) as call:
                 result = override(name, args, kwargs, **options)
+
+            if call.is_repetition and call.handed_back is not None:
+                self.is_abandoned = True
+                return self._app.AsyncResult(call.handed_back["task_id"])
 
             count = len(self.publications) - earlier
             if count == 1:
