@@ -133,3 +133,39 @@ test("a proxy of Prisma can wrap each object that it returns", () =>
     await transaction((tx) => outbox.enqueue(from(new Proxy(tx, { get })), EVENT));
     assert.deepEqual(await db.counts("outbox"), [1]);
   }));
+
+test("a wrapper's prepare decides which SQLite database gets the event", () => {
+  const tenants = [new Sqlite(":memory:"), new Sqlite(":memory:")];
+  let current;
+  const handle = { inTransaction: true, prepare: (sql) => current.prepare(sql), exec: (sql) => tenants[0].exec(sql) };
+
+  for (current of tenants) {
+    outbox.install(fromBetterSqlite3(current));
+    current.transaction(() => outbox.enqueue(fromBetterSqlite3(handle), EVENT))();
+    assert.equal(outbox.enqueued(fromBetterSqlite3(current)).length, 1);
+  }
+});
+
+for (const [name, createHandle] of Object.entries({ "no proxy": (current) => current(), ...SQLITE_HANDLES })) {
+  test(`a SQLite double and a verbose logger see only the INSERT, with ${name}`, () => {
+    const seen = [];
+    const database = new Sqlite(":memory:", { verbose: (sql) => seen.push(sql) });
+    const double = {
+      inTransaction: true,
+      prepare(sql) {
+        seen.push(sql);
+        return { all: (values) => database.prepare(sql).all(values) };
+      },
+    };
+    outbox.install(fromBetterSqlite3(database));
+    database.exec("BEGIN");
+    seen.length = 0;
+
+    for (const target of [database, double]) {
+      const adapter = fromBetterSqlite3(createHandle(() => target));
+      outbox.enqueue(adapter, EVENT);
+      outbox.enqueue(adapter, EVENT);
+    }
+    assert.deepEqual(new Set(seen.map((sql) => sql.split(" ")[0])), new Set(["INSERT"]));
+  });
+}
