@@ -12,17 +12,15 @@ export interface BetterSqlite3Database {
   prepare(sql: string): Prepared;
 }
 
-/** A proxy or a wrapper can stand for another connection at each call. */
-interface HandleState {
-  /** Returns `undefined` if the connection cannot be identified. */
-  currentConnection(): object | undefined;
-  queries: WeakMap<object, Map<string, Prepared>>;
-}
+/** The statements of one handle, by connection. A proxy or a wrapper can stand for another connection at each call. */
+type Connections = WeakMap<object, Map<string, Prepared>>;
 
-const TRIVIAL_QUERY = "SELECT 1";
+/** It is prepared to find its connection, and never runs. */
+const PROBE = "SELECT 1";
 
 /** Preparing the outbox's INSERT takes longer than running it. */
-const handles = new WeakMap<BetterSqlite3Database, HandleState>();
+const preparedQueries = new WeakMap<BetterSqlite3Database, Connections>();
+const nativeKeys = new WeakMap<BetterSqlite3Database, symbol>();
 const guardedDatabases = new WeakSet<BetterSqlite3Database>();
 
 /** Adapts a better-sqlite3 database inside `db.transaction()`. Calls on the adapter are synchronous. */
@@ -62,54 +60,47 @@ export function betterSqlite3Guard(given: unknown): Guard | undefined {
 }
 
 function prepareOnce(database: BetterSqlite3Database, sql: string): Prepared {
-  const handle = handles.get(database) ?? { currentConnection: connectionFinder(database), queries: new WeakMap() };
-  handles.set(database, handle);
-  const connection = handle.currentConnection();
-  if (connection === undefined) return database.prepare(sql);
+  const cached = cachedQueries(database)?.get(sql);
+  if (cached) return cached;
 
-  const queries: Map<string, Prepared> = handle.queries.get(connection) ?? new Map();
-  handle.queries.set(connection, queries);
+  const prepared = database.prepare(sql);
+  const connection = connectionOf(prepared, database);
+  if (connection === undefined) return prepared;
 
-  const prepared = queries.get(sql) ?? database.prepare(sql);
+  const connections: Connections = preparedQueries.get(database) ?? new WeakMap();
+  const queries = connections.get(connection) ?? new Map<string, Prepared>();
   queries.set(sql, prepared);
+  connections.set(connection, queries);
+  preparedQueries.set(database, connections);
   return prepared;
 }
 
-function connectionFinder(database: BetterSqlite3Database): HandleState["currentConnection"] {
-  const ownerOfStatement = (): object | undefined =>
-    (database.prepare(TRIVIAL_QUERY) as { database?: object }).database;
-  const firstOwner = ownerOfStatement();
+function cachedQueries(database: BetterSqlite3Database): Map<string, Prepared> | undefined {
+  const connections = preparedQueries.get(database);
+  if (connections === undefined) return undefined;
+  if (connections.has(database)) return connections.get(database);
 
-  if (firstOwner !== undefined && firstOwner !== database) {
-    const canUseExec = ownerOfExec(database) === firstOwner;
-    return () => {
-      const owner = (canUseExec && ownerOfExec(database)) || ownerOfStatement();
-      return types.isProxy(owner) ? undefined : owner;
-    };
-  }
-  if (!types.isProxy(database)) return () => database;
-
-  const key = firstOwner && nativeConnectionKey(database);
-  return () => key && (Reflect.get(database, key) as object | undefined);
+  const connection = nativeKeys.has(database)
+    ? nativeConnection(database)
+    : connectionOf(database.prepare(PROBE), database);
+  return connection && connections.get(connection);
 }
 
-/** `exec` returns its database, and is faster than `prepare`. It fails while a query is being iterated. */
-function ownerOfExec(database: BetterSqlite3Database & { exec?(sql: string): object }): object | undefined {
-  try {
-    return database.exec?.("");
-  } catch {
-    return undefined;
-  }
+/** Returns `undefined` if the connection cannot be identified. */
+function connectionOf(statement: Prepared, handle: BetterSqlite3Database): object | undefined {
+  const owner = (statement as { database?: BetterSqlite3Database }).database;
+  if (owner === undefined) return types.isProxy(handle) ? undefined : handle;
+  return types.isProxy(owner) ? nativeConnection(owner) : owner;
 }
 
-/** If a proxy does not bind `prepare`, that method reads the native connection from the proxy with a private symbol. */
-function nativeConnectionKey(database: BetterSqlite3Database): symbol | undefined {
-  let key: symbol | undefined;
+/** A proxy that does not bind `prepare` owns its statements. Only the symbol that `prepare` reads reveals its target. */
+function nativeConnection(proxy: BetterSqlite3Database): object | undefined {
   function get(_: object, name: PropertyKey): unknown {
-    if (typeof name === "symbol") key = name;
-    return Reflect.get(database, name);
+    if (typeof name === "symbol") nativeKeys.set(proxy, name);
+    return Reflect.get(proxy, name);
   }
 
-  database.prepare.call(new Proxy({}, { get }), TRIVIAL_QUERY);
-  return key;
+  if (!nativeKeys.has(proxy)) proxy.prepare.call(new Proxy({}, { get }), PROBE);
+  const key = nativeKeys.get(proxy);
+  return key && (Reflect.get(proxy, key) as object | undefined);
 }
