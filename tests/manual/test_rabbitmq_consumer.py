@@ -1,5 +1,6 @@
 """Runs the Python consumer for RabbitMQ."""
 
+import hashlib
 import os
 import subprocess
 import sys
@@ -86,3 +87,19 @@ def test_an_invalid_id_does_not_end_the_process(db):
         for message_id in (None, "", "valid"):
             channel.basic_publish("", queue, b"{}", pika.BasicProperties(message_id=message_id))
         assert outcome() == "processed"
+
+
+@on("sqlite")
+def test_a_position_that_was_stored_without_a_queue_still_applies(db):
+    queue = f"posthaste_test_{uuid.uuid4().hex}"
+    db.migrate()
+    with example_consumer(db, queue) as outcome, pika.BlockingConnection(pika.URLParameters(BROKER)) as broker:
+        # The row that the example of 0.1.6 writes.
+        key_hash = hashlib.sha256(b'["", "order", "7"]').hexdigest()
+        db.sql(f"INSERT INTO positions (key_hash, latest) VALUES ('{key_hash}', 5)")
+
+        channel = broker.channel()
+        for position, expected in [("4", "stale"), ("5", "processed"), ("7", "processed"), ("6", "stale")]:
+            headers = {"x-outbox-aggregate-type": "order", "x-outbox-aggregate-key": "7", "x-outbox-position": position}
+            channel.basic_publish("", queue, b"{}", pika.BasicProperties(message_id=position, headers=headers))
+            assert outcome() == expected
