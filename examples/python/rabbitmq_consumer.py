@@ -20,14 +20,25 @@ received = Table("received", metadata, Column("message_id", Text), Column("body"
 positions = Table("positions", metadata, Column("key_hash", String(64), primary_key=True), Column("latest", BigInteger))
 
 
+def hash_of(key: list[str]) -> str:
+    """A hash is exact in every collation."""
+    return hashlib.sha256(json.dumps(key).encode()).hexdigest()
+
+
 def advance(connection: Connection, headers: Mapping[str, object]) -> bool:
     """Records the message's position in its key. Returns False if the key is already past it."""
     position = str(headers.get("x-outbox-position", ""))
     if "x-outbox-aggregate-key" not in headers or not position.isdecimal():
         return True
-    # Positions are comparable only within one key of one outbox, in one queue. A hash is exact in every collation.
     key = [str(headers.get(name, "")) for name in ("x-outbox-name", "x-outbox-aggregate-type", "x-outbox-aggregate-key")]
-    key_hash = hashlib.sha256(json.dumps([QUEUE, *key]).encode()).hexdigest()
+
+    # Rows from version 0.1.6 or earlier name no queue. A new consumer does not need this check.
+    later = positions.select().where(positions.c.key_hash == hash_of(key), positions.c.latest > int(position))
+    if connection.scalar(later) is not None:
+        return False
+
+    # Positions are comparable only within one key of one outbox, in one queue.
+    key_hash = hash_of([QUEUE, *key])
     own = positions.c.key_hash == key_hash
     if connection.scalar(positions.select().where(own)) is None:
         connection.execute(positions.insert().values(key_hash=key_hash, latest=int(position)))
