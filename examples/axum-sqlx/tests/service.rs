@@ -170,3 +170,21 @@ async fn a_backlog_stays_in_order_when_a_standby_takes_over_a_failing_message() 
     active.stop_with("TERM");
     shop.delete().await;
 }
+
+/// A startup parameter would override the database's setting, and PgBouncer would refuse the connection.
+#[tokio::test]
+async fn the_service_keeps_the_statement_timeout_of_its_database() {
+    let shop = Shop::new("timeout").await;
+    execute(&shop.pool, format!("ALTER DATABASE {} SET statement_timeout = '7min'", shop.name)).await;
+    for table in ["orders", "invoices"] {
+        let check = "current_setting('statement_timeout') = '7min'";
+        execute(&shop.pool, format!("ALTER TABLE {table} ADD CHECK ({check})")).await;
+    }
+    let (program, port) = shop.start();
+
+    assert_eq!(post(port, r#"{"id": 7, "total": "1.00"}"#), "HTTP/1.1 201 Created");
+    until("the invoice", async || shop.invoiced().await == [7]).await;
+
+    program.stop_with("TERM");
+    shop.delete().await;
+}
