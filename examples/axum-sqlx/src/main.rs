@@ -21,7 +21,6 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_rabbitmq::{ExchangeType, RabbitOptions, RabbitPublisher, Topology};
 use posthaste_runtime::Runtime;
 use sqlx::PgPool;
-use sqlx::postgres::PgConnectOptions;
 use tokio::net::TcpListener;
 
 use crate::invoicing::Invoicing;
@@ -36,9 +35,9 @@ async fn main() -> Result<(), BoxError> {
     let exchange = env::var("EXCHANGE").unwrap_or_else(|_| "shop".to_owned());
     let address = env::var("ADDRESS").unwrap_or_else(|_| "127.0.0.1:8080".to_owned());
 
-    // Without a timeout, queries that wait for a lock could keep all connections of the pool.
-    let options = database_url.parse::<PgConnectOptions>()?.options([("statement_timeout", "20s")]);
-    let pool = PgPool::connect_with(options).await?;
+    // With separate pools, the requests and the consumer cannot use up each other's connections.
+    let pool = PgPool::connect(&database_url).await?;
+    let consumer_pool = PgPool::connect(&database_url).await?;
     let store = Arc::new(PostgresStore::connect(PostgresOptions::new(database_url)).await?);
     posthaste::install(&store).await?;
 
@@ -51,13 +50,13 @@ async fn main() -> Result<(), BoxError> {
         .outbox("outbox", store.clone(), move |relay| relay.publisher(publisher.clone()))
         .build()?;
 
-    let app = orders::router(pool.clone(), store.outbox()).merge(runtime.router());
+    let app = orders::router(pool, store.outbox()).merge(runtime.router());
     let listener = TcpListener::bind(address).await?;
     println!("listening on {}", listener.local_addr()?);
 
     let server = axum::serve(listener, app).with_graceful_shutdown(shutdown_signal()?).into_future();
     let relay = runtime.run_until(shutdown_signal()?);
-    let invoicing = Invoicing { amqp_url, exchange, pool, inbox: store.inbox() };
+    let invoicing = Invoicing { amqp_url, exchange, pool: consumer_pool, inbox: store.inbox() };
     let consumer = tokio::spawn(invoicing.run_until(shutdown_signal()?));
     tokio::try_join!(server.err_into::<BoxError>(), relay.err_into(), consumer.err_into())?;
 
