@@ -62,13 +62,12 @@ impl Shop {
         Self { name, url, broker, pool, channel }
     }
 
-    /// Starts a replica, and returns it with its port once it has subscribed.
+    /// Starts a replica, and returns it with its port.
     fn start(&self) -> (Program, u16) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-axum-sqlx"));
         command.envs([("DATABASE_URL", &self.url), ("AMQP_URL", &self.broker), ("EXCHANGE", &self.name)]);
         let mut program = Program::start(command.env("ADDRESS", "127.0.0.1:0"));
         let port = program.wait_for_line("listening on 127.0.0.1:").parse().unwrap();
-        program.wait_for_line("consuming ");
         (program, port)
     }
 
@@ -77,6 +76,19 @@ impl Shop {
             .fetch_all(&self.pool)
             .await
             .unwrap()
+    }
+
+    /// Sends a message directly to the consumer's queue.
+    async fn send(&self, event_type: &str, payload: &str) {
+        let queue = format!("{}.invoicing", self.name);
+        let properties =
+            lapin::BasicProperties::default().with_message_id("direct".into()).with_type(event_type.into());
+        self.channel
+            .basic_publish("".into(), queue.into(), Default::default(), payload.as_bytes(), properties)
+            .await
+            .unwrap()
+            .await
+            .unwrap();
     }
 
     async fn count_rejected(&self) -> u32 {
@@ -113,6 +125,7 @@ async fn each_order_gets_one_invoice_despite_repeats_failures_and_restarts() {
 
     for (id, signal) in SIGNALS.into_iter().enumerate() {
         let (mut program, port) = shop.start();
+        program.wait_for_line("consuming ");
 
         let order = format!(r#"{{"id": {id}, "total": "1.00"}}"#);
         assert_eq!([post(port, &order), post(port, &order)], ["HTTP/1.1 201 Created", "HTTP/1.1 200 OK"]);
@@ -142,6 +155,7 @@ async fn a_backlog_stays_in_order_when_a_standby_takes_over_a_failing_message() 
         .await;
     }
     let (mut active, _) = shop.start();
+    active.wait_for_line("consuming ");
 
     let enqueue = async |event_type: &str, payload: &str| {
         let message = posthaste::Message::new(event_type).text(payload).aggregate("customer", 1);
@@ -150,7 +164,7 @@ async fn a_backlog_stays_in_order_when_a_standby_takes_over_a_failing_message() 
         tx.commit().await.unwrap();
     };
     enqueue("order.created", "poison").await;
-    enqueue("order.viewed", "another type").await;
+    shop.send("order.viewed", "another type").await;
     for id in 0..20 {
         enqueue("order.created", &format!(r#"{{"id": {id}, "total": "1.00"}}"#)).await;
     }
@@ -184,6 +198,23 @@ async fn the_service_keeps_the_statement_timeout_of_its_database() {
 
     assert_eq!(post(port, r#"{"id": 7, "total": "1.00"}"#), "HTTP/1.1 201 Created");
     until("the invoice", async || shop.invoiced().await == [7]).await;
+
+    program.stop_with("TERM");
+    shop.delete().await;
+}
+
+#[tokio::test]
+async fn the_queue_of_the_released_example_is_consumed() {
+    let shop = Shop::new("released").await;
+    let queue = format!("{}.invoicing", shop.name);
+    let durable = lapin::options::QueueDeclareOptions { durable: true, ..Default::default() };
+    shop.channel.queue_declare(queue.into(), durable, Default::default()).await.unwrap();
+    shop.send("order.created", "poison").await;
+    shop.send("order.created", r#"{"id": 7, "total": "1.00"}"#).await;
+
+    let (program, _) = shop.start();
+    until("the invoice", async || shop.invoiced().await == [7]).await;
+    assert_eq!(shop.count_rejected().await, 1);
 
     program.stop_with("TERM");
     shop.delete().await;
