@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use lapin::message::Delivery;
-use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, BasicRejectOptions};
+use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, ConfirmSelectOptions};
 use lapin::protocol::constants::REPLY_SUCCESS;
 use lapin::types::FieldTable;
-use lapin::{Connection, ConnectionProperties, Consumer};
+use lapin::{Channel, Connection, ConnectionProperties, Consumer};
 use posthaste::{BoxError, Inbox, TypedEvent};
 use sqlx::PgPool;
 
@@ -35,12 +35,12 @@ impl Invoicing {
     }
 
     async fn consume_until(&self, mut shutdown: impl Future<Output = ()> + Unpin) -> Result<(), BoxError> {
-        let (connection, mut deliveries) = tokio::select! {
+        let (connection, channel, mut deliveries) = tokio::select! {
             subscribed = self.subscribe() => subscribed?,
             () = &mut shutdown => return Ok(()),
         };
         let result = tokio::select! {
-            result = self.handle_all(&mut deliveries) => result,
+            result = self.handle_all(&channel, &mut deliveries) => result,
             () = shutdown => Ok(()),
         };
 
@@ -49,29 +49,31 @@ impl Invoicing {
         result
     }
 
-    async fn subscribe(&self) -> lapin::Result<(Connection, Consumer)> {
+    async fn subscribe(&self) -> lapin::Result<(Connection, Channel, Consumer)> {
         let connection = Connection::connect(&self.amqp_url, ConnectionProperties::default()).await?;
         let channel = connection.create_channel().await?;
         let name = format!("{}.invoicing", self.exchange);
         queue::declare(&channel, &self.exchange, &name).await?;
 
+        channel.confirm_select(ConfirmSelectOptions::default()).await?;
         channel.basic_qos(1, BasicQosOptions::default()).await?;
-        let options = BasicConsumeOptions::default();
+
+        // A single consumer keeps the order. The broker refuses other replicas, which keep trying as standbys.
+        let options = BasicConsumeOptions { exclusive: true, ..BasicConsumeOptions::default() };
         let deliveries =
             channel.basic_consume(name.as_str().into(), "".into(), options, FieldTable::default()).await?;
         println!("consuming {name}");
-        Ok((connection, deliveries))
+        Ok((connection, channel, deliveries))
     }
 
-    async fn handle_all(&self, deliveries: &mut Consumer) -> Result<(), BoxError> {
+    async fn handle_all(&self, channel: &Channel, deliveries: &mut Consumer) -> Result<(), BoxError> {
         while let Some(delivery) = deliveries.try_next().await? {
             match parse(&delivery) {
                 Ok(Some((message_id, order))) => self.apply_with_retries(message_id, &order).await,
                 Ok(None) => {}
                 Err(error) => {
                     tracing::error!(id = ?delivery.properties.message_id(), %error, "rejected a message");
-                    delivery.reject(BasicRejectOptions { requeue: false }).await?;
-                    continue;
+                    queue::copy_to_rejected(channel, deliveries.queue().as_str(), &delivery).await?;
                 }
             }
             delivery.ack(BasicAckOptions::default()).await?; // only after the commit
