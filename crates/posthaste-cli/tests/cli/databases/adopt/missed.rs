@@ -299,6 +299,10 @@ fn restoring_the_trigger_repeats_nothing_if_every_row_is_saved_twice(db: &Fixtur
 
     let name = db.value("SELECT name FROM outbox_adopted");
     db.execute(&format!("DROP TRIGGER {name}_forward {}", db.pick("", "ON events", "")));
+    if db.is_mysql() {
+        // This separate trigger would mark the missed row as sent.
+        db.execute(&format!("DROP TRIGGER {name}_mark"));
+    }
     db.execute(&insert("missed"));
 
     db.adopt(EVENTS);

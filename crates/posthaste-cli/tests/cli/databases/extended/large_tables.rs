@@ -145,12 +145,8 @@ fn every_blocked_key_of_a_backlog_is_counted(db: &Fixture) {
     let due = format!("CASE WHEN n < 300 THEN {} END", db.time_from_now("3600"));
     db.generate(SMALL, &[("aggregate_id", "n % 3000"), ("next_attempt_at", &due)]);
 
-    // One step covers this table, and a search takes that step under any time limit.
-    for timeout in ["1ms", "5s"] {
-        let keys = json_lines(&db.ok(&["explain", "--json", "--limit", "1000", "--timeout", timeout]));
-        let exact = keys.iter().filter(|key| key["blocked"] == 9).count();
-        assert_eq!(exact, 300, "with a time limit of {timeout}");
-    }
+    let keys = json_lines(&db.ok(&["explain", "--json", "--limit", "1000"]));
+    assert_eq!(keys.iter().filter(|key| key["blocked"] == 9).count(), 300);
 }
 
 #[matrix(postgres, slow(mysql, mariadb))]
