@@ -138,7 +138,8 @@ impl Results {
         row: &Expressions<'_>,
         again: &str,
     ) -> Result<(), Fault> {
-        let may_stay_unmarked = std::mem::take(&mut adoption.may_stay_unmarked);
+        let expects_unmarked = adoption.may_stay_unmarked || adoption.loses_marks;
+        adoption.may_stay_unmarked = false;
         adoption.loses_marks = false;
         let missed = find_missed(session, &adoption, row).await?;
         self.has_checked_rows = missed.is_some();
@@ -146,7 +147,7 @@ impl Results {
 
         let source = adoption.source(session);
         let grant = format!("grant SELECT on {}", session.own("key"));
-        if may_stay_unmarked {
+        if expects_unmarked {
             let message = format!(
                 "{} of {source} may never have reached the outbox",
                 counted(missed.count, "unsent row")

@@ -12,28 +12,46 @@ fn site_with_operator(engine: Engine) -> Site {
     site
 }
 
-#[matrix(postgres, mysql, slow(mariadb))]
-fn doctor_finds_missed_rows(engine: Engine) {
+fn site_with_adopted_events(engine: Engine) -> Site {
     let site = site_with_operator(engine);
     site.db.create_events("events");
     site.db.adopt(EVENTS);
     for table in ["events", "outbox_adopted"] {
         site.db.execute(&format!("GRANT SELECT ON {table} TO {}", site.name("operator")));
     }
+    site.db.execute("INSERT INTO events (topic) VALUES ('forwarded')");
+    site
+}
 
-    // In the second round, the adoption has a record of lost marks.
-    for _ in 0..2 {
-        site.db.execute("INSERT INTO events (topic) VALUES ('forwarded')");
-        let report = site.run_as("operator", "doctor --json");
-        assert!(!findings(&report.stdout).contains("error"), "{report:?}");
+#[matrix(postgres, mysql, slow(mariadb))]
+fn doctor_finds_missed_rows(engine: Engine) {
+    let site = site_with_adopted_events(engine);
+    let report = site.run_as("operator", "doctor --json");
+    assert!(!findings(&report.stdout).contains("error"), "{report:?}");
 
-        site.db.bypass_triggers("INSERT INTO events (topic) VALUES ('missed')");
-        let report = site.run_as("operator", "doctor --json");
-        assert!(report.code == 1 && findings(&report.stdout).starts_with("error \"1 row of"), "{report:?}");
+    site.db.bypass_triggers("INSERT INTO events (topic) VALUES ('missed')");
+    let report = site.run_as("operator", "doctor --json");
+    assert!(report.code == 1 && findings(&report.stdout).starts_with("error \"1 row of"), "{report:?}");
 
-        site.db.execute("UPDATE events SET state = 'new'");
-        assert_eq!(site.db.adopt(EVENTS)["imported"], 1);
-    }
+    site.db.execute("UPDATE events SET state = 'new'");
+    assert_eq!(site.db.adopt(EVENTS)["imported"], 1);
+}
+
+#[matrix(postgres, mysql, slow(mariadb))]
+fn doctor_only_warns_if_the_table_is_known_to_lose_marks(engine: Engine) {
+    let site = site_with_adopted_events(engine);
+    site.db.execute("UPDATE events SET state = 'new'");
+    site.db.adopt(EVENTS);
+    site.db.execute("UPDATE events SET state = 'new'");
+
+    let report = site.run_as("operator", "doctor --json");
+    assert!(findings(&report.stdout).starts_with("warning \"1 unsent row of"), "{report:?}");
+    assert_eq!(report.code, 0, "{report:?}");
+
+    site.db.bypass_triggers("INSERT INTO events (topic) VALUES ('missed')");
+    site.db.execute(&format!("GRANT SELECT ON outbox_key TO {}", site.name("operator")));
+    let report = site.run_as("operator", "doctor --json");
+    assert!(findings(&report.stdout).starts_with("error \"1 row of"), "{report:?}");
 }
 
 #[matrix(postgres, mysql, slow(mariadb))]
