@@ -73,6 +73,8 @@ impl Draft {
         let starts_marking = adoption.marks_rows && self.earlier.as_ref().is_some_and(|it| !it.marks_rows);
         adoption.may_stay_unmarked |=
             starts_marking || matches!(self.state, Some(AdoptionHealth::Unmarked(_)));
+        // A mark is not restored if the receipt may be that of a deleted row.
+        adoption.may_stay_unmarked |= adoption.loses_marks && adoption.keeps_rows && adoption.reuses_ids;
         if matches!(self.state, Some(AdoptionHealth::Unpruned(_))) {
             adoption.record_missed_pruning();
         }

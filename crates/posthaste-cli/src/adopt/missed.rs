@@ -79,16 +79,21 @@ impl<'a> Rows<'a> {
             return Ok(adoption);
         }
 
-        // If marks have been lost for long, old rows may have lost their receipts too. Ascending keys tell which.
+        // Old rows may have lost their receipts too. Only ascending keys tell them from the rows that were missed later.
         if adoption.rows_outlive_receipts()
-            && self.row.columns.key.is_serial
-            && self.has_old_unmarked(session).await?
+            && (self.row.columns.key.is_serial || self.may_have_forgotten(session).await?)
         {
             adoption.may_stay_unmarked = true;
         } else {
             adoption.loses_marks = true;
         }
         Ok(adoption)
+    }
+
+    /// Whether marks have been lost for long, and a row has neither a mark nor a receipt.
+    async fn may_have_forgotten(&self, session: &mut Session) -> Result<bool, Fault> {
+        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND NOT {has_receipt} LIMIT 1";
+        Ok(self.has_old_unmarked(session).await? && self.number(session, sql, "TRUE").await?.is_some())
     }
 
     /// Whether a row that was forwarded over an hour ago has no mark.

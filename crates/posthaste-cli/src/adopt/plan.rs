@@ -330,7 +330,9 @@ impl Plan {
         }
         let is_loss_new =
             self.adoption.loses_marks && self.earlier.as_ref().is_some_and(|it| !it.loses_marks);
-        if is_loss_new && self.adoption.rows_outlive_receipts() {
+        if (is_loss_new || self.earlier.is_some() && self.adoption.may_stay_unmarked)
+            && self.adoption.rows_outlive_receipts()
+        {
             let warning = "an unsent row that is older than keep_idempotency_keys may have been published; to skip \
                            such rows, mark them as sent first";
             self.warnings.push(warning.to_owned());
@@ -373,7 +375,12 @@ impl Plan {
         }
         statements.extend(self.removal.drop_pruning());
         if self.adoption.has_prune_trigger() {
-            statements.extend([self.fill(sql!(dialect, "prune")), self.revoke("{prune}")].concat());
+            let template = if dialect == Dialect::Sqlite && self.adoption.keeps_rows {
+                include_str!("sqlite/keep_mark.sql")
+            } else {
+                sql!(dialect, "prune")
+            };
+            statements.extend([self.fill(template), self.revoke("{prune}")].concat());
         }
         statements.push(unfinished.save(session));
         statements

@@ -57,7 +57,7 @@ pub(super) struct Adoption {
     /// Whether the table has ever had a rule that can keep a row from being marked.
     pub(super) may_stay_unmarked: bool,
     /// Whether the application has overwritten a mark. A row with a receipt then counts as forwarded. It is deleted or
-    /// marked again when its receipt expires.
+    /// marked again by the time its receipt expires.
     pub(super) loses_marks: bool,
     /// Whether the table has ever had a rule that can keep a row from being deleted.
     pub(super) may_stay_undeleted: bool,
@@ -150,7 +150,7 @@ impl Adoption {
         self.keeps_rows || self.may_stay_undeleted
     }
 
-    /// Whether a trigger deletes or marks the row of an expired receipt.
+    /// Whether a trigger deletes the row of an expired receipt, or restores the mark of a kept row.
     pub(super) fn has_prune_trigger(&self) -> bool {
         !self.keeps_rows || self.loses_marks && !self.relies_on_receipts()
     }

@@ -100,15 +100,14 @@ fn expiry_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption, 
         .filter(|_| !adoption.may_stay_unmarked)
         .map(|is_sent| format!("({is_sent}) IS NOT TRUE AND {owns_receipt}"));
 
-    let deletes = !adoption.keeps_rows;
     let highest_id = format!("(SELECT max({}) FROM {source})", dialect.quote(&key.name));
     vec![
         ("expired", Some(row.expired(&prefix))),
         ("has_lost_mark", has_lost_mark),
         ("is_deletable", Some(is_deletable)),
-        ("if_deleting", deletes.then(String::new)),
+        ("if_deleting", (!adoption.keeps_rows).then(String::new)),
         ("if_keeping", adoption.keeps_rows.then(String::new)),
-        ("highest_id", (deletes && adoption.publishes_reused(key)).then_some(highest_id)),
+        ("highest_id", adoption.publishes_reused(key).then_some(highest_id)),
     ]
 }
 

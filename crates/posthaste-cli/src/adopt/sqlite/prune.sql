@@ -3,10 +3,10 @@
 -- A row that stays is marked again if it has lost its mark.
 CREATE TRIGGER {prune} AFTER DELETE ON {keys} WHEN substr(OLD.idempotency_key, 1, length({prefix})) = {prefix}
 BEGIN
-    {if_deleting}DELETE FROM {source} WHERE {key_name} = {kept_id} AND {key_name} < {highest_id} AND {is_deletable};
+    DELETE FROM {source} WHERE {key_name} = {kept_id} AND {key_name} < {highest_id} AND {is_deletable};
     UPDATE {registry} SET definition = json_set(definition, '$.kept_id', {highest_id}) WHERE name = {name} AND OLD.idempotency_key = {prefix} || {highest_id};
-    {if_deleting}DELETE FROM {source} WHERE {expired} AND {is_deletable}
+    DELETE FROM {source} WHERE {expired} AND {is_deletable}
         AND {key_name} < {highest_id}
-    {if_deleting};
+    ;
     UPDATE OR IGNORE {source} SET {mark} WHERE {expired} AND {has_lost_mark};
 END;

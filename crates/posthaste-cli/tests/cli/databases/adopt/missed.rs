@@ -136,17 +136,34 @@ fn insert_with_uuid(db: &Fixture, number: u8) -> String {
     format!("INSERT INTO t (id, topic) VALUES ({}, '{number}')", db.uuid(number).0)
 }
 
+fn save_uuid_twice(db: &Fixture, number: u8) {
+    db.execute(&insert_with_uuid(db, number));
+    db.execute(&format!("UPDATE t SET state = 'new' WHERE topic = '{number}'"));
+}
+
+fn age_receipts(db: &Fixture) {
+    let long_ago = db.pick("1", "'2020-01-01'", "'2020-01-01'");
+    db.execute(&format!("UPDATE outbox_key SET created_at = {long_ago}"));
+}
+
+/// Checks that one row in doubt is reported, and is imported only with `--backlog`.
+#[track_caller]
+fn expect_one_row_in_doubt(db: &Fixture, options: &str) {
+    for _ in 0..2 {
+        let result = db.run_line(&format!("adopt {options}"));
+        assert!(result.code == 0 && result.stderr.contains("imported only with --backlog"), "{result:?}");
+        expect(db, "warning \"1 unsent row of");
+    }
+    assert_eq!(db.adopt(&format!("{options} --backlog"))["imported"], 1);
+}
+
 #[matrix(sqlite, extended(postgres, mysql, mariadb))]
 fn a_lost_mark_hides_no_missed_row_among_kept_uuids(db: &Fixture) {
     let options = create_with_uuids(db);
-    let save_twice = |number| {
-        db.execute(&insert_with_uuid(db, number));
-        db.execute(&format!("UPDATE t SET state = 'new' WHERE topic = '{number}'"));
-    };
     db.adopt(options);
 
     for first in [1, 4] {
-        save_twice(first);
+        save_uuid_twice(db, first);
         db.bypass_triggers(&insert_with_uuid(db, first + 1));
         db.bypass_triggers(&insert_with_uuid(db, first + 2));
         expect(db, "error \"2 rows of");
@@ -154,7 +171,7 @@ fn a_lost_mark_hides_no_missed_row_among_kept_uuids(db: &Fixture) {
         expect(db, "ok");
     }
 
-    save_twice(7);
+    save_uuid_twice(db, 7);
     db.execute("DELETE FROM outbox_key");
     expect(db, "ok");
     assert_eq!(db.adopt(options)["imported"], 0);
@@ -169,15 +186,79 @@ fn a_lost_mark_hides_no_missed_row_among_kept_uuids(db: &Fixture) {
 }
 
 #[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
-fn a_kept_row_is_missed_even_if_it_precedes_all_receipts(db: &Fixture) {
+fn a_kept_row_that_precedes_all_receipts_is_imported_only_on_request(db: &Fixture) {
     db.create_events("events");
     db.adopt(&format!("{EVENTS} --keep-rows"));
-    db.bypass_triggers(&insert("missed"));
-    save_twice(db, "twice");
+    save_twice(db, "expired");
+    db.execute("DELETE FROM outbox_key");
+    save_twice(db, "recent");
+
+    expect_one_row_in_doubt(db, EVENTS);
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn the_history_of_kept_uuids_is_imported_only_on_request(db: &Fixture) {
+    let options = create_with_uuids(db);
+    db.adopt(options);
+    save_uuid_twice(db, 1);
+    db.execute("DELETE FROM outbox_key");
+    save_uuid_twice(db, 2);
+    age_receipts(db);
+
+    expect_one_row_in_doubt(db, options);
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn an_old_lost_mark_that_is_recorded_in_time_hides_no_missed_uuid(db: &Fixture) {
+    let options = create_with_uuids(db);
+    db.adopt(options);
+    save_uuid_twice(db, 1);
+    age_receipts(db);
+    db.adopt(options);
+    db.bypass_triggers(&insert_with_uuid(db, 2));
 
     expect(db, "error \"1 row of");
-    db.adopt(EVENTS);
-    assert_eq!(field(&db.drain(), "event_type"), ["twice", "missed"]);
+    assert_eq!(db.adopt(options)["imported"], 1);
+}
+
+/// Replaces a table with a copy, as SQLite's manual advises for a schema change.
+fn rebuild(db: &Fixture, table: &str) {
+    let definition = db.value(&format!("SELECT sql FROM sqlite_master WHERE name = '{table}'"));
+    db.execute(&format!("CREATE TABLE rebuilt ({}", definition.split_once('(').unwrap().1));
+    db.execute(&format!("INSERT INTO rebuilt SELECT * FROM {table}"));
+    db.execute(&format!("DROP TABLE {table}"));
+    db.execute(&format!("ALTER TABLE rebuilt RENAME TO {table}"));
+}
+
+#[test]
+fn a_sqlite_table_with_kept_uuids_and_lost_marks_can_be_rebuilt() {
+    let db = &Fixture::new();
+    let options = create_with_uuids(db);
+    db.adopt(options);
+    save_uuid_twice(db, 1);
+    db.adopt(options);
+    save_uuid_twice(db, 2);
+
+    rebuild(db, "t");
+    db.execute("DELETE FROM outbox_key");
+    db.execute(&insert_with_uuid(db, 3));
+    db.adopt(options);
+    assert_eq!(field(&db.drain_by_event_type(), "event_type"), ["1", "2", "3"]);
+
+    db.adopt("--from t --undo");
+    assert_eq!(db.value("SELECT count(*) FROM sqlite_master WHERE instr(sql, 'posthaste:adopted:')"), "0");
+}
+
+#[test]
+fn a_sqlite_table_that_starts_to_keep_rows_with_lost_marks_can_be_rebuilt() {
+    let db = &Fixture::new();
+    db.create_events("events");
+    record_lost_marks(db);
+    db.adopt(&format!("{EVENTS} --keep-rows"));
+    db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.adopt(EVENTS)["imported"], 0);
+
+    rebuild(db, "events");
 }
 
 #[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
@@ -187,10 +268,7 @@ fn kept_rows_that_lost_their_marks_long_ago_are_named_but_not_repeated(db: &Fixt
     save_twice(db, "expired");
     db.execute("DELETE FROM outbox_key");
     save_twice(db, "old");
-    db.execute(&format!(
-        "UPDATE outbox_key SET created_at = {}",
-        db.pick("1", "'2020-01-01'", "'2020-01-01'")
-    ));
+    age_receipts(db);
     save_twice(db, "recent");
     db.bypass_triggers(&insert("missed"));
 
