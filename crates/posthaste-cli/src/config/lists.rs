@@ -14,7 +14,7 @@ pub(super) fn normalize(text: &str) -> Result<String, &'static str> {
     // A copied line has its key before the list, and can have a comment after it.
     let before_comment = list.split(" #").next().unwrap_or(list);
     let has_key = list.contains("= [") || list.contains("=[\"");
-    if !has_key && !before_comment.split(',').any(has_list_syntax) {
+    if !has_key && (!before_comment.split(',').any(has_list_syntax) || are_patterns(list)) {
         return Ok(text.to_owned());
     }
 
@@ -26,6 +26,13 @@ pub(super) fn normalize(text: &str) -> Result<String, &'static str> {
 pub(super) fn are_sql_names(text: &str) -> bool {
     let is_name = |part: &str| !unquote(part).contains(is_quote) && !part.contains(['[', ']']);
     text.split([',', '.']).all(is_name) && toml_items(text).is_none()
+}
+
+/// Whether the brackets have no partners, and belong to patterns whose wildcard stands for the partner, as in `[Order*`.
+fn are_patterns(text: &str) -> bool {
+    let is_unpaired = text.contains('[') != text.contains(']');
+    let is_pattern = |item: &str| !item.trim().is_empty() && (item.contains('*') || !has_list_syntax(item));
+    is_unpaired && !text.contains(is_quote) && text.split(',').all(is_pattern)
 }
 
 /// Whether an item has a list's quote or bracket at one end. The event type `[Order] Paid` has neither.
