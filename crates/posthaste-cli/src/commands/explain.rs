@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use self::shared::Stated;
 use super::CommandFuture;
-use super::failures::{GroupJson, withhold_retries};
+use super::failures::{GroupJson, advises_retry, withhold_retries};
 use super::filter::{self, FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::advice;
@@ -244,7 +244,7 @@ impl Printer {
         withhold_retries(all);
 
         if !self.json && !failed.is_empty() {
-            let may_retry = failed.iter().all(|finding| !finding.commands.is_empty());
+            let may_retry = failed.iter().all(advises_retry);
             let advice = if may_retry { "; fix the cause, and then retry them" } else { "" };
             self.title(outbox, &format!("failed messages{advice}:"))?;
             self.findings(&failed)?;

@@ -7,6 +7,8 @@ use serde::Serialize;
 use crate::failure::diagnostic;
 use crate::output::timestamp;
 
+const RETRY: &str = "posthaste retry";
+
 #[derive(Serialize)]
 pub(super) struct GroupJson<'a> {
     event_type: &'a str,
@@ -45,12 +47,23 @@ pub(super) fn suggest_settings(errors: impl IntoIterator<Item = impl AsRef<str>>
     }
 }
 
-/// Removes the advice to retry while a destination is throttled, because any retry would also end that wait.
+pub(super) fn advises_retry(finding: &Finding) -> bool {
+    finding.commands.first().is_some_and(|command| command.starts_with(RETRY))
+}
+
+/// Replaces the advice to retry while a destination is throttled, because any retry would also end that wait.
 pub(super) fn withhold_retries<'a>(findings: impl IntoIterator<Item = &'a mut Finding>) {
     let findings: Vec<_> = findings.into_iter().collect();
-    if findings.iter().any(|finding| finding.cause == Cause::Throttled) {
-        let failed =
-            findings.into_iter().filter(|it| [Cause::FailedMessages, Cause::Backoff].contains(&it.cause));
-        failed.for_each(|finding| finding.commands.clear());
+    if findings.iter().all(|finding| finding.cause != Cause::Throttled) {
+        return;
+    }
+
+    for finding in findings.into_iter().filter(|finding| advises_retry(finding)) {
+        let read_only = match finding.cause {
+            Cause::FailedMessages => "posthaste list",
+            Cause::Backoff => "posthaste show",
+            _ => continue,
+        };
+        finding.commands[0].replace_range(..RETRY.len(), read_only);
     }
 }

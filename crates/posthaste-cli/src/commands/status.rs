@@ -16,7 +16,7 @@ use posthaste_connect::redact;
 
 use self::snapshot::{MAX_GROUPS, Snapshot, Status, count, lag, unrouted};
 use super::CommandFuture;
-use super::failures::withhold_retries;
+use super::failures::{advises_retry, withhold_retries};
 use crate::advice;
 use crate::config::Configuration;
 use crate::durations::human;
@@ -225,7 +225,8 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
         match finding.commands.first().map(|command| advice::command(command, None)) {
             Some(command) if finding.cause == Cause::FailedMessages => {
                 table.row(vec![(summary, Style::Warning)]);
-                table.row(vec![(format!("  once that is fixed, run: {command}"), Style::Plain)]);
+                let lead = if advises_retry(&finding) { "once that is fixed, run" } else { "see" };
+                table.row(vec![(format!("  {lead}: {command}"), Style::Plain)]);
             }
             Some(command) => table.row(vec![(format!("{summary}; run: {command}"), Style::Warning)]),
             None => table.row(vec![(summary, Style::Warning)]),

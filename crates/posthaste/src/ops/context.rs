@@ -45,14 +45,15 @@ fn stored_cause(entry: &Entry) -> Option<Finding> {
         _ if info.attempts == 0 && error.is_empty() => (Cause::Delayed, format!("is delayed until {at}.")),
         _ => (Cause::Backoff, format!("failed and is in backoff until {at}.{error}")),
     };
-    let actions: &[Action] = match info.state {
-        State::Processed => &[Action::Replay],
-        State::Dead => &[Action::Redrive, Action::Discard],
-        State::Ready | State::Waiting if is_throttling(&error) => &[],
-        State::Ready | State::Waiting => &[Action::Retry, Action::Cancel],
+    let names: &[&str] = match info.state {
+        State::Processed => &[Action::Replay.as_str()],
+        State::Dead => &[Action::Redrive.as_str(), Action::Discard.as_str()],
+        // A program may run the first command, so that must not be the cancellation.
+        State::Ready | State::Waiting if is_throttling(&error) => &["show", Action::Cancel.as_str()],
+        State::Ready | State::Waiting => &[Action::Retry.as_str(), Action::Cancel.as_str()],
     };
     let filter = Filter { destination: entry.destination.clone(), ..Filter::by_ids([info.id]) };
-    let commands = actions.iter().map(|action| filter.command(action.as_str())).collect();
+    let commands = names.iter().map(|name| filter.command(name)).collect();
     Some(Finding { cause, summary: format!("Message {} {text}", info.id), commands })
 }
 

@@ -124,7 +124,7 @@ impl Failures {
         self.groups.iter().map(|group| group.count).sum()
     }
 
-    /// Describes one of its groups, with the command that retries it. A group that was throttled has no command.
+    /// Describes one of its groups, with the command that retries it. For a throttled group, the command only lists it.
     pub fn finding(&self, group: &FailureGroup) -> Finding {
         let FailureGroup { event_type, error, count, .. } = group;
         let bound = if self.is_partial { "at least " } else { "" };
@@ -137,8 +137,8 @@ impl Failures {
 
         let summary =
             format!("{bound}{count} pending {event_type} {subject} failed{place}{variety}: {error}");
-        let retry = (!is_throttling(error)).then(|| group.filter().command("retry"));
-        Finding { cause: Cause::FailedMessages, summary, commands: retry.into_iter().collect() }
+        let command = group.filter().command(if is_throttling(error) { "list" } else { "retry" });
+        Finding { cause: Cause::FailedMessages, summary, commands: vec![command] }
     }
 
     /// The warning about the largest group, in the format of `doctor`.

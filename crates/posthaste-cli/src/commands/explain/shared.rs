@@ -95,7 +95,8 @@ pub(super) fn common_finding(group: &[&BlockingKey], failures: &Failures) -> Fin
     let ids: Vec<_> = group.iter().map(|key| key.blocker.info.id.to_string()).collect();
     // Deliberate delays have no common fault, so each needs its own decision.
     let selection = if finding.cause == Cause::Delayed { "ID".to_owned() } else { ids.join(" ") };
-    for command in &mut finding.commands {
+    // `show` takes only one id.
+    for command in finding.commands.iter_mut().filter(|command| !command.starts_with("posthaste show")) {
         *command = command.replace(&ids[0], &selection);
     }
     finding
