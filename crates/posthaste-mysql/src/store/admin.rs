@@ -10,10 +10,11 @@ use posthaste::{
     MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
 };
 
+use crate::connection::Purpose;
 use crate::maintenance::cleanup::{self, Cleanup};
 use crate::ops::diagnostics::Diagnostics;
 use crate::ops::repair::Change;
-use crate::ops::{dead_letters, destinations, inspect, pending, search, stats};
+use crate::ops::{dead_letters, destinations, inspect, search, stats};
 use crate::schema::additions;
 use crate::store::handle::MySqlStore;
 use crate::store::jobs::Jobs;
@@ -131,7 +132,7 @@ impl Admin for MySqlStore {
     }
 
     async fn uncommitted_backlog(&self) -> Result<Option<u64>, Error> {
-        pending::uncommitted_backlog(&self.0.table, &self.0.order).await
+        self.0.table.uncommitted_backlog(Purpose::Other).await
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {

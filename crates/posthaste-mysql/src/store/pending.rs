@@ -20,6 +20,10 @@ impl PendingIndexes for MySqlStore {
         pending::census(&self.0.table, limits).await
     }
 
+    async fn may_have_uncommitted(&self) -> Result<bool, Error> {
+        pending::may_have_uncommitted(&self.0.table, &self.0.order).await
+    }
+
     async fn lane_spans(&self, rows: u32) -> Result<Vec<LaneSpan>, Error> {
         pending::lane_spans(&self.0.table, &self.0.order, rows).await
     }

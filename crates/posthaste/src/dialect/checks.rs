@@ -309,6 +309,10 @@ async fn read_health(admin: &dyn Admin) -> Result<(Stats, Health), Error> {
 
     let limit = CountLimit { cap: MAX_COUNTED, max_rows: 10 * MAX_COUNTED };
     let reading = Reading::load(&Tables::new(support.store()), Some(limit), None).await?;
-    let health = Health::of(&reading).await;
+    let mut health = Health::of(&reading).await;
+    if health.uncommitted.is_none() {
+        // The reading has examined only a sample.
+        health.uncommitted = admin.uncommitted_backlog().await.ok().flatten();
+    }
     Ok((reading.stats, health))
 }

@@ -25,6 +25,11 @@ pub trait PendingIndexes: Send + Sync {
         Ok(self.census(Entries { unscheduled: limit, ..Entries::default() }).await?.entries.unscheduled)
     }
 
+    /// Returns `false` if a small sample has no uncommitted row.
+    async fn may_have_uncommitted(&self) -> Result<bool, Error> {
+        Ok(true)
+    }
+
     /// Describes each lane that has more than twice `rows` unscheduled rows.
     async fn lane_spans(&self, rows: u32) -> Result<Vec<LaneSpan>, Error>;
 

@@ -7,7 +7,7 @@ use super::command::shell_quote;
 use super::failures::Failures;
 use super::finding::{Cause, Finding};
 use super::lag::{Lag, lag};
-use super::reading::Reading;
+use super::reading::{Reading, sample_uncommitted};
 use super::{leftover, merge};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
@@ -163,7 +163,7 @@ impl Health {
     /// As [`load`](Self::load), but the lag covers only the ready messages.
     pub(super) async fn load_without_lag(admin: &dyn Admin, stats: &Stats) -> Self {
         let health = Self::with_reports(stats, admin.relay_reports().await);
-        let uncommitted = admin.uncommitted_backlog().await.ok().flatten();
+        let uncommitted = sample_uncommitted(admin).await;
         let outbox = admin.branching().filter(|_| possibly_unneeded(stats).next().is_some());
         let tables = match outbox.map(FanOutSupport::store) {
             Some(outbox) => Tables::new(outbox).stats(Some(1)).await.unwrap_or_default(),

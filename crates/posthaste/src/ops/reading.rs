@@ -16,7 +16,7 @@ use super::retries::RetryMemory;
 use super::scanner::Limits;
 use crate::fan_out::{COPIER, Table, Tables, has_relay};
 use crate::internal::backend::{self, Backend};
-use crate::{Count, DEFAULT_DESTINATION, DestinationInfo, Error, Stats};
+use crate::{Admin, Count, DEFAULT_DESTINATION, DestinationInfo, Error, Stats};
 
 /// The pseudo-destination of a table from which several destinations take messages. No user can choose this name.
 const SHARED: &str = "(shared)";
@@ -224,9 +224,13 @@ impl Reading {
         self.find_unused(defined.as_deref());
     }
 
-    /// See [`Admin::uncommitted_backlog`](crate::Admin::uncommitted_backlog). An error gives `None`.
+    /// See [`Admin::uncommitted_backlog`]. A reading with a limit can miss the transaction. An error gives `None`.
     pub async fn uncommitted(&self) -> Option<u64> {
-        self.tables[0].0.admin.uncommitted_backlog().await.ok().flatten()
+        let admin = &*self.tables[0].0.admin;
+        match self.limit {
+            Some(_) => sample_uncommitted(admin).await,
+            None => admin.uncommitted_backlog().await.ok().flatten(),
+        }
     }
 
     /// Reads the failed messages.
@@ -425,4 +429,15 @@ impl DestinationReading {
     pub fn lacks_lanes(&self) -> bool {
         self.lanes_leased < self.lanes_needed
     }
+}
+
+/// As [`Admin::uncommitted_backlog`], but it reads the backlog only if a small sample has an uncommitted row.
+pub(super) async fn sample_uncommitted(admin: &dyn Admin) -> Option<u64> {
+    let backend = backend::of_admin(admin);
+    if let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes)
+        && !indexes.may_have_uncommitted().await.ok()?
+    {
+        return None;
+    }
+    admin.uncommitted_backlog().await.ok().flatten()
 }

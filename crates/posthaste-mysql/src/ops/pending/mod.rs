@@ -104,9 +104,8 @@ pub(crate) async fn group_unscheduled(
     query(table, &arms, decode).await
 }
 
-/// As [`Table::uncommitted_backlog`], which reads up to a million index entries. A large table is spared that if a
-/// sample of its first lanes and of both ends of each lane has no uncommitted row.
-pub(crate) async fn uncommitted_backlog(table: &Table, order: &OrderCache) -> Result<Option<u64>, Error> {
+/// Samples the first lanes, and both ends of each lane.
+pub(crate) async fn may_have_uncommitted(table: &Table, order: &OrderCache) -> Result<bool, Error> {
     let sql = Sql::new(&table.name);
     let first_lanes = table.sql.sample_pending.bind(&[("stride", int(STRIDE)), ("limit", limit(SAMPLE))]);
     let sample = table.sample_uncommitted(&first_lanes).await?;
@@ -127,7 +126,7 @@ pub(crate) async fn uncommitted_backlog(table: &Table, order: &OrderCache) -> Re
         }
     }
 
-    if uncommitted == 0 { Ok(None) } else { table.uncommitted_backlog(Purpose::Other).await }
+    Ok(uncommitted > 0)
 }
 
 /// The values of `lane_entry.sql`.
