@@ -50,11 +50,8 @@ impl Target {
         Ok(database)
     }
 
-    /// As [`open`](Self::open), for queries that read the whole table.
-    pub(crate) async fn open_for_long_queries(&self, timeout: Duration) -> Result<Database, Failure> {
-        // A locked table or an unresponsive server still fails within the usual time.
-        self.open().await?.admin.stats(Some(0)).await?;
-
+    /// Opens a database with another time limit for its queries, which needs further connections.
+    pub(crate) fn open_for_long_queries(&self, timeout: Duration) -> Result<Database, Failure> {
         let settings = Settings { query_timeout: Some(timeout), ..self.settings.clone() };
         let pools = self.pools.as_ref().map(Pools::for_long_queries);
         Self { pools, ..self.with(settings) }.open_unchecked()

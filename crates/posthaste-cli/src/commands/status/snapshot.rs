@@ -6,17 +6,17 @@ use posthaste::internal::routes;
 use posthaste::ops::{
     CountLimit, DestinationHealth, DestinationReading, Health, Incident, Lag, Problem, Reading, problems,
 };
-use posthaste::{Count, DestinationInfo, RelayInfo, Route, Stats};
+use posthaste::{Count, DestinationInfo, Error, RelayInfo, Route, Stats};
 use posthaste_runtime::internal::{IncidentJson, UnsettledJson};
 use serde::Serialize;
 
 use crate::commands::failures::GroupJson;
-use crate::database::Target;
+use crate::database::{Database, Target};
 use crate::durations::human;
 use crate::failure::{Failure, warn};
 
 const LIMIT: CountLimit = CountLimit { cap: 10_000, max_rows: 100_000 };
-/// The time limit for each query of an exact count.
+/// The time limit for each query of an exact count that has failed with the usual limit.
 const EXACT_TIMEOUT: Duration = Duration::from_mins(30);
 /// The most groups of failed messages that are shown.
 pub(super) const MAX_GROUPS: usize = 5;
@@ -30,24 +30,55 @@ pub(super) struct Snapshot {
     pub(super) cap: Option<u64>,
 }
 
+/// The results of the queries that count messages.
+struct Counted {
+    reading: Reading,
+    published: Result<Option<Count>, Error>,
+    health: Health,
+}
+
+impl Counted {
+    async fn read(database: &Database, routes: &[Route], limit: Option<CountLimit>) -> Result<Self, Error> {
+        let mut reading = Reading::load(database.tables(), limit, None).await?;
+        reading.find_unused(routes::destinations(routes).as_deref());
+        let published = database.admin.count_processed(limit.map(|limit| limit.cap)).await;
+        let health = Health::of(&reading).await;
+        Ok(Self { reading, published, health })
+    }
+
+    fn is_complete(&self) -> bool {
+        self.reading.lag_error.is_none() && self.published.is_ok() && !self.health.failures.is_partial
+    }
+}
+
 impl Snapshot {
     /// Reads an outbox. `routes` are those of the configuration, which tell the destinations that are still used.
     pub(super) async fn load(target: &Target, routes: &[Route], is_exact: bool) -> Result<Self, Failure> {
+        let mut database = target.open().await?;
+        if is_exact {
+            // A locked table or an unresponsive server must fail within the usual time.
+            database.admin.stats(Some(0)).await?;
+        }
+
         let limit = (!is_exact).then_some(LIMIT);
-        let cap = limit.map(|limit| limit.cap);
-        let database =
-            if is_exact { target.open_for_long_queries(EXACT_TIMEOUT).await? } else { target.open().await? };
-        let mut reading = Reading::load(database.tables(), limit, None).await?;
-        reading.find_unused(routes::destinations(routes).as_deref());
+        let mut counted = Counted::read(&database, routes, limit).await;
+        if is_exact && !counted.as_ref().is_ok_and(Counted::is_complete) {
+            database = target.open_for_long_queries(EXACT_TIMEOUT)?;
+            let repeated = Counted::read(&database, routes, limit).await;
+            counted = repeated.or(counted);
+        }
+
+        let Counted { reading, published, health } = counted?;
         if let Some(error) = &reading.lag_error {
             warn(&format!("the lag covers only ready messages: {error}"));
         }
-        let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
+        let published = published.unwrap_or_else(|error| {
             warn(&format!("published messages cannot be counted: {error}"));
             None
         });
-        let health = Health::of(&reading).await;
         database.print_warnings().await;
+
+        let cap = limit.map(|limit| limit.cap);
         Ok(Self { problems: problems(&reading.stats, &health), reading, published, health, cap })
     }
 
