@@ -74,8 +74,14 @@ impl Details {
         }
     }
 
-    /// The number of dead letters, as far as it is known without a query.
+    /// The number of dead letters, as far as it is known. A lower bound can start a recount for the next page.
     pub(crate) fn dead(&self, reading: &Reading, version: Version) -> Count {
+        // The recount of a large backlog could delay a repair.
+        let stats = &reading.stats;
+        if stats.dead.capped && !stats.ready.capped && !stats.waiting.capped {
+            self.counts.request(version, Box::pin(self.clone().recount(reading.clone())));
+        }
+
         let mut reading = reading.clone();
         if let Some(recount) = self.counts.peek(version) {
             reading.apply(&recount);

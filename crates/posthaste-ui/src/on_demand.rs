@@ -58,9 +58,7 @@ impl<T: Clone + Send + Sync + 'static> OnDemand<T> {
         first_wait: Duration,
         query: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Loaded<T> {
-        if self.0.send_if_modified(|state| state.start(version)) {
-            tokio::spawn(self.clone().run(version, query));
-        }
+        self.request(version, query);
 
         let deadline = {
             let state = self.0.borrow();
@@ -68,6 +66,17 @@ impl<T: Clone + Send + Sync + 'static> OnDemand<T> {
         };
         let _ = timeout_at(deadline, self.idle()).await;
         self.0.borrow().result.clone()
+    }
+
+    /// Starts the query if a new result is due. It does not wait.
+    pub(crate) fn request(
+        &self,
+        version: Version,
+        query: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) {
+        if self.0.send_if_modified(|state| state.start(version)) {
+            tokio::spawn(self.clone().run(version, query));
+        }
     }
 
     /// Waits until no query is running.
