@@ -1,7 +1,8 @@
 -- Counts messages by state. It examines at most $1 rows of each state (NULL: all), so that the cost does not grow with
 -- the table. If $2 is set, it lists the ready rows and their index is not read (see bloat.rs).
 --
--- If a limit is reached, the oldest ready row is searched among the first $1 rows of each lane.
+-- If a limit is reached, the oldest ready row is searched among the first rows of each lane. The lanes that begin with
+-- a blocked row share four times the limit. In any other lane, the search ends at the first row.
 WITH lanes AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default'
 ), ready AS MATERIALIZED (
@@ -20,6 +21,15 @@ WITH lanes AS MATERIALIZED (
         SELECT seq, aggregate_type, aggregate_id, next_attempt_at FROM {outbox} t
         WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at <= now() OFFSET 0
     ) h WHERE (SELECT count(*) FROM scheduled) = $1 LIMIT $1
+), share AS MATERIALIZED (
+    SELECT least($1, greatest($1::numeric * 4 / greatest(count(DISTINCT l.lane), 1), 100))::bigint AS per_lane
+    FROM lanes l CROSS JOIN LATERAL (
+        (SELECT seq, aggregate_type, aggregate_id FROM {outbox} t
+         WHERE $2 IS NULL AND t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NULL ORDER BY t.seq LIMIT 1)
+        UNION ALL
+        (SELECT seq, aggregate_type, aggregate_id FROM {outbox} t
+         WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at <= now() ORDER BY t.next_attempt_at LIMIT 1)
+    ) r WHERE {blocker:r} IS NOT NULL
 )
 SELECT (SELECT count(*) FROM ready) AS ready_examined,
        (SELECT count(*) FROM ready WHERE blocked) AS ready_blocked,
@@ -39,11 +49,11 @@ SELECT (SELECT count(*) FROM ready) AS ready_examined,
            (SELECT min(o.created_at) FROM lanes l CROSS JOIN LATERAL (
                SELECT r.created_at FROM (
                    SELECT * FROM {outbox} t WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NULL
-                   ORDER BY t.seq LIMIT $1) r
+                   ORDER BY t.seq LIMIT (SELECT per_lane FROM share)) r
                WHERE {blocker:r} IS NULL LIMIT 1) o WHERE $2 IS NULL AND (SELECT count(*) FROM ready) = $1),
            (SELECT min(o.next_attempt_at) FROM lanes l CROSS JOIN LATERAL (
                SELECT r.next_attempt_at FROM (
                    SELECT * FROM {outbox} t WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at <= now()
-                   ORDER BY t.next_attempt_at LIMIT $1) r
+                   ORDER BY t.next_attempt_at LIMIT (SELECT per_lane FROM share)) r
                WHERE {blocker:r} IS NULL LIMIT 1) o WHERE (SELECT count(*) FROM due) = $1)
        ) AS oldest
