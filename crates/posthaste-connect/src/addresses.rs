@@ -162,6 +162,11 @@ impl AddressOrder {
         self.state().failed_at.insert(address, Instant::now());
     }
 
+    /// Returns to the order in which the names resolve.
+    pub fn reset(&self) {
+        self.state().failed_at.clear();
+    }
+
     /// Whether an address has failed recently.
     pub fn is_avoided(&self, address: SocketAddr) -> bool {
         self.state().failed_at.get(&address).is_some_and(|at| at.elapsed() < AVOIDED_FOR)

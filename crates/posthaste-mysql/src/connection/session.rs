@@ -116,6 +116,8 @@ impl Session {
         self.send(&[(level, "START TRANSACTION READ WRITE;COMMIT")]).await?;
         if self.is_reconnect_due() {
             tracing::warn!("the server has read_only set; reconnecting in case the primary has changed");
+            // This user could also write to a replica, so it must return to the first address.
+            AddressOrder::of_databases().reset();
             self.retire_connections();
         }
         self.send(steps).await
@@ -131,11 +133,8 @@ impl Session {
         is_due
     }
 
-    /// Makes the pool replace each of its connections before the next use. The new ones prefer another address.
+    /// Makes the pool replace each of its connections before the next use.
     fn retire_connections(&self) {
-        if let Some(address) = self.checkout.connection.address {
-            AddressOrder::of_databases().avoid(address);
-        }
         self.failover.epoch.fetch_max(self.epoch().saturating_add(1), Ordering::Relaxed);
     }
 
@@ -164,7 +163,12 @@ impl Session {
         self.checkout.connection.used_at = Instant::now();
         match &result {
             Ok(_) => self.checkout.release(true),
-            Err(failure) if failure.is_read_only() => self.retire_connections(),
+            Err(failure) if failure.is_read_only() => {
+                if let Some(address) = self.checkout.connection.address {
+                    AddressOrder::of_databases().avoid(address);
+                }
+                self.retire_connections();
+            }
             Err(failure) if failure.is_fatal() => {}
             Err(_) => {
                 if self.query("ROLLBACK").await.is_ok() {
