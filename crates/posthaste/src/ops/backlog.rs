@@ -50,7 +50,8 @@ impl Backlog {
             estimate = spans.and_then(|spans| spans.iter().map(|span| extrapolate(span, rows)).sum());
         }
 
-        let has_more_retries = seen.lag.capped && seen.backing_off >= MAX_COUNTED;
+        let has_more_retries =
+            seen.distant.has_more_ids || (seen.lag.capped && seen.backing_off >= MAX_COUNTED);
         Ok(Self {
             count: estimate.unwrap_or(0).max(unscheduled.min(MAX_COUNTED))
                 + due.min(MAX_COUNTED)

@@ -55,6 +55,7 @@ impl CountLimit {
 
         let mut delayed = seen.delayed;
         if delayed.capped
+            && !seen.distant.has_more_ids
             && let Some(indexes) = table.backend().as_deref().and_then(Backend::pending_indexes)
             && let Ok(census) =
                 indexes.census(Entries { later: self.cap + seen.backing_off + 1, ..Entries::default() }).await

@@ -53,6 +53,8 @@ pub(super) struct Distant {
     /// A lower bound on the messages that are delayed on purpose.
     pub(super) delayed: u64,
     pub(super) is_partial: bool,
+    /// Whether the search has found more retries than it keeps.
+    pub(super) has_more_ids: bool,
 }
 
 impl RetryMemory {
@@ -97,6 +99,7 @@ impl RetryMemory {
             examined: found.examined,
             delayed,
             is_partial: found.is_partial,
+            has_more_ids: found.is_partial && found.ids.len() == MAX_READ,
         })
     }
 
