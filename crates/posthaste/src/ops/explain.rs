@@ -89,6 +89,9 @@ pub(super) async fn key(
         (entry, timed_out) =
             first(reader, key, StateFilter::Pending, |entry| context.is_stuck(entry)).await?;
     }
+    if entry.is_none() && timed_out {
+        entry = failed_head(reader, key).await?;
+    }
     if entry.is_none() && !timed_out {
         (entry, timed_out) = first(reader, key, StateFilter::Dead, |entry| entry.parks_key).await?;
     }
