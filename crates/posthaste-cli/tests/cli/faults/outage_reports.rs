@@ -200,6 +200,31 @@ fn throttled_messages_get_no_advice_to_retry_and_timeouts_name_their_settings() 
 }
 
 #[test]
+fn a_throttled_finding_keeps_its_number_of_commands_and_the_first_changes_nothing() {
+    let fixture = Fixture::new();
+    let id = fixture.enqueue_one(&["--event-type=e", "--aggregate=order/7", "--delay=1h"]);
+    fixture.execute("UPDATE outbox SET last_error = 'HTTP 429 Too Many Requests', created_at = 1");
+    fixture.enqueue_one(&["--event-type=e", "--aggregate=order/7"]);
+
+    let output = fixture.ok(&["explain", "--json"]);
+    assert!(output.contains(&format!(r#"["posthaste show {id}","posthaste cancel {id}"]"#)), "{output}");
+    assert!(output.contains(r#"["posthaste list --state failed"#), "{output}");
+}
+
+#[test]
+fn the_first_command_for_several_throttled_keys_works() {
+    let fixture = Fixture::new();
+    for key in ["order/7", "order/8", "order/7", "order/8"] {
+        fixture.enqueue_one(&["--event-type=e", "--aggregate", key, "--delay=1h"]);
+    }
+    fixture.execute("UPDATE outbox SET last_error = 'HTTP 429 Too Many Requests', created_at = 1");
+
+    let output = fixture.ok(&["explain"]);
+    let (_, operands) = output.lines().find_map(|line| line.split_once("posthaste show")).expect(&output);
+    fixture.run_line(&format!("show{operands}")).succeeded();
+}
+
+#[test]
 fn explain_shows_the_timeout_of_a_message_whose_retry_is_in_flight() {
     let fixture = Fixture::new();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

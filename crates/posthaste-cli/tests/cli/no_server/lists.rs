@@ -60,12 +60,17 @@ fn brackets_can_be_part_of_an_item_or_of_another_setting() {
         "[Order] Paid,list[int]",
         r#"["[Order] Paid", "list[int]"]"#,
     );
+    assert_read_as(RABBITMQ, "allow_unroutable", "[Order*", r#"["[Order*"]"#);
+    assert_read_as(RABBITMQ, "allow_unroutable", "a.b,*Paid]", r#"["a.b", "*Paid]"]"#);
+    assert_read_as(RABBITMQ, "allow_unroutable", r#"["[Audit]"]"#, r#"["[Audit]"]"#);
     assert_read_as(RABBITMQ, "routing_key", "[a]", r#""[a]""#);
 }
 
 #[test]
 fn a_malformed_list_is_refused_without_its_items() {
-    for value in ["[s3cret,", r#"["s3cret" "b"]"#, r#""s3cret"]"#, r#"allow_unroutable = ["s3cret"]"#] {
+    for value in
+        ["[s3cret,", "[s3cret.*,", r#"["s3cret" "b"]"#, r#""s3cret"]"#, r#"allow_unroutable = ["s3cret"]"#]
+    {
         for result in check(RABBITMQ, "allow_unroutable", value) {
             result.failed_with(2, &["destination.allow_unroutable", "brackets"]);
             assert!(!result.stderr.contains("s3cret"), "{result:?}");

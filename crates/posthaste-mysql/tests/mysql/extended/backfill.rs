@@ -98,3 +98,19 @@ async fn a_relay_delivers_beside_a_backfill_that_takes_longer_to_cross_than_its_
             .await;
     }
 }
+
+#[tokio::test]
+async fn a_backfill_of_one_key_is_found_in_the_middle_of_a_backlog() {
+    let insert =
+        |key: &str, rows| format!("{INSERT} SELECT {ID}, 'order', {key}, 'e', '1' FROM {}", numbers(rows));
+    for server in SERVERS {
+        let fixture = Fixture::migrated(server, |options| options.lanes(1)).await;
+        fixture.database.execute(&insert("n", 15_000)).await;
+        let _open = begin(&fixture, &insert("'one'", 20_000)).await;
+        fixture.database.execute(&insert("n", 1_000)).await;
+
+        assert!(fixture.store.uncommitted_backlog().await.unwrap().is_some());
+        let findings = checks::delivery(&fixture.store).await;
+        assert!(findings.iter().any(|it| it.message.contains("an open transaction holds")), "{findings:?}");
+    }
+}

@@ -4,7 +4,7 @@ use posthaste_test_macros::matrix;
 use serde_json::json;
 
 use super::rows_read::rows_read;
-use crate::support::{Fixture, HttpRelay, Ui, field, json_lines};
+use crate::support::{Fixture, HttpRelay, Ui, field, json_lines, run_at};
 
 const SMALL: usize = 30_000;
 const LARGE: usize = 10 * SMALL;
@@ -12,6 +12,8 @@ const LARGE: usize = 10 * SMALL;
 const FEW: usize = 5_000;
 /// The rows with which MySQL looks for a large open transaction.
 const SAMPLE: usize = 20_000;
+/// The ids for a second call of `generate` on PostgreSQL.
+const OTHER_ID: &str = "overlay(md5('other' || n) PLACING '70008' FROM 13)::uuid";
 const DUE_METRIC: &str = "posthaste_destination_due_messages{destination=\"default\"}";
 
 /// Fills the table with `rows` other messages, a failed one, five that it blocks, and three that are ready.
@@ -190,4 +192,58 @@ fn status_finds_the_oldest_of_many_due_reminders(db: &Fixture) {
 
     let status = db.status();
     assert!(status["oldest_ready_age_seconds"].as_f64().unwrap() > 1e8, "{status}");
+}
+
+#[matrix(postgres)]
+fn status_finds_the_oldest_ready_message_behind_blocked_ones(db: &Fixture) {
+    // Every key has 2,000 messages. The first key is stuck, and the oldest ready message follows it in its lane.
+    let due = format!("CASE WHEN n = 0 THEN {} END", db.time_from_now("3600"));
+    db.generate(120_000, &[("aggregate_id", "n / 2000"), ("next_attempt_at", &due)]);
+    let old = db.time("1600000000");
+    db.generate(1_000, &[("id", OTHER_ID), ("aggregate_id", "'old-' || n"), ("created_at", &old)]);
+    db.sql(
+        "DELETE FROM outbox WHERE aggregate_id <> '0' \
+         AND (lane = (SELECT min(lane) FROM outbox WHERE aggregate_id = '0')) <> (aggregate_id LIKE 'old-%')",
+    );
+
+    let status = db.status();
+    assert!(status["oldest_ready_age_seconds"].as_f64().unwrap() > 1e8, "{status}");
+}
+
+#[matrix(slow(postgres))]
+fn the_cost_of_status_does_not_grow_with_a_blocked_backlog(db: &Fixture) {
+    let due = format!("CASE WHEN n < 1000 THEN {} END", db.time_from_now("3600"));
+    db.generate(LARGE, &[("aggregate_id", "n % 1000"), ("next_attempt_at", &due)]);
+    let read = rows_read(db, || _ = db.status());
+
+    db.generate(LARGE, &[("id", OTHER_ID), ("aggregate_id", "n % 1000")]);
+    within(db, read + FEW, "status --json");
+}
+
+#[matrix(postgres)]
+fn an_exact_count_can_outlast_the_usual_timeout(db: &Fixture) {
+    db.generate(1, &[("status", "1")]);
+    let url = db.schema().role();
+    db.schema().sql(
+        "GRANT USAGE ON SCHEMA {} TO {}; GRANT SELECT ON ALL TABLES IN SCHEMA {} TO {}; \
+         ALTER TABLE {}.outbox ENABLE ROW LEVEL SECURITY; \
+         CREATE POLICY slow_count ON {}.outbox \
+         USING (pg_sleep(CASE WHEN current_query() ~ 'AS +processed,' THEN 7 ELSE 0 END) IS NOT NULL)",
+    );
+
+    let published = |arguments: &[&str]| json_lines(&run_at(&url, arguments).stdout)[0]["published"].clone();
+    assert_eq!(published(&["status", "--json"]), json!(null));
+    assert_eq!(published(&["status", "--json", "--exact"]), 1);
+}
+
+#[matrix(sqlite)]
+fn every_page_counts_more_dead_letters_than_a_sample_has(db: &Fixture) {
+    db.generate(1_500, &[("status", "-1")]);
+    Ui::start(db, &[]).wait_for("/activity", |page| page.contains(r#"<span class="badge bad">1,500<"#));
+}
+
+#[matrix(sqlite)]
+fn a_backlog_of_many_distant_retries_is_a_lower_bound(db: &Fixture) {
+    db.generate(12_000, &[("last_error", "'refused'"), ("next_attempt_at", &db.time_from_now("200000"))]);
+    Ui::start(db, &["--refresh", "1h"]).wait_for("/", |page| page.contains("Backlog</h2><strong>10k+<"));
 }

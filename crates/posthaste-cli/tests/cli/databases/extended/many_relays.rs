@@ -281,11 +281,11 @@ fn an_exact_status_shares_its_connections_among_the_outboxes() {
     run_at(&schema.database_url(), &["migrate", "--outboxes", &pattern]).succeeded();
 
     let url = schema.role().split_once('?').unwrap().0.to_owned();
-    // A connection may be replaced before the server has ended it.
-    schema.sql("ALTER ROLE {} CONNECTION LIMIT 12");
+    // The setting includes a listener, which only a relay opens.
+    schema.sql("ALTER ROLE {} CONNECTION LIMIT 1");
     (0..20).for_each(|tenant| tenants.grant(tenant));
 
-    run_at(&url, &["status", "--exact", "--outboxes", &pattern, "--max-connections", "4"]).succeeded();
+    run_at(&url, &["status", "--exact", "--outboxes", &pattern, "--max-connections", "2"]).succeeded();
 }
 
 #[needs(postgres)]

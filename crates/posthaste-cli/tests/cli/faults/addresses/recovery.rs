@@ -91,6 +91,25 @@ fn a_read_only_mariadb_server_does_not_hide_the_primary() {
     check_stalled_primary(&fixtures[0], &url, "POSTHASTE_DATABASE_URL", &url, &replica_url);
 }
 
+#[needs(own_mariadb)]
+#[test]
+fn a_user_that_is_exempt_from_read_only_is_not_sent_to_the_next_address() {
+    let fixture = Fixture::bare();
+    let (_server, url) = twin_servers::start(&fixture, "127.0.0.1", reserve_port());
+    let [first, second] = [(); 2].map(|()| FaultProxy::start(server_of(&url)));
+    let port = first.address().port();
+    let runtime = Runtime::new().unwrap();
+    runtime.block_on(forward(ADDRESSES[1], port, second.address().to_string(), Duration::ZERO));
+    sql_at(&url, "SET GLOBAL read_only = ON");
+
+    let mut relay =
+        start_relay(command_with_name(&fixture, "POSTHASTE_DATABASE_URL", &url, &ADDRESSES, port));
+    for _ in 0..2 {
+        relay.wait_for_log("reconnecting in case the primary has changed");
+    }
+    assert_eq!(second.accepted(), 0);
+}
+
 #[needs(own_redis)]
 #[test]
 fn a_redis_replica_does_not_hide_its_primary() {
