@@ -36,7 +36,7 @@ pub(super) async fn count(reader: Reader<'_>) -> Result<(Counts, bool), Error> {
     let mut partial = None;
     if let Some(backend) = reader.backend()
         && let Some(indexes) = backend.pending_indexes()
-        && let Some(summary) = reader.unless_too_slow(Summary::read(reader, &*backend, indexes).await)?
+        && let Some(summary) = reader.unless_unreadable(Summary::read(reader, &*backend, indexes).await)?
     {
         let is_partial = summary.is_partial();
         let counts = summary.into_counts();
@@ -74,7 +74,7 @@ async fn is_worth_scanning(reader: Reader<'_>, indexes: &dyn PendingIndexes) -> 
     let scheduled = (millis * SCHEDULED_PER_MILLI).max(one_step);
 
     let census = indexes.census(Entries { unscheduled, due: scheduled, later: scheduled }).await;
-    let Some(census) = reader.unless_too_slow(census)? else { return Ok(false) };
+    let Some(census) = reader.unless_unreadable(census)? else { return Ok(false) };
     let found = census.entries;
     Ok(found.unscheduled < unscheduled && found.due + found.later < scheduled)
 }
@@ -114,7 +114,7 @@ impl Summary {
     ) -> Result<Self, Error> {
         let mut summary = Self::begin(indexes).await?;
         if summary.is_partial() {
-            reader.unless_too_slow(Box::pin(summary.refine(reader, backend, indexes)).await)?;
+            reader.unless_unreadable(Box::pin(summary.refine(reader, backend, indexes)).await)?;
         }
         Ok(summary)
     }

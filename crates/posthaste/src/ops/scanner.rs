@@ -90,10 +90,13 @@ impl<'a> Reader<'a> {
         self.started.elapsed() < self.limits.time
     }
 
-    /// Returns `None` if the store was unavailable, as after a timeout. The caller then scans in smaller steps.
-    pub(super) fn unless_too_slow<T>(self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+    /// Returns `None` after a timeout, or if the user may not read the lanes. The caller then scans in smaller steps,
+    /// which need only the outbox table.
+    pub(super) fn unless_unreadable<T>(self, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match (result, self.table) {
-            (Err(error), _) if error.kind() == ErrorKind::Unavailable => {
+            (Err(error), _)
+                if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::PermissionDenied) =>
+            {
                 tracing::debug!(%error, "cannot read the indexes of pending messages; scanning in steps");
                 Ok(None)
             }
@@ -252,7 +255,7 @@ impl<'a> Reader<'a> {
         let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { return Ok(None) };
 
         let pass = Pass::choose(indexes, state, self.only_scheduled || request.only_retries, request).await;
-        Ok(self.unless_too_slow(pass)?.flatten())
+        Ok(self.unless_unreadable(pass)?.flatten())
     }
 
     /// The index to read instead of the request's source.
@@ -410,7 +413,7 @@ impl Scanner<'_> {
             return Ok(None);
         }
 
-        let Some((keys, is_last)) = self.reader.unless_too_slow(pass.next(indexes, request).await)? else {
+        let Some((keys, is_last)) = self.reader.unless_unreadable(pass.next(indexes, request).await)? else {
             self.pass = None;
             return Ok(None);
         };
