@@ -99,3 +99,16 @@ fn a_service_without_the_migrator_s_grants_can_call_install(site: &Site) {
         site.ok("migrate --add aggregate-index --add idempotency-key-index --add time-index --add history");
     }
 }
+
+#[matrix(postgres, mysql, slow(mariadb))]
+fn a_search_needs_no_access_to_the_lanes(site: &Site) {
+    site.ok("migrate");
+    site.create_roles(&["producer"]);
+    for table in ["outbox", "outbox_migrations"] {
+        site.db.execute(&format!("GRANT SELECT ON {table} TO {}", site.name("producer")));
+    }
+    site.ok("enqueue --event-type e --payload 1 --delay 1h");
+    site.db.execute("UPDATE outbox SET last_error = 'refused'");
+
+    assert!(site.run_as("producer", "list --state failed --json").succeeded().contains("refused"));
+}
