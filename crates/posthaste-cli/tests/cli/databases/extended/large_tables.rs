@@ -217,7 +217,7 @@ fn the_cost_of_status_does_not_grow_with_a_blocked_backlog(db: &Fixture) {
     let read = rows_read(db, || _ = db.status());
 
     db.generate(LARGE, &[("id", OTHER_ID), ("aggregate_id", "n % 1000")]);
-    within(db, read + FEW, "status --json");
+    within(db, read + read / 50, "status --json");
 }
 
 #[matrix(postgres)]
