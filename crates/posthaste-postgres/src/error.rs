@@ -82,6 +82,14 @@ impl Failure {
         matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::INVALID_SQL_STATEMENT_NAME))
     }
 
+    /// Whether a relation was dropped between the lookup of its name and its use. The server calls that an internal error.
+    pub(crate) fn is_dropped_relation(&self) -> bool {
+        let Self::Driver(error) = self else { return false };
+        error.as_db_error().is_some_and(|server| {
+            *server.code() == SqlState::INTERNAL_ERROR && server.routine() == Some("relation_open")
+        })
+    }
+
     /// Whether the server refuses writes. A standby refuses `BEGIN READ WRITE` with a code that has other causes too.
     pub(crate) fn is_read_only(&self) -> bool {
         let Self::Driver(error) = self else { return false };

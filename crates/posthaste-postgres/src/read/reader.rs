@@ -18,6 +18,7 @@ use super::rewind::{OVERLAP, Rewinds, lock};
 use super::schedule::{self, Cursor, Schedule};
 use super::watermark::LockSnapshot;
 use crate::connection::{Params, Purpose, Query, Session};
+use crate::error::Failure;
 use crate::schema::Sequence;
 use crate::table::value::{limit, sequence, sequences, stored_lane};
 use crate::table::{Table, Timestamp, statements};
@@ -208,7 +209,8 @@ impl Reader {
     ) -> Result<Decoder<'a>, Error> {
         let session = self.read_session().await?;
         let now = Instant::now();
-        let mut decoder = Decoder::new(&self.rewinds, plan.selection, plan.search.page());
+        let new_decoder = || Decoder::new(&self.rewinds, plan.selection, plan.search.page());
+        let mut decoder = new_decoder();
 
         let table = self.table.name().qualified("");
         let params: Params<'_> = &[(&table, Type::TEXT)];
@@ -218,7 +220,12 @@ impl Reader {
         let before = if takes_snapshot { &snapshot_queries[..] } else { &[] };
 
         let begin = self.table.connections().begin_read();
-        let result = session.stream(begin, before, query, |row| decoder.add(&row)).await;
+        let mut result = session.stream(begin, before, query, |row| decoder.add(&row)).await;
+        if result.as_ref().is_err_and(Failure::is_dropped_relation) {
+            // A new lookup either finds a replacement, or names the table that is missing.
+            decoder = new_decoder();
+            result = session.stream(begin, before, query, |row| decoder.add(&row)).await;
+        }
 
         // The session still excludes other reads, so lock snapshots are recorded in the order in which they were taken.
         let result = result.and_then(|(results, _)| {

@@ -6,7 +6,7 @@ use posthaste::tokio_postgres_0_7::Prepared;
 use posthaste::{Admin, Error, ErrorKind, Message, RelayId, Store};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_test_macros::tier;
-use posthaste_testkit::helpers::{assert_error, lease_request, retry_on};
+use posthaste_testkit::helpers::{assert_error, lease_request, retry_on, until};
 use posthaste_testkit::{Fault, FaultProxy};
 
 use crate::support::{self, PostgresFixture, Schema, all_lanes, server_url};
@@ -460,4 +460,25 @@ async fn prepared_enqueue_behaves_like_unprepared() {
             .len(),
         2
     );
+}
+
+#[tokio::test]
+async fn a_table_that_is_dropped_during_a_read_is_reported_as_missing() {
+    let fixture = PostgresFixture::migrated(|options| options).await;
+    let owner = support::client().await;
+    let pid: i32 = owner.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
+    // This locks only the sequence, as `DROP SCHEMA` does before it reaches the table.
+    let lock = "BEGIN; ALTER SEQUENCE {}outbox_seq_seq CACHE 1";
+    owner.batch_execute(&fixture.schema.expand(lock)).await.unwrap();
+
+    let drop_table = async {
+        let waiting =
+            format!("SELECT count(*) FROM pg_stat_activity WHERE {pid} = ANY(pg_blocking_pids(pid))");
+        until("the read waits", async || fixture.schema.value::<i64>(&waiting).await > 0).await;
+        owner.batch_execute(&fixture.schema.expand("DROP TABLE {}outbox CASCADE; COMMIT")).await.unwrap();
+    };
+    let request = all_lanes();
+    let (result, ()) = tokio::join!(fixture.store.read(&request), drop_table);
+
+    assert_error(result, ErrorKind::NotMigrated, "a table is missing");
 }
