@@ -1,10 +1,12 @@
 """Listeners and cursors that use the connection while an asynchronous call runs them."""
 
 import asyncio
+from contextvars import copy_context
 
 import psycopg
 import pytest
-from sqlalchemy import event
+from sqlalchemy import NullPool, event
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.util import await_only
 from support import on
 from test_gather import PARTLY_QUEUEING, connect
@@ -163,3 +165,19 @@ def test_a_listener_of_a_model_can_gather_calls(db, driver):
 
     Base.metadata.create_all(db.engine)
     assert events_after(db, serve) == ["a", "b", "a", "b", "last"]
+
+
+def test_a_context_that_outlasts_its_call_binds_no_session_to_the_event_loop(db):
+    """A pooled connection of asyncpg keeps the context in which it was opened."""
+    contexts = []
+    engine = create_async_engine(db.url_for("aiosqlite"), poolclass=NullPool)
+    event.listen(engine.sync_engine, "connect", lambda *_: contexts.append(copy_context()))
+    session = AsyncSession(engine)
+
+    async def serve():
+        async with session.begin():
+            calls = [outbox.enqueue(session, name) for name in "ab"]
+            await asyncio.gather(*calls, return_exceptions=True)
+
+    events_after(db, serve)
+    assert events_after(db, serve) == list("abab")

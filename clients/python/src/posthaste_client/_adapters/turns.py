@@ -37,7 +37,7 @@ class Turn:
         _enclosing.reset(self._token)
 
     def lends(self, lock: Any) -> bool:
-        return lock is self._lock and not self._has_ended and (self.admits_other_tasks or self._is_own_task())
+        return not self._has_ended and lock is self._lock and (self.admits_other_tasks or self._is_own_task())
 
     def is_current(self) -> bool:
         """Whether the running code belongs to this turn's call, and not to a nested one."""
@@ -78,6 +78,8 @@ class Turn:
         if self._uses == 0:
             self.on_release()
             self._release()
+            # A copy of the context keeps the turn, as a connection does that was opened during the call.
+            del self._lock, self._release, self._task
 
 
 class ReentrantLock:
