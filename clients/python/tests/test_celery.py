@@ -450,3 +450,24 @@ def test_the_end_of_a_recursion_raises_nothing_in_the_application(connection, ap
     enqueue_task(connection, notify)
     assert errors == []
     assert [message.headers["tenant"] for message in Outbox().enqueued(connection)] == ["acme"]
+
+
+def test_a_stamp_reaches_a_send_task_under_any_name(connection, task, override):
+    override(lambda *arguments, **options: Celery.send_task(*arguments, **options))
+    signature = task.s()
+    signature.stamp(function="billing")
+    enqueue_task(connection, signature)
+    assert len(Outbox().enqueued(connection)) == 1
+
+
+@pytest.mark.parametrize("days", [100, 200, 300])
+def test_a_wrapper_in_celerys_own_class_keeps_the_countdown_exact(connection, monkeypatch, app, task, days):
+    """Sentry installs such a wrapper. Celery 5.5 would add the countdown to the local time, across a clock change."""
+    original = Celery.send_task
+    monkeypatch.setattr(Celery, "send_task", lambda *arguments, **options: original(*arguments, **options))
+    app.conf.timezone = "Europe/Berlin"
+    delay = timedelta(days=days)
+
+    enqueue_task(connection, task, countdown=delay.total_seconds())
+    [message] = Outbox().enqueued(connection)
+    assert abs(message.due_at - delay - datetime.now(timezone.utc)) < timedelta(minutes=30)

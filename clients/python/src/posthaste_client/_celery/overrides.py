@@ -138,7 +138,7 @@ def _take_back(call: OverrideCall, options: Mapping[str, Any]) -> str:
     return task_id
 
 
-def is_stub(function: Any, *arguments: object, **options: object) -> bool:
+def is_stub(function: Any, /, *arguments: object, **options: object) -> bool:
     """Whether a function is a mock, or does not take the arguments that it would have to pass on."""
     if hasattr(function, "assert_not_called"):
         return not _is_spy(function)

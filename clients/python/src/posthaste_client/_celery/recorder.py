@@ -147,9 +147,12 @@ class _Recorder:
         return _CELERY_SEND_TASK(self._app, name, args, kwargs, **options)
 
     def _send_by_method(self, method: Any, /, *arguments: object, **options: Any) -> Any:
-        """The method gets the delay, so it is only validated here."""
-        take_delay(dict(options))
-        self._delay = None
+        """A subclass gets the delay, so it is only validated here. A wrapper in Celery's own class does not get it."""
+        if method is Celery.send_task:
+            self._delay = take_delay(options)
+        else:
+            take_delay(dict(options))
+            self._delay = None
         return method(self._app, *arguments, **options)
 
     def _send_through(self, wrapper: Any, /, *arguments: object, **options: Any) -> Any:
