@@ -164,11 +164,14 @@ def test_each_message_of_a_generator_keeps_the_value_that_was_assigned(session, 
 
 
 @pytest.mark.parametrize("model", [Post, Note])
-def test_a_message_of_a_generator_lacks_later_assignments(session, model):
+@pytest.mark.parametrize("flushes", [False, True])
+def test_a_message_of_a_generator_lacks_later_assignments(session, model, flushes):
     def changes(instance):
         instance.edits = 5
         yield Message("e", {"object": instance})
         instance.amount = 9
+        if flushes:
+            session.flush()
 
     event.listen(session, "before_flush", lambda *_: None)
     outbox.enqueue_all(session, changes(session.get(model, 1)))
@@ -189,7 +192,7 @@ def test_a_message_of_a_generator_lacks_later_changes_of_a_list(session, flushes
 
 
 @pytest.mark.parametrize("model", [Post, Note])
-@pytest.mark.parametrize(("steps", "edits"), [("", 1), ("flush", 1), ("flush expunge_all", 0)])
+@pytest.mark.parametrize(("steps", "edits"), [("", 1), ("flush", 0), ("flush expunge_all", 0)])
 def test_a_generator_can_flush_and_expunge(session, model, steps, edits):
     def changes(instance):
         instance.amount = 5
@@ -200,6 +203,21 @@ def test_a_generator_can_flush_and_expunge(session, model, steps, edits):
 
     outbox.enqueue_all(session, changes(session.get(model, 1)))
     assert [(payload["amount"], payload["edits"]) for payload in payloads(session)] == [(5, edits)] * 2
+
+
+@pytest.mark.parametrize("model", [Post, Note])
+@pytest.mark.parametrize("loss", ["deleted", "expunged"])
+def test_an_object_that_cannot_be_read_after_the_flush_keeps_its_values(session, model, loss):
+    instance = session.get(model, 1)
+    if loss == "deleted":
+        table = model.__tablename__
+        session.execute(text(f"CREATE TRIGGER archive AFTER UPDATE ON {table} BEGIN DELETE FROM {table}; END"))
+    else:
+        event.listen(session, "after_flush_postexec", lambda *_: session.expunge_all())
+
+    instance.amount = 5
+    outbox.enqueue(session, "e", instance)
+    assert [(payload["amount"], payload["edits"]) for payload in payloads(session)] == [(5, 0)]
 
 
 def test_values_that_only_a_query_loads_are_kept(session):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from . import _fields, _json
 from ._errors import DuplicateKey, InvalidMessage, PayloadTooLarge
 from ._trace import trace_headers
-from ._updates import UpdatedValue, keep_superseded
+from ._updates import UpdatedValue
 
 DEFAULT_MAX_PAYLOAD_BYTES = 1024 * 1024
 MAX_HEADER_BYTES = 64 * 1024
@@ -80,7 +80,9 @@ def check_messages(messages: Iterable[Message], max_payload_bytes: int) -> list[
         if is_lazy and (payload := checked[-1].unflushed):
             for value in payload.updated_values:
                 value.remember()
-    keep_superseded(updated_values(checked))
+
+    for value in updated_values(checked):
+        value.keep_if_superseded()
 
     keys = set()
     for key in filter(None, (each.idempotency_key for each in checked)):

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from ._script import T
-from ._updates import UpdatedValue, updated_columns
+from ._updates import UpdatedValue, flushed_value, updated_columns
 
 
 def is_pydantic_model(value: object) -> bool:
@@ -102,5 +102,6 @@ def _is_left_out(cls: Any, name: str) -> bool:
 
 def _dump_updated(model: Any, snapshot: Any, names: list[str]) -> str:
     # An assignment would mark the original as changed, because both share their state.
-    vars(snapshot).update({name: getattr(model, name) for name in names})
+    values = vars(snapshot)
+    values.update({name: flushed_value(model, name, values[name]) for name in names})
     return str(snapshot.model_dump_json())

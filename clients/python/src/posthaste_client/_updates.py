@@ -13,17 +13,11 @@ class UpdatedValue:
     """A part of a payload that depends on columns which the flush may set. Calling it returns the value to send."""
 
     def __init__(
-        self,
-        instance: Any,
-        names: list[str],
-        read_now: Callable[[], Any] | None,
-        read_flushed: Callable[[], Any],
-        field: str | None = None,
+        self, instance: Any, names: list[str], read_now: Callable[[], Any] | None, read_flushed: Callable[[], Any]
     ) -> None:
-        """Without a `field`, the value stands for the whole object. Without `read_now`, it is not loaded yet."""
+        """Without `read_now`, the value is not loaded yet."""
         self.state = instance._sa_instance_state
         self.names = names
-        self.part = (self.state, field)
         self._read_now = read_now
         self._read_flushed = read_flushed
         self._remembered: Any = _UNKNOWN
@@ -36,17 +30,9 @@ class UpdatedValue:
         """Must precede any code of the application that can change the object again."""
         self._remembered = self._current()
 
-    def keep_if_superseded(self, last: "UpdatedValue") -> None:
-        """Keeps the remembered value if the object has left its session, or was changed again.
-
-        `last` is the same part in the batch's last message. It reveals a change that has already been flushed.
-        """
-        if self._remembered is _UNKNOWN:
-            return
-
-        if not self.state.persistent or last._remembered != self._remembered:
-            self._is_superseded = True
-        elif self.state.modified:
+    def keep_if_superseded(self) -> None:
+        """Keeps the remembered value if it has changed. An earlier flush cannot be told from a later assignment."""
+        if self._remembered is not _UNKNOWN:
             self._is_superseded = self._current() != self._remembered
 
     def _current(self) -> Any:
@@ -64,11 +50,14 @@ class UpdatedValue:
             return _UNKNOWN
 
 
-def keep_superseded(values: Sequence[UpdatedValue]) -> None:
-    """Keeps a generator's later changes out of its earlier messages."""
-    last = {value.part: value for value in values}
-    for value in values:
-        value.keep_if_superseded(last[value.part])
+def flushed_value(instance: object, name: str, earlier: object) -> object:
+    """Returns `earlier` if the flush has removed the object's row, or a listener has expunged the object."""
+    from sqlalchemy.orm.exc import DetachedInstanceError, ObjectDeletedError
+
+    try:
+        return getattr(instance, name)
+    except (DetachedInstanceError, ObjectDeletedError):
+        return earlier
 
 
 def load_updated(session: Any, connection: Any, values: Sequence[UpdatedValue]) -> None:
