@@ -121,17 +121,32 @@ for (const [name, createHandle] of Object.entries(SQLITE_HANDLES)) {
   });
 }
 
+/** Wraps each object that it returns anew. */
+function deepProxy(object) {
+  function get(target, name) {
+    const value = target[name];
+    if (typeof value === "function") return value.bind(target);
+    return typeof value === "object" && value !== null ? deepProxy(value) : value;
+  }
+  return new Proxy(object, { get });
+}
+
 test("a proxy of Prisma can wrap each object that it returns", () =>
   withDriver("Prisma", "sqlite", async ({ transaction, from }, db) => {
     await db.migrate();
-    function get(target, name) {
-      const value = target[name];
-      if (typeof value === "function") return value.bind(target);
-      return typeof value === "object" && value !== null ? new Proxy(value, { get }) : value;
-    }
-
-    await transaction((tx) => outbox.enqueue(from(new Proxy(tx, { get })), EVENT));
+    await transaction((tx) => outbox.enqueue(from(deepProxy(tx)), EVENT));
     assert.deepEqual(await db.counts("outbox"), [1]);
+  }));
+
+test("a proxy of pg that wraps each object does not accumulate listeners", () =>
+  withDriver("pg", "postgres", async ({ root, transaction, from }) => {
+    await outbox.install(from(root));
+    await transaction(async (client) => {
+      await outbox.enqueue(from(deepProxy(client)), EVENT);
+      const listeners = client.connection.listenerCount("readyForQuery");
+      await outbox.enqueue(from(deepProxy(client)), EVENT);
+      assert.equal(client.connection.listenerCount("readyForQuery"), listeners);
+    });
   }));
 
 test("a wrapper's prepare decides which SQLite database gets the event", () => {

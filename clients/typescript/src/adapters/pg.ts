@@ -7,7 +7,16 @@ export interface PgClient {
   getTransactionStatus?(): string | null;
 }
 
+/** A property, because a proxy may wrap the connection anew at each access. */
+const WATCH = Symbol("posthaste status");
+
+interface Watch {
+  /** The last transaction status. Before pg 8.21, it is unknown until the server's next answer. */
+  status: string | undefined;
+}
+
 interface Connection {
+  [WATCH]?: Watch;
   prependListener(event: "readyForQuery", listener: (message: { status: string }) => void): void;
 }
 
@@ -17,9 +26,6 @@ interface Client extends PgClient {
   /** Only a pool has it. */
   totalCount?: number;
 }
-
-/** The last transaction status of each connection. Before pg 8.21, it is unknown until the server's next answer. */
-const statuses = new WeakMap<Connection, string | undefined>();
 
 /** Adapts a node-postgres client on which `BEGIN` has run. */
 export function fromPg(client: PgClient): AsyncAdapter {
@@ -56,15 +62,14 @@ export function pgGuard(given: unknown): Guard {
   const connection = client?.connection;
   if (!connection || !hasMethod(connection, "prependListener") || client.pipeline) return POSTGRES_MARKER;
 
-  watchStatus(client, connection);
-  const status = (): string | undefined => statuses.get(connection);
+  const watch = (connection[WATCH] ??= watchStatus(client, connection));
+  const status = (): string | undefined => watch.status;
   if (status() === undefined) return POSTGRES_MARKER;
   return { probes: [], condition: "?::text = 'T'", values: [{ toPostgres: status } as unknown as string] };
 }
 
-function watchStatus(client: Client, connection: Connection): void {
-  if (statuses.has(connection)) return;
-
-  statuses.set(connection, client.getTransactionStatus?.() ?? undefined);
-  connection.prependListener("readyForQuery", ({ status }) => statuses.set(connection, status));
+function watchStatus(client: Client, connection: Connection): Watch {
+  const watch = { status: client.getTransactionStatus?.() ?? undefined };
+  connection.prependListener("readyForQuery", ({ status }) => (watch.status = status));
+  return watch;
 }
