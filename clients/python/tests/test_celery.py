@@ -471,3 +471,19 @@ def test_a_wrapper_in_celerys_own_class_keeps_the_countdown_exact(connection, mo
     enqueue_task(connection, task, countdown=delay.total_seconds())
     [message] = Outbox().enqueued(connection)
     assert abs(message.due_at - delay - datetime.now(timezone.utc)) < timedelta(minutes=30)
+
+
+class Unprintable(int):
+    def __repr__(self):
+        raise RuntimeError("the object is detached")
+
+
+def test_arguments_without_a_repr_reach_a_send_task(connection, task, override):
+    def send_task(app, name, args, *arguments, **options):
+        if args[0] < 2:
+            enqueue_task(connection, task, [Unprintable(args[0] + 1)], argsrepr="hidden")
+        return Celery.send_task(app, name, args, *arguments, **options)
+
+    override(send_task)
+    enqueue_task(connection, task, [Unprintable(0)], argsrepr="hidden")
+    assert len(Outbox().enqueued(connection)) == 3

@@ -42,7 +42,11 @@ class Request(NamedTuple):
     def describe(self) -> str:
         """A text, because a replacement can change the arguments in place."""
         task = dict(self.task) if isinstance(self.task, Signature) else self.task_name
-        return repr((task, self.args or None, self.kwargs or None, self.options))
+        try:
+            return repr((task, self.args or None, self.kwargs or None, self.options))
+        except Exception:
+            # With `argsrepr`, Celery needs no `repr`. Such a request equals no other, so the depth ends a recursion.
+            return str(uuid4())
 
 
 @dataclass
