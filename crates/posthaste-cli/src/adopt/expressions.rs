@@ -220,6 +220,11 @@ impl Expressions<'_> {
         }
     }
 
+    /// The condition that a row's key has the length of a UUID, in bytes or as text with or without hyphens.
+    pub(super) fn has_uuid_key(&self) -> String {
+        format!("length(replace({}, '-', '')) = 32", self.name(&self.columns.key))
+    }
+
     fn payload(&self, column: &Column) -> String {
         let value = self.of(column);
         let text = self.text(column);

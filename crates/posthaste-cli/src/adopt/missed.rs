@@ -12,6 +12,9 @@ use crate::database::session::{Fault, Session};
 /// `doctor` examines this many rows, if the key tells which are the newest.
 const RECENT_ROWS: u32 = 100_000;
 
+const FIND_UNMARKED: &str =
+    "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND {has_receipt} LIMIT 1";
+
 pub(super) struct Missed {
     pub(super) count: u64,
     /// The condition that selects the missed rows from the backlog. `None` if they look like the skipped rows.
@@ -68,8 +71,7 @@ impl<'a> Rows<'a> {
 
     /// Whether a forwarded row has no mark.
     pub(super) async fn has_unmarked(&self, session: &mut Session) -> Result<bool, Fault> {
-        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND {has_receipt} LIMIT 1";
-        Ok(self.adoption.marks_rows && self.number(session, sql, "TRUE").await?.is_some())
+        Ok(self.adoption.marks_rows && self.number(session, FIND_UNMARKED, "TRUE").await?.is_some())
     }
 
     /// The adoption, with the record that the application overwrites marks.
@@ -119,6 +121,12 @@ impl<'a> Rows<'a> {
         let sql =
             "SELECT 1 FROM {source} AS NEW WHERE {examined} AND NOT ({unsent}) AND {has_receipt} LIMIT 1";
         Ok(self.number(session, sql, "TRUE").await?.is_some())
+    }
+
+    /// Whether an unsent row with a receipt has a key that could come from a counter, which is any but a UUID.
+    pub(super) async fn has_unmarked_without_uuid(&self, session: &mut Session) -> Result<bool, Fault> {
+        let condition = format!("NOT ({})", self.row.has_uuid_key());
+        Ok(self.number(session, FIND_UNMARKED, &condition).await?.is_some())
     }
 
     /// Whether the first row looks like that of a new table. It is unsent, and has the first id or no receipt.

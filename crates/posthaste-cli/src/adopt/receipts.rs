@@ -105,11 +105,13 @@ async fn may_have_reused_ids(
     if adoption.reuses_ids {
         return Ok(true);
     }
-    let is_counter = row.columns.key.kind == Kind::Integer;
-    if !is_counter || adoption.relies_on_receipts() || rows.has_marked(session).await? {
+    if adoption.relies_on_receipts() || rows.has_marked(session).await? {
         return Ok(false);
+    }
+    if !adoption.loses_marks {
+        return rows.has_unmarked_without_uuid(session).await;
     }
 
     // An application that overwrites marks may leave none, so their absence is no evidence of a new table.
-    Ok(!adoption.loses_marks || rows.may_have_restarted(session).await?)
+    Ok(row.columns.key.kind == Kind::Integer && rows.may_have_restarted(session).await?)
 }

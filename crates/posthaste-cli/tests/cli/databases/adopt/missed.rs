@@ -410,3 +410,42 @@ fn renaming_the_table_repeats_no_row_that_was_saved_twice(db: &Fixture) {
 
     assert_eq!(db.adopt(&EVENTS.replace("events", "moved"))["imported"], 0);
 }
+
+/// Publishes a row, replaces the table with one whose unsent row has the same id, and returns what is published next.
+fn publish_from_a_new_table(db: &Fixture, table: &str, id_type: &str, id: &str) -> Vec<serde_json::Value> {
+    let create = format!(
+        "CREATE TABLE {table} (id {id_type} PRIMARY KEY, topic TEXT, payload TEXT, state VARCHAR(9))"
+    );
+    let insert = |topic| format!("INSERT INTO {table} (id, topic, state) VALUES ({id}, '{topic}', 'new')");
+    let options = format!("--from {table} --topic-column topic --status-column state --sent-value sent");
+    db.execute(&create);
+    db.adopt(&options);
+    db.execute(&insert("old"));
+    assert_eq!(field(&db.drain(), "event_type"), ["old"]);
+
+    db.execute(&format!("DROP TABLE {table}"));
+    db.execute(&create);
+    db.execute(&insert("new"));
+    db.adopt(&options);
+    db.drain()
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn a_new_table_with_decimal_or_text_ids_loses_no_row(db: &Fixture) {
+    for (table, id_type, id) in [("decimals", "NUMERIC(19)", "1"), ("texts", "VARCHAR(40)", "'event-1'")] {
+        let published = publish_from_a_new_table(db, table, id_type, id);
+        assert_eq!(field(&published, "event_type"), ["new"], "{table}");
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn a_new_table_repeats_no_row_with_the_same_uuid(db: &Fixture) {
+    let uuid = "'0199a3c4-5d6e-7f80-9a1b-2c3d4e5f6a7b'";
+    for (table, id_type, id) in [
+        ("hyphens", "VARCHAR(40)", uuid.to_owned()),
+        ("digits", "CHAR(32)", uuid.replace('-', "")),
+        ("native", db.pick("BLOB", "uuid", "BINARY(16)"), db.uuid(1).0),
+    ] {
+        assert!(publish_from_a_new_table(db, table, id_type, &id).is_empty(), "{table}");
+    }
+}
