@@ -73,6 +73,8 @@ pub(super) struct Controller {
     /// A lower limit for records that have failed before, while those time out together. They may just hang, so the
     /// other records keep their slots.
     repeat_limit: Option<usize>,
+    /// A queue causes late responses before its timeouts. One is suspected until this many more have arrived in time.
+    suspicion: usize,
     /// The part of a further slot that responses have earned.
     credit: f64,
     caution: Option<Caution>,
@@ -110,6 +112,7 @@ impl Controller {
             bounds,
             limit: bounds.initial,
             repeat_limit: None,
+            suspicion: 0,
             credit: 0.0,
             caution: None,
             reserved_until: None,
@@ -253,6 +256,8 @@ impl Controller {
             // A later request cannot overtake one that waits in a queue.
             _ if self.marks.fast > start.number => {}
             Congestion::BlamedTimeout if !is_crowded || is_early => {}
+            // The record hangs. A lower limit would only make healthy retries wait for it.
+            _ if attempt.group.is_repeat && !is_early && self.suspicion == 0 => {}
             Congestion::BlamedTimeout if attempt.group.is_repeat => {
                 self.repeat_limit = Some(self.repeat_limit.map_or(self.load / 2, without_abandoned));
             }
@@ -314,9 +319,13 @@ impl Controller {
             .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
     }
 
-    /// A fast response shows that the requests before it do not wait in a queue.
+    /// A late response suggests a queue. A fast one shows that the requests before it do not wait in a queue.
     fn note_response(&mut self, attempt: &Attempt, now: Instant) {
-        if self.is_within(now - attempt.start.at, 1) {
+        let latency = now - attempt.start.at;
+        let is_late = self.bounds.timeout.is_some_and(|timeout| latency > timeout / 2);
+        self.suspicion = if is_late { SEVERAL_REQUESTS } else { self.suspicion.saturating_sub(1) };
+
+        if self.is_within(latency, 1) {
             self.marks.fast = self.marks.fast.max(attempt.start.number);
             self.repeat_limit.take_if(|_| !attempt.group.is_repeat);
         }

@@ -19,6 +19,12 @@ fn start(controller: &mut Controller, count: usize) -> Vec<Attempt> {
     (1..=count).map(attempt).collect()
 }
 
+fn start_repeats(controller: &mut Controller, count: usize) -> Vec<Attempt> {
+    let mut attempts = start(controller, count);
+    attempts.iter_mut().for_each(|attempt| attempt.group.is_repeat = true);
+    attempts
+}
+
 /// Runs waves of up to `demand` attempts that take `latencies`. Returns the limit after each.
 fn waves(controller: &mut Controller, demand: usize, latencies: &[u64]) -> Vec<usize> {
     let wave = |millis: &u64| {
@@ -90,13 +96,26 @@ fn unexplained_early_failures_cut_the_limit_to_a_quarter_once() {
 #[test]
 fn repeats_that_time_out_together_limit_only_the_repeats() {
     let mut controller = Controller { limit: 100, ..adaptive() };
-    let mut attempts = start(&mut controller, 40);
-    attempts.iter_mut().for_each(|attempt| attempt.group.is_repeat = true);
+    waves(&mut controller, 1, &[10, 8_000]);
+    let attempts = start_repeats(&mut controller, 40);
     assert_eq!(fail(&mut controller, &attempts, Congestion::BlamedTimeout), 100);
     assert!(controller.admits_repeat(1) && !controller.admits_repeat(2));
 
     waves(&mut controller, 1, &[10]);
     assert!(controller.admits_repeat(99));
+}
+
+#[test]
+fn repeats_that_time_out_without_recent_late_responses_limit_nothing() {
+    for latencies in [&[10][..], &[8_000, 10, 10, 10]] {
+        for congestion in [Congestion::Timeout, Congestion::BlamedTimeout] {
+            let mut controller = Controller { limit: 100, ..adaptive() };
+            waves(&mut controller, 1, latencies);
+            let attempts = start_repeats(&mut controller, 40);
+            assert_eq!(fail(&mut controller, &attempts, congestion), 100);
+            assert!(controller.admits_repeat(99));
+        }
+    }
 }
 
 #[test]
