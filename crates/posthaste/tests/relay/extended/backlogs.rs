@@ -166,6 +166,17 @@ fn runs_of_fast_and_slow_events_do_not_slow_the_drain() {
 }
 
 #[test]
+fn varying_latencies_after_a_fast_backlog_are_not_taken_for_a_queue() {
+    for (shortest, longest) in [(500, 3_000), (300, 4_000)] {
+        let varying = Case::varying(300, 600, move |_, random| random.u64(shortest..longest));
+        let figures = Case { fast_backlog: 400, ..varying }.measure(&format!("up to {longest} ms"));
+
+        // The experiments take a few round trips. A wrong capacity would last for 30 s more.
+        assert!(figures.seconds <= 25.0, "{figures:?}");
+    }
+}
+
+#[test]
 fn a_receiver_whose_latency_grows_less_than_its_load_is_used_in_full() {
     assert_as_fast("contention", &Case { contention: millis(4), ..Case::new(300, 20_000, 400) }, 113.3);
 }

@@ -234,6 +234,14 @@ impl QueueDetector {
     /// Judges the round at the `restored` load. A queue returns with that load.
     fn confirm(&mut self, experiment: Experiment, after: Sample, restored: Sample, now: Instant) -> Advice {
         let Experiment { before, fallback, .. } = experiment;
+
+        // A queue adds about as much to the fastest response as to the median, which can also rise by chance.
+        let rise = restored.median.saturating_sub(after.median);
+        if restored.fastest < after.fastest + rise / 2 {
+            self.tolerate(before.median, now);
+            return fallback;
+        }
+
         let is_large = before.load > LARGE_LOAD;
         let with_queue = if is_large {
             before.median * 7 / 8..=before.median * 9 / 8
