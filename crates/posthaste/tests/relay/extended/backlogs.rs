@@ -14,6 +14,8 @@ use self::case::{Case, Incident, Types};
 use self::server::Layout;
 use crate::support::*;
 
+type WithLayout = fn(Receiver) -> Receiver;
+
 /// The same case with one or several event types, at one or several URLs.
 fn layouts(case: &Case) -> impl Iterator<Item = (String, Case)> {
     let all = [
@@ -248,7 +250,7 @@ async fn a_healthy_retry_does_not_wait_for_messages_that_hang() {
     };
 
     // Release 0.1.6 takes 81, 5 and 149 s. At one URL, the failures open its circuit.
-    let layouts: [(fn(Receiver) -> Receiver, u64); 3] =
+    let layouts: [(WithLayout, u64); 3] =
         [(identity, 90), (Receiver::by_key, 15), (Receiver::isolating_types, 165)];
     for (layout, seconds) in layouts {
         let receiver = layout(Receiver::new(script(Instant::now() + secs(100))));
