@@ -93,6 +93,21 @@ fn a_relay_recovers_after_slow_events_have_followed_a_fast_backlog() {
 }
 
 #[test]
+fn a_relay_recovers_although_a_burst_has_reached_the_queue_out_of_order() {
+    for (connecting, after) in [(40, 1), (84, 5), (84, 12), (84, 25)] {
+        let incident = Some((secs(after), Incident::InstantEvent));
+        let burst = Case { fast_backlog: 1_000, connecting, incident, ..Case::new(4, 100, 2_200) };
+        let by_key = ("a URL per key".to_owned(), Case { layout: Layout::UrlPerKey, ..burst.clone() });
+
+        for (name, case) in layouts(&burst).chain([by_key]) {
+            let name = format!("{name}, {connecting} connect, overtaken after {after} s");
+            let figures = case.measure(&name);
+            assert!(figures.requests_per_message <= 3.0 && figures.seconds <= 180.0, "{name}: {figures:?}");
+        }
+    }
+}
+
+#[test]
 fn responses_near_the_timeout_cause_few_repeats() {
     for (case, ideal_seconds) in [(Case::new(8, 200, 7_000), 175.0), (Case::new(4, 150, 4_000), 150.0)] {
         for (name, case) in layouts(&case) {
@@ -213,6 +228,37 @@ async fn a_cut_for_messages_that_hang_does_not_slow_a_later_backlog() {
             within(secs(30), receiver.until_delivered(hanging * 3 + 1_000)).await;
             running.handle.abandon();
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_hang_behind_late_responses_leave_the_limit_of_first_attempts() {
+    let script = |it: &posthaste::Record| match it.aggregate.aggregate_type() {
+        "hangs" => Reply::Slow(60),
+        "late" => Reply::Slow(7),
+        "usual" => Reply::Slow(1),
+        _ => OK,
+    };
+    let message = |kind, key: usize| Message::new("e").aggregate(kind, key);
+    let kind = |key: usize| match key % 10 {
+        3 => "hangs",
+        6 => "late",
+        _ => "fast",
+    };
+
+    for receiver in Receiver::layouts(|| Receiver::new(script)) {
+        let store = database(4);
+        enqueue(&store, &many(1_000, |key| message("usual", key)));
+        let running = start(relay(&store, &receiver));
+        within(secs(30), receiver.until_delivered(1_000)).await;
+
+        enqueue(&store, &many(400, |key| message(kind(key), key)));
+        pass(secs(11)).await;
+
+        // After a cut, this would take 17 s.
+        enqueue(&store, &many(1_000, |key| message("usual", 1_000 + key)));
+        within(secs(8), receiver.until_delivered(2_360)).await;
+        running.handle.abandon();
     }
 }
 

@@ -23,6 +23,8 @@ use crate::relay::engine::protocol::{Attempt, Start};
 const INITIAL_LIMIT: usize = 8;
 /// Fewer timeouts than this can be those of single messages.
 const SEVERAL_REQUESTS: usize = 3;
+/// After late responses, this many timeouts without a success show a queue, even if a request has overtaken them.
+const MANY_REQUESTS: usize = 8;
 /// Slow growth takes at least this many accepted requests for a slot, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// The part of a slot that a prompt response still earns near the timeout. With less, a large receiver idles for minutes.
@@ -75,6 +77,8 @@ pub(super) struct Controller {
     repeat_limit: Option<usize>,
     /// A queue causes late responses before its timeouts. One is suspected until this many more have arrived in time.
     suspicion: usize,
+    /// The number of recent late responses. Any other response cancels one.
+    late: usize,
     /// The part of a further slot that responses have earned.
     credit: f64,
     caution: Option<Caution>,
@@ -113,6 +117,7 @@ impl Controller {
             limit: bounds.initial,
             repeat_limit: None,
             suspicion: 0,
+            late: 0,
             credit: 0.0,
             caution: None,
             reserved_until: None,
@@ -200,6 +205,10 @@ impl Controller {
         let latency = now - start.at;
         self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
         self.note_response(attempt, now);
+        // A cheap request can bypass a queue.
+        if !self.has_slowed_down() {
+            self.free_repeats(attempt, now);
+        }
         self.repeat_limit = self.repeat_limit.map(|limit| limit + 1).filter(|limit| *limit < self.limit);
 
         let is_delayed =
@@ -235,6 +244,7 @@ impl Controller {
             self.timeouts += 1;
         } else {
             self.note_response(attempt, now);
+            self.free_repeats(attempt, now);
         }
         self.silence.end(now);
         self.measure(attempt.start, None, now);
@@ -244,23 +254,26 @@ impl Controller {
     pub(super) fn on_congestion(&mut self, attempt: &Attempt, congestion: Congestion, now: Instant) {
         let start = attempt.start;
         let is_handled = start.number <= self.marks.cut;
+        let is_overtaken = self.marks.fast > start.number;
         let is_crowded = self.load >= SEVERAL_REQUESTS;
         // A closed connection has the class of a timeout, but an early one has not waited in a queue.
         let is_early = self.bounds.timeout.is_some() && self.is_within(now - start.at, 2);
+        let is_overrun = is_crowded && !is_early && self.is_overrun();
+
         match congestion {
             Congestion::Refusal if is_handled => {}
             Congestion::Refusal => {
                 self.cut(self.limit / 2);
                 self.slow_down(self.limit, None, now);
             }
-            // A later request cannot overtake one that waits in a queue.
-            _ if self.marks.fast > start.number => {}
+            // A burst can reach a queue out of order, and a cheap request can bypass it. The retries must not refill it.
+            _ if is_overtaken && is_overrun => self.limit_repeats(),
+            // Otherwise a later request does not overtake one that waits in a queue.
+            _ if is_overtaken => {}
             Congestion::BlamedTimeout if !is_crowded || is_early => {}
             // The record hangs. A lower limit would only make healthy retries wait for it.
             _ if attempt.group.is_repeat && !is_early && self.suspicion == 0 => {}
-            Congestion::BlamedTimeout if attempt.group.is_repeat => {
-                self.repeat_limit = Some(self.repeat_limit.map_or(self.load / 2, without_abandoned));
-            }
+            Congestion::BlamedTimeout if attempt.group.is_repeat => self.limit_repeats(),
             _ if is_early && is_handled => {}
             // The retries must find room. If they fail too, their messages are blamed, and nothing cuts the limit.
             _ if is_early => {
@@ -324,11 +337,21 @@ impl Controller {
         let latency = now - attempt.start.at;
         let is_late = self.bounds.timeout.is_some_and(|timeout| latency > timeout / 2);
         self.suspicion = if is_late { SEVERAL_REQUESTS } else { self.suspicion.saturating_sub(1) };
+        self.late = if is_late { SEVERAL_REQUESTS.min(self.late + 1) } else { self.late.saturating_sub(1) };
 
         if self.is_within(latency, 1) {
             self.marks.fast = self.marks.fast.max(attempt.start.number);
-            self.repeat_limit.take_if(|_| !attempt.group.is_repeat);
         }
+    }
+
+    /// Whether a recent response was late, although the receiver can answer much faster.
+    fn has_slowed_down(&self) -> bool {
+        self.late > 0 && self.bounds.timeout.is_some_and(|timeout| !self.is_within(timeout / 2, 1))
+    }
+
+    /// Whether many requests have timed out after more than one late response.
+    fn is_overrun(&self) -> bool {
+        self.timeouts >= MANY_REQUESTS && self.late > 1 && self.has_slowed_down()
     }
 
     fn measure(&mut self, start: Start, latency: Option<Duration>, now: Instant) {
@@ -360,6 +383,17 @@ impl Controller {
         self.limit = limit.max(1);
         self.marks.cut = self.marks.started;
         self.interrupt();
+    }
+
+    fn limit_repeats(&mut self) {
+        self.repeat_limit = Some(self.repeat_limit.map_or(self.load / 2, without_abandoned));
+    }
+
+    /// Ends the limit of the repeats, if this is a fast response to a first attempt.
+    fn free_repeats(&mut self, attempt: &Attempt, now: Instant) {
+        if !attempt.group.is_repeat && self.is_within(now - attempt.start.at, 1) {
+            self.repeat_limit = None;
+        }
     }
 
     fn slow_down(&mut self, from: usize, latency: Option<Duration>, now: Instant) {

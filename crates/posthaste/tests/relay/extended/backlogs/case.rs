@@ -40,6 +40,8 @@ pub(super) struct Case {
     pub(super) cost: Cost,
     /// Each busy worker adds this to the time of a request.
     pub(super) contention: Duration,
+    /// This many requests at the start of the backlog need a new connection, so that later ones overtake them.
+    pub(super) connecting: usize,
     pub(super) types: Types,
     pub(super) keys: usize,
     pub(super) layout: Layout,
@@ -76,6 +78,7 @@ impl Case {
             messages,
             cost: Rc::new(cost),
             contention: Duration::ZERO,
+            connecting: 0,
             types: Types::Rotating(1),
             keys: usize::MAX,
             layout: Layout::IsolatedTypes,
@@ -120,6 +123,7 @@ impl Case {
             pass(secs(1)).await;
         }
 
+        server.set_connecting(self.connecting);
         let backlog = self.backlog(seed);
         for (store, part) in stores.iter().zip(backlog.chunks(self.messages.div_ceil(self.outboxes))) {
             enqueue(store, part);

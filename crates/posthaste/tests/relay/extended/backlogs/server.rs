@@ -8,9 +8,11 @@ use posthaste::{
     BatchKeys, BatchOutcome, Batching, FailureScope, Message, MessageId, PublishError, Publisher,
     PublisherLimits, Record, async_trait,
 };
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::support::millis;
+
+const CONNECTING_TIME: Duration = Duration::from_millis(20);
 
 /// How messages map to targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +39,8 @@ struct State {
     slowdown: f64,
     /// Each busy worker adds this to the time of a request.
     contention: Duration,
+    /// This many further requests need a new connection.
+    connecting: usize,
     received: usize,
     delivered: HashSet<MessageId>,
 }
@@ -57,6 +61,7 @@ impl Server {
             random,
             slowdown: 1.0,
             contention: Duration::ZERO,
+            connecting: 0,
             received: 0,
             delivered: HashSet::new(),
         };
@@ -78,6 +83,10 @@ impl Server {
 
     pub(super) fn set_contention(&self, contention: Duration) {
         self.state().contention = contention;
+    }
+
+    pub(super) fn set_connecting(&self, requests: usize) {
+        self.state().connecting = requests;
     }
 
     /// How long a request of another client would wait for a worker.
@@ -113,8 +122,16 @@ impl Server {
         *free_at
     }
 
+    async fn answer(&self, records: &[Arc<Record>]) {
+        if self.state().connecting > 0 {
+            self.state().connecting -= 1;
+            sleep(CONNECTING_TIME).await;
+        }
+        sleep_until(self.admit(records)).await;
+    }
+
     async fn post(&self, records: &[Arc<Record>]) -> Result<(), PublishError> {
-        timeout(self.timeout, sleep_until(self.admit(records))).await.map_err(|_| self.timeout_error())?;
+        timeout(self.timeout, self.answer(records)).await.map_err(|_| self.timeout_error())?;
         self.state().delivered.extend(records.iter().map(|record| record.id));
         Ok(())
     }

@@ -118,6 +118,47 @@ fn repeats_that_time_out_without_recent_late_responses_limit_nothing() {
     }
 }
 
+/// A controller whose 40 requests have timed out, after later ones were answered with these latencies.
+fn overtaken(latencies: &[u64]) -> Controller {
+    let mut controller = Controller { limit: 100, ..adaptive() };
+    let attempts = start(&mut controller, 40 + latencies.len());
+    let (timed_out, answered) = attempts.split_at(40);
+    for (attempt, millis) in answered.iter().zip(latencies) {
+        controller.on_accept(attempt, false, attempt.start.at + Duration::from_millis(*millis));
+    }
+
+    for attempt in timed_out {
+        controller.on_failure(attempt, true, attempt.start.at + TIMEOUT);
+        controller.on_congestion(attempt, Congestion::BlamedTimeout, attempt.start.at + TIMEOUT);
+    }
+    controller
+}
+
+#[test]
+fn overtaken_requests_limit_the_repeats_only_after_several_late_responses() {
+    assert!(!overtaken(&[10, 6_000, 8_000]).admits_repeat(2));
+    assert!(overtaken(&[10, 10, 8_000]).admits_repeat(99));
+    assert!(overtaken(&[6_000, 6_000, 8_000]).admits_repeat(99), "a receiver that is always slow");
+}
+
+#[test]
+fn one_fast_success_does_not_free_the_repeats_after_several_late_responses() {
+    let mut controller = overtaken(&[10, 6_000, 8_000]);
+    waves(&mut controller, 1, &[10]);
+    assert!(!controller.admits_repeat(3));
+
+    waves(&mut controller, 1, &[10]);
+    assert!(controller.admits_repeat(99));
+}
+
+#[test]
+fn a_fast_error_frees_the_repeats_for_its_own_retry() {
+    let mut controller = overtaken(&[10, 6_000, 8_000]);
+    let attempt = start(&mut controller, 1).remove(0);
+    controller.on_failure(&attempt, false, attempt.start.at + Duration::from_millis(10));
+    assert!(controller.admits_repeat(99));
+}
+
 #[test]
 fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
     let mut controller = adaptive();
