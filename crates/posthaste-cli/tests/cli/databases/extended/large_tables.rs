@@ -216,8 +216,10 @@ fn the_cost_of_status_does_not_grow_with_a_blocked_backlog(db: &Fixture) {
     db.generate(LARGE, &[("aggregate_id", "n % 1000"), ("next_attempt_at", &due)]);
     let read = rows_read(db, || _ = db.status());
 
+    // A slow count is cancelled and repeated with a bitmap scan, so the rows of one count can be read twice.
+    // A pass over the backlog would read each new row, which is more than that.
     db.generate(LARGE, &[("id", OTHER_ID), ("aggregate_id", "n % 1000")]);
-    within(db, read + read / 50, "status --json");
+    within(db, read + LARGE * 5 / 6, "status --json");
 }
 
 #[matrix(postgres)]
