@@ -258,7 +258,9 @@ server_version() { # SERVER VERSION
   if [ "$1" = postgres ]; then
     # The system's pg_dump refuses a newer server.
     mkdir "$scratch/clients"
-    ln -s "$bin"/{pg_dump,pg_restore,psql} "$scratch/clients"
+    ln -s "$bin"/{pg_dump,pg_restore} "$scratch/clients"
+    # psql is the reference for connection settings. Before version 15, it ignores HOME and a certificate's IP addresses.
+    [ "$2" -lt 15 ] || ln -s "$bin/psql" "$scratch/clients"
     local -x PATH=$scratch/clients:$PATH
   fi
 
