@@ -3,18 +3,14 @@
 //! The relays have the settings of `init`. `POSTHASTE_SEEDS` sets the number of seeds, and `--no-capture` shows the figures.
 
 mod case;
+mod retries;
 mod server;
 
-use std::convert::identity;
-
-use posthaste::{Message, RetryPolicy};
-use tokio::time::Instant;
+use posthaste::Message;
 
 use self::case::{Case, Incident, Types};
 use self::server::Layout;
 use crate::support::*;
-
-type WithLayout = fn(Receiver) -> Receiver;
 
 /// The same case with one or several event types, at one or several URLs.
 fn layouts(case: &Case) -> impl Iterator<Item = (String, Case)> {
@@ -104,6 +100,18 @@ fn a_relay_recovers_although_a_burst_has_reached_the_queue_out_of_order() {
             let figures = case.measure(&name);
             assert!(figures.requests_per_message <= 3.0 && figures.seconds <= 180.0, "{name}: {figures:?}");
         }
+    }
+}
+
+#[test]
+fn a_relay_recovers_if_a_few_requests_overload_the_receiver() {
+    for (name, case) in [
+        ("a short backlog", Case::new(1, 8, 4_000)),
+        ("few keys", Case { keys: 7, ..Case::new(1, 40, 4_000) }),
+        ("a URL per key", Case { layout: Layout::UrlPerKey, ..Case::new(2, 12, 4_000) }),
+    ] {
+        let figures = Case { incident: Some((secs(12), Incident::InstantEvent)), ..case }.measure(name);
+        assert!(figures.requests_per_message <= 3.0, "{name}: {figures:?}");
     }
 }
 
@@ -279,38 +287,6 @@ async fn messages_that_close_their_connection_do_not_slow_the_others() {
         enqueue(&store, &many(2_500, |key| message(50 + key)));
         // At the initial limit of one URL, this would take 250 s.
         within(secs(90), receiver.until_delivered(2_040)).await;
-        running.handle.abandon();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_healthy_retry_does_not_wait_for_messages_that_hang() {
-    let hangs = |key: usize| (200..360).contains(&key) && key % 4 == 1;
-    let message = |kind, key: usize| Message::new("e").aggregate(kind, key);
-    let script = |recovery: Instant| {
-        move |it: &posthaste::Record| match it.aggregate.aggregate_type() {
-            "hangs" => Reply::Slow(60),
-            "flaky" if Instant::now() < recovery => Reply::Status(500),
-            _ => OK,
-        }
-    };
-
-    // Release 0.1.6 takes 81, 5 and 149 s. At one URL, the failures open its circuit.
-    let layouts: [(WithLayout, u64); 3] =
-        [(identity, 90), (Receiver::by_key, 15), (Receiver::isolating_types, 165)];
-    for (layout, seconds) in layouts {
-        let receiver = layout(Receiver::new(script(Instant::now() + secs(100))));
-        let store = database(6);
-        enqueue(&store, &many(400, |key| message(if hangs(key) { "hangs" } else { "works" }, key)));
-        let policy = RetryPolicy::fixed(secs(15)).unlimited_attempts();
-        let running = start(relay(&store, &receiver).retry(policy));
-        pass(secs(60)).await;
-
-        enqueue(&store, &many(6, |key| message(if key < 5 { "flaky" } else { "later" }, key)));
-        pass(secs(40)).await;
-
-        // Two at a time, each round of the hanging messages would take 200 s.
-        within(secs(seconds), receiver.until_delivered(366)).await;
         running.handle.abandon();
     }
 }

@@ -258,7 +258,8 @@ impl Dispatcher {
                 buffer.earlier(first, second)
             }
         };
-        held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))
+        let next = held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))?;
+        Some(health.preferred_repeat(next, buffer, now).unwrap_or(next))
     }
 
     /// Records a request that succeeded. Returns whether rows that wait for a sweep can now be delivered.

@@ -54,9 +54,9 @@ impl Judge {
         self.has_able_peer = exists;
     }
 
-    /// What a message's latest failure was charged to, if it has failed.
-    pub(super) fn failed_at(&self, id: MessageId) -> Option<Scope> {
-        self.messages.get(id).map(|history| history.scope)
+    /// The failures of a message, if it has any.
+    pub(super) fn history(&self, id: MessageId) -> Option<History> {
+        self.messages.get(id)
     }
 
     /// Adds an accepted request to the evidence of these scopes.
@@ -86,6 +86,7 @@ impl Judge {
     ) -> Judgement {
         let Incident { attempt, error, number, now, .. } = incident;
         if !incident.needs_evidence() {
+            self.messages.touch(attempt.record.id, number);
             let message = MessageFacts::default();
             let decision = decide(error, message, TargetFacts::default(), policy);
             return Judgement { decision, message, rules_out_overload: false };
@@ -96,7 +97,8 @@ impl Judge {
 
         let failures = message.failures.saturating_add(1);
         let charge = if incident.is_batch() { Charge::Target } else { decision.charge };
-        self.messages.insert(attempt.record.id, History { scope: incident.part(), failures, latest, charge });
+        let history = History { scope: incident.part(), failures, latest, charge, ended: number };
+        self.messages.insert(attempt.record.id, history);
         if !incident.is_batch() {
             let accepted = self.evidence.newest_accepted();
             let occurrence = Occurrence { number, accepted, is_first: failures == 1, at: now };

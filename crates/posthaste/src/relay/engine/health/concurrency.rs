@@ -5,6 +5,7 @@
 //! `docs/adr/concurrency.md` gives the reasons.
 
 mod queue;
+mod responses;
 mod round;
 mod silence;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use self::queue::{Advice, QueueDetector, exceeds};
+use self::responses::{Response, Responses};
 use self::silence::Silence;
 use super::breaker::{Basis, Breaker};
 use crate::relay::engine::buffer::Pick;
@@ -75,10 +77,7 @@ pub(super) struct Controller {
     /// A lower limit for records that have failed before, while those time out together. They may just hang, so the
     /// other records keep their slots.
     repeat_limit: Option<usize>,
-    /// A queue causes late responses before its timeouts. One is suspected until this many more have arrived in time.
-    suspicion: usize,
-    /// The number of recent late responses. Any other response cancels one.
-    late: usize,
+    responses: Responses,
     /// The part of a further slot that responses have earned.
     credit: f64,
     caution: Option<Caution>,
@@ -116,8 +115,7 @@ impl Controller {
             bounds,
             limit: bounds.initial,
             repeat_limit: None,
-            suspicion: 0,
-            late: 0,
+            responses: Responses::default(),
             credit: 0.0,
             caution: None,
             reserved_until: None,
@@ -166,6 +164,11 @@ impl Controller {
     /// Whether the oldest records keep timing out.
     pub(super) fn is_timing_out(&self) -> bool {
         self.timeouts >= SEVERAL_REQUESTS
+    }
+
+    /// Whether a repeat may have to wait for others that hang.
+    pub(super) fn repeats_compete(&self) -> bool {
+        self.is_timing_out() || self.repeat_limit.is_some()
     }
 
     /// Whether the limit can be lower than when an attempt started.
@@ -242,6 +245,7 @@ impl Controller {
     pub(super) fn on_failure(&mut self, attempt: &Attempt, is_timeout: bool, now: Instant) {
         if is_timeout {
             self.timeouts += 1;
+            self.responses.timed_out(attempt);
         } else {
             self.note_response(attempt, now);
             self.free_repeats(attempt, now);
@@ -272,7 +276,7 @@ impl Controller {
             _ if is_overtaken => {}
             Congestion::BlamedTimeout if !is_crowded || is_early => {}
             // The record hangs. A lower limit would only make healthy retries wait for it.
-            _ if attempt.group.is_repeat && !is_early && self.suspicion == 0 => {}
+            _ if attempt.group.is_repeat && !is_early && !self.responses.suggest_queue(self.load) => {}
             Congestion::BlamedTimeout if attempt.group.is_repeat => self.limit_repeats(),
             _ if is_early && is_handled => {}
             // The retries must find room. If they fail too, their messages are blamed, and nothing cuts the limit.
@@ -336,22 +340,29 @@ impl Controller {
     fn note_response(&mut self, attempt: &Attempt, now: Instant) {
         let latency = now - attempt.start.at;
         let is_late = self.bounds.timeout.is_some_and(|timeout| latency > timeout / 2);
-        self.suspicion = if is_late { SEVERAL_REQUESTS } else { self.suspicion.saturating_sub(1) };
-        self.late = if is_late { SEVERAL_REQUESTS.min(self.late + 1) } else { self.late.saturating_sub(1) };
+        let is_fast = self.is_within(latency, 1);
+        let response = match (is_late, is_fast) {
+            (true, _) => Response::Late,
+            (false, true) => Response::Fast(attempt.start.number),
+            (false, false) => Response::Ordinary,
+        };
+        self.responses.add(attempt, response);
 
-        if self.is_within(latency, 1) {
+        if is_fast {
             self.marks.fast = self.marks.fast.max(attempt.start.number);
         }
     }
 
     /// Whether a recent response was late, although the receiver can answer much faster.
     fn has_slowed_down(&self) -> bool {
-        self.late > 0 && self.bounds.timeout.is_some_and(|timeout| !self.is_within(timeout / 2, 1))
+        self.responses.late() > 0
+            && self.bounds.timeout.is_some_and(|timeout| !self.is_within(timeout / 2, 1))
     }
 
     /// Whether many requests have timed out after more than one late response.
     fn is_overrun(&self) -> bool {
-        self.timeouts >= MANY_REQUESTS && self.late > 1 && self.has_slowed_down()
+        let has_queue = self.responses.suggest_queue(self.load) && self.responses.late() > 1;
+        has_queue && self.timeouts >= MANY_REQUESTS && self.has_slowed_down()
     }
 
     fn measure(&mut self, start: Start, latency: Option<Duration>, now: Instant) {

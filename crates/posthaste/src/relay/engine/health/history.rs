@@ -22,6 +22,8 @@ pub(super) struct History {
     /// The latest failure as the destination and as the target judged it.
     pub(super) latest: [Failure; 2],
     pub(super) charge: Charge,
+    /// The event number of its latest failure, even if that had no scope.
+    pub(super) ended: u64,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +45,13 @@ impl Histories {
             self.messages.clear();
         }
         self.messages.insert(id, history);
+    }
+
+    /// Notes a failure that is no evidence about the message.
+    pub(super) fn touch(&mut self, id: MessageId, ended: u64) {
+        if let Some(history) = self.messages.get_mut(&id) {
+            history.ended = ended;
+        }
     }
 
     /// Forgets a message. Returns whether it had a history.

@@ -18,6 +18,7 @@ mod endpoint;
 mod failure;
 mod history;
 mod refusals;
+mod repeats;
 mod shedding;
 mod slots;
 mod standby;
@@ -36,6 +37,7 @@ use self::decision::{Impact, Policy, may_be_busy};
 use self::endpoint::concerns_endpoint;
 use self::failure::Incident;
 pub(super) use self::failure::Verdict;
+use self::repeats::RepeatOrder;
 use self::slots::SharedSlots;
 use self::standby::Standby;
 use super::buffer::{Buffer, Pick};
@@ -61,6 +63,7 @@ pub(super) struct HealthTracker {
     judge: Judge,
     /// Set if the targets compete for the slots of one endpoint, or for the few that their publisher allows.
     slots: Option<SharedSlots>,
+    repeats: RepeatOrder,
     batches: Batches,
     standby: Standby,
 }
@@ -79,6 +82,7 @@ impl HealthTracker {
             ledger,
             slots: (config.has_one_endpoint || config.has_own_limit)
                 .then(|| SharedSlots::new(config.max_in_flight)),
+            repeats: RepeatOrder::default(),
             batches: Batches::new(relay.settings.window_rows),
             standby: Standby::default(),
         }
@@ -103,7 +107,7 @@ impl HealthTracker {
 
     /// The group of a record in a scope.
     pub(super) fn group(&self, scope: Scope, record: &Record) -> Group {
-        let failed_at = self.judge.failed_at(record.id);
+        let failed_at = self.judge.history(record.id).map(|history| history.scope);
         // A failure that was charged to a shared endpoint is repeated at that endpoint's pace.
         let endpoint = self.shared_endpoint().filter(|endpoint| failed_at == Some(*endpoint));
         Group {
@@ -209,6 +213,38 @@ impl HealthTracker {
         if is_repeat && is_extra { None } else { Some(own.max(whole)) }
     }
 
+    /// The repeat that takes the turn of `next`, if that is a repeat and requests are timing out.
+    pub(super) fn preferred_repeat(
+        &self,
+        next: MessageId,
+        buffer: &Buffer,
+        now: Instant,
+    ) -> Option<MessageId> {
+        let group = buffer.waiting(next).filter(|it| it.group.is_repeat && !it.is_suspect)?.group;
+        let compete = |scope| self.circuits.get(scope).is_some_and(|it| it.concurrency.repeats_compete());
+        if !compete(group.scope) && !compete(Scope::Destination) {
+            return None;
+        }
+
+        let queues = |is_repeat: bool| {
+            let of_kind = buffer.held(self.dest).filter(move |(other, _)| other.is_repeat == is_repeat);
+            of_kind
+                .filter(|(other, _)| self.yields(*other) == self.yields(group))
+                .filter(|(other, _)| self.permit(*other, buffer, now).is_some())
+                .map(|(_, ids)| ids)
+        };
+
+        // No further repeat gets ahead of a record that has not failed.
+        let ready = buffer.next_ready(self.dest, Pick::Oldest).filter(|(_, other)| !other.is_repeat);
+        let first_tries = queues(false).filter_map(|ids| ids.front().copied()).chain(ready.map(|(id, _)| id));
+        let first_try = first_tries.reduce(|first, second| buffer.earlier(first, second));
+        let is_ahead = |id: &MessageId| first_try.is_none_or(|other| buffer.earlier(*id, other) == *id);
+        let repeats = queues(true).flatten().copied().filter(is_ahead);
+
+        let with_history = |id| Some((id, self.judge.history(id)?));
+        self.repeats.choose(repeats.filter_map(with_history).chain([with_history(next)?]))
+    }
+
     /// Applies a pause or a recovery that another relay of the group has seen. Returns whether there was one. `name` names
     /// the target.
     pub(super) fn learn_from_group(
@@ -228,6 +264,9 @@ impl HealthTracker {
         let is_failing = self.slots.is_some() && self.keeps_failing(attempt.group);
         if let Some(slots) = &mut self.slots {
             slots.started(is_failing);
+        }
+        if attempt.group.is_repeat {
+            self.repeats.started();
         }
         self.circuits.started(attempt, buffer, self.shared_endpoint().is_some());
     }

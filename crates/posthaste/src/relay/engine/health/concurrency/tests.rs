@@ -96,9 +96,10 @@ fn unexplained_early_failures_cut_the_limit_to_a_quarter_once() {
 #[test]
 fn repeats_that_time_out_together_limit_only_the_repeats() {
     let mut controller = Controller { limit: 100, ..adaptive() };
-    waves(&mut controller, 1, &[10, 8_000]);
+    waves(&mut controller, 1, &[10]);
     let attempts = start_repeats(&mut controller, 40);
-    assert_eq!(fail(&mut controller, &attempts, Congestion::BlamedTimeout), 100);
+    controller.on_accept(&attempts[0], false, attempts[0].start.at + Duration::from_secs(8));
+    assert_eq!(fail(&mut controller, &attempts[1..], Congestion::BlamedTimeout), 100);
     assert!(controller.admits_repeat(1) && !controller.admits_repeat(2));
 
     waves(&mut controller, 1, &[10]);
@@ -106,8 +107,8 @@ fn repeats_that_time_out_together_limit_only_the_repeats() {
 }
 
 #[test]
-fn repeats_that_time_out_without_recent_late_responses_limit_nothing() {
-    for latencies in [&[10][..], &[8_000, 10, 10, 10]] {
+fn repeats_that_time_out_while_first_attempts_succeed_limit_nothing() {
+    for latencies in [&[10][..], &[8_000, 10, 10, 10], &[10, 8_000, 8_000]] {
         for congestion in [Congestion::Timeout, Congestion::BlamedTimeout] {
             let mut controller = Controller { limit: 100, ..adaptive() };
             waves(&mut controller, 1, latencies);
@@ -139,6 +140,14 @@ fn overtaken_requests_limit_the_repeats_only_after_several_late_responses() {
     assert!(!overtaken(&[10, 6_000, 8_000]).admits_repeat(2));
     assert!(overtaken(&[10, 10, 8_000]).admits_repeat(99));
     assert!(overtaken(&[6_000, 6_000, 8_000]).admits_repeat(99), "a receiver that is always slow");
+}
+
+#[test]
+fn requests_that_many_fast_ones_have_overtaken_limit_nothing() {
+    let after = |fast, late| overtaken(&[vec![10; fast], vec![8_000; late]].concat());
+    assert!(after(8, 3).admits_repeat(99));
+    assert!(!after(7, 3).admits_repeat(2));
+    assert!(!after(8, 16).admits_repeat(2), "the queue of eight workers");
 }
 
 #[test]
