@@ -14,7 +14,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use self::queue::{Advice, QueueDetector, exceeds};
-use self::responses::{Response, Responses};
+use self::responses::{MANY_REQUESTS, Response, Responses, SEVERAL_REQUESTS};
 use self::silence::Silence;
 use super::breaker::{Basis, Breaker};
 use crate::relay::engine::buffer::Pick;
@@ -23,10 +23,6 @@ use crate::relay::engine::protocol::{Attempt, Start};
 
 /// The first limit of an adaptive target.
 const INITIAL_LIMIT: usize = 8;
-/// Fewer timeouts than this can be those of single messages.
-const SEVERAL_REQUESTS: usize = 3;
-/// After late responses, this many timeouts without a success show a queue, even if a request has overtaken them.
-const MANY_REQUESTS: usize = 8;
 /// Slow growth takes at least this many accepted requests for a slot, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// The part of a slot that a prompt response still earns near the timeout. With less, a large receiver idles for minutes.

@@ -2,9 +2,12 @@
 
 use std::collections::VecDeque;
 
-use super::{MANY_REQUESTS, SEVERAL_REQUESTS};
 use crate::relay::engine::protocol::{Attempt, Start};
 
+/// Fewer timeouts than this can be those of single messages.
+pub(super) const SEVERAL_REQUESTS: usize = 3;
+/// After late responses, this many timeouts without a success show a queue, even if a request has overtaken them.
+pub(super) const MANY_REQUESTS: usize = 8;
 const MAX_RESPONSES: usize = 32;
 /// From this count, several responses end the suspicion of a queue.
 const MAX_QUEUED: usize = MANY_REQUESTS + SEVERAL_REQUESTS;
