@@ -60,6 +60,11 @@ fn spreading_traffic_over_many_outboxes_changes_no_outcome_and_little_waiting() 
 }
 
 #[test]
+fn a_poison_message_with_its_own_target_is_found_behind_a_slow_backlog() {
+    check(3_001_927..3_001_928, simulate_spread);
+}
+
+#[test]
 fn fan_out_keeps_each_destination_complete_ordered_and_independent() {
     check(seeds(4_000_000, RANDOM_SEEDS, |count| count), simulate_fan_out);
 }

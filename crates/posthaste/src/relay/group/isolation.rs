@@ -43,6 +43,11 @@ impl Order {
         }
     }
 
+    /// Whether this recovery may publish its suspects together, if they are too many. One of three does.
+    pub(crate) fn may_combine(self) -> bool {
+        self.0 % 3 == 1
+    }
+
     /// The sort key of a suspect. Rescheduled suspects are shuffled, and the others keep their order.
     pub(crate) fn rank(self, record: &Record) -> (Reverse<Want>, u64) {
         let (_, id_bits) = record.id.as_uuid().as_u64_pair();

@@ -58,6 +58,8 @@ pub(super) struct Waiting<'a> {
     pub(super) is_suspect: bool,
     /// When it was admitted.
     pub(super) since: Instant,
+    /// Its number in the order of admission.
+    pub(super) serial: u64,
 }
 
 /// What is known about a buffered record even after its payload is dropped.
@@ -94,7 +96,13 @@ impl Entry {
     fn waiting(&self) -> Option<Waiting<'_>> {
         let record = self.record.as_deref()?;
         let group = self.metadata.group;
-        Some(Waiting { record, group, is_suspect: self.suspect, since: self.admitted_at })
+        Some(Waiting {
+            record,
+            group,
+            is_suspect: self.suspect,
+            since: self.admitted_at,
+            serial: self.serial,
+        })
     }
 }
 
@@ -788,6 +796,12 @@ impl Buffer {
                 (!suspect, rank)
             });
         }
+    }
+
+    /// The serials of the suspects that are ready to start.
+    pub(super) fn ready_suspects(&self) -> impl Iterator<Item = u64> {
+        let ready = self.entries.values().filter(|entry| entry.suspect && entry.stage == Stage::Ready);
+        ready.map(|entry| entry.serial)
     }
 
     pub(super) fn clear_suspects(&mut self) {

@@ -14,11 +14,20 @@ use crate::relay::engine::protocol::{Attempt, Ticket};
 use crate::relay::group::{Member, Order, PATIENCE, Participant, Want};
 
 const MAX_DURATION: Duration = Duration::from_secs(10);
+/// After this quarter of its time, a recovery judges whether it can test every suspect.
+const CHECKPOINT: Duration = Duration::from_millis(2_500);
+/// A relay that has tested fewer suspects by then has waited for another relay, or for one suspect that is not interrupted.
+const MIN_TESTED: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Recovery {
     participant: Participant,
     deadline: Option<Instant>,
+    checkpoint: Option<Instant>,
+    /// How many suspects have started.
+    tested: usize,
+    /// While the remaining suspects are published together, the serial of the last. Later records wait for them.
+    combined_up_to: Option<u64>,
     lanes: BTreeSet<Lane>,
     /// How many more suspects to collect.
     wanted: usize,
@@ -31,7 +40,17 @@ pub(crate) struct Recovery {
 impl Recovery {
     pub(super) fn new(member: &Member) -> Self {
         let participant = Participant::new(member.isolation().clone(), member.wake.clone());
-        Self { participant, deadline: None, lanes: BTreeSet::new(), wanted: 0, unbatched: 0, isolated: None }
+        Self {
+            participant,
+            deadline: None,
+            checkpoint: None,
+            tested: 0,
+            combined_up_to: None,
+            lanes: BTreeSet::new(),
+            wanted: 0,
+            unbatched: 0,
+            isolated: None,
+        }
     }
 
     pub(crate) fn begin(&mut self, lane: Lane, suspects: usize, random: &mut fastrand::Rng, now: Instant) {
@@ -40,6 +59,10 @@ impl Recovery {
         self.unbatched = suspects;
         self.lanes.insert(lane);
         self.participant.join(random.u64(..), (now, now + MAX_DURATION));
+
+        self.checkpoint = self.order().may_combine().then_some(now + CHECKPOINT);
+        self.tested = 0;
+        self.combined_up_to = None;
     }
 
     pub(crate) fn wanted(&self) -> Option<usize> {
@@ -76,6 +99,13 @@ impl Recovery {
 
     /// Whether a record may start now.
     pub(super) fn admits(&mut self, record: Waiting<'_>, buffer: &Buffer, now: Instant) -> bool {
+        if self.combined_up_to.is_some_and(|last| record.serial > last) {
+            if buffer.in_flight() > 0 {
+                return false;
+            }
+            self.combined_up_to = None;
+        }
+
         let want = if record.is_suspect { self.order().want(record.record) } else { Want::Ordinary };
         self.participant.admits(want, buffer.in_flight(), now)
     }
@@ -83,6 +113,7 @@ impl Recovery {
     pub(super) fn started(&mut self, attempt: &Attempt) {
         if attempt.suspect {
             self.isolated = Some((attempt.ticket, None));
+            self.tested += 1;
         } else {
             self.unbatched = self.unbatched.saturating_sub(1);
         }
@@ -105,7 +136,7 @@ impl Recovery {
         }
     }
 
-    /// Ends an isolation and the recovery at their deadlines.
+    /// Applies the deadline of an isolation, the checkpoint, and the deadline of the recovery.
     pub(super) fn expire(&mut self, buffer: &mut Buffer, now: Instant) {
         if let Some((ticket, Some(until))) = self.isolated
             && now >= until
@@ -113,10 +144,27 @@ impl Recovery {
             self.resolved(ticket, now);
         }
 
+        // Suspects that cannot start, as during an outage, must hold up no other record.
+        if self.is_isolating() && self.checkpoint.take_if(|checkpoint| now >= *checkpoint).is_some() {
+            self.combine_if_behind(buffer);
+        }
+
         if self.deadline.take_if(|deadline| now >= *deadline).is_some() {
             self.lanes.clear();
             self.wanted = 0;
             self.unbatched = 0;
+            self.checkpoint = None;
+            self.combined_up_to = None;
+            buffer.clear_suspects();
+        }
+    }
+
+    /// Publishes the suspects together if their turns would outlast the recovery. A poison message behind them then comes
+    /// within reach of the next one.
+    fn combine_if_behind(&mut self, buffer: &mut Buffer) {
+        if buffer.ready_suspects().count() > self.tested.max(MIN_TESTED) * 4 {
+            self.combined_up_to = buffer.ready_suspects().max();
+            self.wanted = 0;
             buffer.clear_suspects();
         }
     }
