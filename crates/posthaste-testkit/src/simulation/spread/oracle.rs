@@ -7,6 +7,7 @@ use std::time::Duration;
 use posthaste::{MessageId, Record};
 use tokio::time::Instant;
 
+use super::receiver::PUBLISH_TIMEOUT;
 use super::traffic::{DESTINATIONS, Fate, Planned, Traffic, Trouble};
 
 /// How long a relay may take to notice that its table is gone.
@@ -16,6 +17,8 @@ const WAIT_FACTOR: u32 = 2;
 const WAIT_SLACK: Duration = Duration::from_secs(3);
 /// What a crash may add: the lease, the recovery, and a suspect that hangs.
 const CRASH_COST: Duration = Duration::from_secs(22);
+/// The requests that a relay starts before it has any response.
+const FIRST_REQUESTS: usize = 8;
 
 pub(super) struct Oracle {
     traffic: Arc<Traffic>,
@@ -139,11 +142,18 @@ impl Oracle {
         }
     }
 
+    /// What hanging tenants may add. If their first requests can take half of the slots, only a timeout frees those.
+    fn hanging_cost(&self) -> Duration {
+        let settings = &self.traffic.settings;
+        let hanging = settings.tenants.iter().filter(|it| it.trouble == Some(Trouble::Hanging)).count();
+        if hanging * FIRST_REQUESTS * 2 >= settings.max_in_flight { PUBLISH_TIMEOUT } else { Duration::ZERO }
+    }
+
     /// Compares this run, in which each tenant had its own outbox, with one in which the healthy ones shared an outbox.
     pub(super) fn compare(&self, shared: &Self) -> Result<(), String> {
         for (tenant, wait) in &self.longest_waits {
             let before = shared.longest_waits.get(tenant).copied().unwrap_or_default();
-            if *wait > before * WAIT_FACTOR + WAIT_SLACK + CRASH_COST * self.crashes {
+            if *wait > before * WAIT_FACTOR + WAIT_SLACK + CRASH_COST * self.crashes + self.hanging_cost() {
                 return Err(format!(
                     "a message of tenant {tenant} waited {wait:?}, but {before:?} in a shared outbox"
                 ));
