@@ -92,3 +92,21 @@ async fn a_takeover_in_one_outbox_does_not_delay_the_others() {
     let _relays = [&taken, &other].map(|store| start(relay(store, &publisher).group(&group)));
     within(secs(1), publisher.until_published("other", 200)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_few_suspects_that_hang_do_not_use_up_a_recovery() {
+    // The seed decides whether the suspects can be published together.
+    for seed in 0..12 {
+        let receiver = Receiver::failing(Reply::Slow(60));
+        let store = outbox(1);
+        let event_type = |index| if index < 3 || index == 30 { "bad" } else { "good" };
+        enqueue(&store, &many(60, |index| unkeyed(event_type(index))));
+        after_a_crash(&store, 16).await;
+
+        let running = start(relay(&store, &receiver).seed(seed));
+        pass(secs(1)).await;
+        enqueue_one(&store, unkeyed("later"));
+        within(secs(7), receiver.until_delivered(57)).await;
+        running.handle.abandon();
+    }
+}

@@ -14,10 +14,19 @@ use crate::relay::engine::protocol::{Attempt, Ticket};
 use crate::relay::group::{Member, Order, PATIENCE, Participant, Want};
 
 const MAX_DURATION: Duration = Duration::from_secs(10);
-/// After this quarter of its time, a recovery judges whether it can test every suspect.
+/// This long after its first suspect, a recovery judges whether it can test them all. It is a quarter of its time.
 const CHECKPOINT: Duration = Duration::from_millis(2_500);
 /// A relay that has tested fewer suspects by then has waited for another relay, or for one suspect that is not interrupted.
 const MIN_TESTED: usize = 3;
+/// Later records wait this long after each start of a combined suspect. One that takes longer may hang.
+const COMBINED_WAIT: Duration = Duration::from_secs(3);
+
+/// Suspects that are published together, before any later record.
+#[derive(Debug, Clone, Copy)]
+struct Combined {
+    last_serial: u64,
+    until: Instant,
+}
 
 #[derive(Debug)]
 pub(crate) struct Recovery {
@@ -26,8 +35,7 @@ pub(crate) struct Recovery {
     checkpoint: Option<Instant>,
     /// How many suspects have started.
     tested: usize,
-    /// While the remaining suspects are published together, the serial of the last. Later records wait for them.
-    combined_up_to: Option<u64>,
+    combined: Option<Combined>,
     lanes: BTreeSet<Lane>,
     /// How many more suspects to collect.
     wanted: usize,
@@ -45,7 +53,7 @@ impl Recovery {
             deadline: None,
             checkpoint: None,
             tested: 0,
-            combined_up_to: None,
+            combined: None,
             lanes: BTreeSet::new(),
             wanted: 0,
             unbatched: 0,
@@ -60,9 +68,9 @@ impl Recovery {
         self.lanes.insert(lane);
         self.participant.join(random.u64(..), (now, now + MAX_DURATION));
 
-        self.checkpoint = self.order().may_combine().then_some(now + CHECKPOINT);
+        self.checkpoint = None;
         self.tested = 0;
-        self.combined_up_to = None;
+        self.combined = None;
     }
 
     pub(crate) fn wanted(&self) -> Option<usize> {
@@ -99,11 +107,9 @@ impl Recovery {
 
     /// Whether a record may start now.
     pub(super) fn admits(&mut self, record: Waiting<'_>, buffer: &Buffer, now: Instant) -> bool {
-        if self.combined_up_to.is_some_and(|last| record.serial > last) {
-            if buffer.in_flight() > 0 {
-                return false;
-            }
-            self.combined_up_to = None;
+        // During an isolation, the group must learn that a record waits. It refuses that record too.
+        if !self.is_isolating() && self.combined.is_some_and(|it| record.serial > it.last_serial) {
+            return false;
         }
 
         let want = if record.is_suspect { self.order().want(record.record) } else { Want::Ordinary };
@@ -111,7 +117,15 @@ impl Recovery {
     }
 
     pub(super) fn started(&mut self, attempt: &Attempt) {
+        let now = attempt.start.at;
+        if let Some(combined) = &mut self.combined {
+            combined.until = now + COMBINED_WAIT;
+        }
+
         if attempt.suspect {
+            if self.tested == 0 && self.order().may_combine() {
+                self.checkpoint = Some(now + CHECKPOINT);
+            }
             self.isolated = Some((attempt.ticket, None));
             self.tested += 1;
         } else {
@@ -146,32 +160,40 @@ impl Recovery {
 
         // Suspects that cannot start, as during an outage, must hold up no other record.
         if self.is_isolating() && self.checkpoint.take_if(|checkpoint| now >= *checkpoint).is_some() {
-            self.combine_if_behind(buffer);
+            self.combine_if_behind(buffer, now);
         }
+        self.combined.take_if(|combined| now >= combined.until);
 
         if self.deadline.take_if(|deadline| now >= *deadline).is_some() {
             self.lanes.clear();
             self.wanted = 0;
             self.unbatched = 0;
             self.checkpoint = None;
-            self.combined_up_to = None;
+            self.combined = None;
             buffer.clear_suspects();
         }
     }
 
     /// Publishes the suspects together if their turns would outlast the recovery. A poison message behind them then comes
     /// within reach of the next one.
-    fn combine_if_behind(&mut self, buffer: &mut Buffer) {
+    fn combine_if_behind(&mut self, buffer: &mut Buffer, now: Instant) {
         if buffer.ready_suspects().count() > self.tested.max(MIN_TESTED) * 4 {
-            self.combined_up_to = buffer.ready_suspects().max();
+            let until = now + COMBINED_WAIT;
+            self.combined = buffer.ready_suspects().max().map(|last_serial| Combined { last_serial, until });
             self.wanted = 0;
             buffer.clear_suspects();
         }
     }
 
     pub(super) fn timeouts(&self) -> impl Iterator<Item = Instant> {
-        [self.deadline, self.isolated.and_then(|(_, until)| until), self.participant.starts_at]
-            .into_iter()
-            .flatten()
+        let combined_until = self.combined.map(|combined| combined.until);
+        [
+            self.deadline,
+            combined_until,
+            self.isolated.and_then(|(_, until)| until),
+            self.participant.starts_at,
+        ]
+        .into_iter()
+        .flatten()
     }
 }
