@@ -7,8 +7,7 @@ use std::time::Duration;
 use posthaste::{MessageId, Record};
 use tokio::time::Instant;
 
-use super::receiver::PUBLISH_TIMEOUT;
-use super::traffic::{DESTINATIONS, Fate, Planned, Traffic, Trouble};
+use super::traffic::{DESTINATIONS, Fate, PUBLISH_TIMEOUT, Planned, Traffic, Trouble};
 
 /// How long a relay may take to notice that its table is gone.
 const NOTICE: Duration = Duration::from_millis(350);

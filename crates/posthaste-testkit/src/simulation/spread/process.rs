@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::oracle::Oracle;
-use super::receiver::{PUBLISH_TIMEOUT, Receiver};
-use super::traffic::{DESTINATIONS, Fate, Planned, Traffic, Trouble};
+use super::receiver::Receiver;
+use super::traffic::{DESTINATIONS, Fate, PUBLISH_TIMEOUT, Planned, Traffic, Trouble};
 use crate::VirtualClock;
 use crate::shared::Shared;
 use crate::simulation::connection::Connection;

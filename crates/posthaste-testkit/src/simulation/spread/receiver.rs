@@ -8,10 +8,8 @@ use posthaste::{BatchOutcome, Batching, FailureScope, PublishError, Publisher, R
 use tokio::time::sleep;
 
 use super::oracle::Oracle;
-use super::traffic::{Fate, Traffic, Trouble, UNREACHABLE};
+use super::traffic::{Fate, PUBLISH_TIMEOUT, Traffic, Trouble, UNREACHABLE};
 use crate::shared::Shared;
-
-pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Receiver {
     pub(super) traffic: Arc<Traffic>,

@@ -10,6 +10,7 @@ use crate::simulation::config::pick;
 /// Each destination's name is also the event type that is routed to it. The last one is never reachable.
 pub(super) const DESTINATIONS: [&str; 3] = ["a", "b", "down"];
 pub(super) const UNREACHABLE: usize = 2;
+pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages, crashes and drops occur within this time.
 const DURATION_MS: u64 = 8_000;
 
