@@ -93,7 +93,7 @@ impl Case {
 
     /// Runs the case with several seeds, and prints the figures. A smaller backlog gets more seeds.
     pub(super) fn measure(&self, name: &str) -> Figures {
-        let usual = (4_000 / (self.messages + self.fast_backlog) as u64).max(1);
+        let usual = (4_000 / (self.messages + self.fast_backlog) as u64).clamp(1, 40);
         let seeds = std::env::var("POSTHASTE_SEEDS").map_or(usual, |count| count.parse().expect("a number"));
 
         let mut worst = Figures::default();
