@@ -2,6 +2,7 @@
 
 mod budget;
 mod evidence;
+mod failing;
 mod isolation;
 mod ledger;
 mod turns;

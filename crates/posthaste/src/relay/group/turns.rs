@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
+use super::failing::{FailingPlace, FailingSlots};
 use crate::relay::rate_limit::RateLimiter;
 
 /// A relay's requests in flight, and when it began to wait. The lowest goes first. Under a rate limit only the second
@@ -13,14 +14,15 @@ use crate::relay::rate_limit::RateLimiter;
 type Rank = (usize, u64);
 
 #[derive(Debug, Default)]
-pub(crate) struct Turns(Mutex<Queue>);
+pub(crate) struct Turns {
+    queue: Mutex<Queue>,
+    failing: Arc<FailingSlots>,
+}
 
 #[derive(Debug, Default)]
 struct Queue {
     places: usize,
     in_flight: usize,
-    /// How many of those requests go to targets that keep failing.
-    failing: usize,
     /// The state of the rate limit, once a publish has started.
     limiter: Option<RateLimiter>,
     /// The relays that wait, each with its number of requests in flight to healthy targets.
@@ -36,7 +38,7 @@ pub(crate) struct Place {
     max_in_flight: usize,
     has_rate_limit: bool,
     in_flight: usize,
-    failing: usize,
+    pub(crate) failing: FailingPlace,
     /// Set while it waits.
     rank: Option<Rank>,
     /// When the rate limit lets it start, if it is next.
@@ -51,13 +53,14 @@ impl Place {
         has_rate_limit: bool,
     ) -> Self {
         turns.lock().places += 1;
+        let failing = FailingPlace::new(turns.failing.clone(), wake.clone(), max_in_flight);
         Self {
             turns,
             wake,
             max_in_flight,
             has_rate_limit,
             in_flight: 0,
-            failing: 0,
+            failing,
             rank: None,
             starts_at: None,
         }
@@ -104,15 +107,6 @@ impl Place {
         }
     }
 
-    /// Reports the requests in flight to targets that keep failing. Returns how many slots such requests take in the group.
-    /// A relay that has one counts one more, which it leaves to the relays that have none.
-    pub(crate) fn set_failing(&mut self, failing: usize) -> usize {
-        let mut queue = self.turns.lock();
-        queue.failing = queue.failing - self.failing + failing;
-        self.failing = failing;
-        queue.failing + usize::from(failing > 0 && queue.places > 1)
-    }
-
     fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
         queue.in_flight = queue.in_flight - self.in_flight + in_flight;
         queue.tickets += 1;
@@ -128,7 +122,9 @@ impl Place {
             let load = if self.has_rate_limit { 0 } else { in_flight };
             let rank = (load, ticket);
             self.rank = Some(rank);
-            queue.waiting.insert(rank, (in_flight.saturating_sub(self.failing), self.wake.clone()));
+            queue
+                .waiting
+                .insert(rank, (in_flight.saturating_sub(self.failing.in_flight()), self.wake.clone()));
         }
     }
 
@@ -157,13 +153,12 @@ impl Place {
 
 impl Turns {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.set_failing(0);
         self.update(0, false);
         self.turns.lock().places -= 1;
     }

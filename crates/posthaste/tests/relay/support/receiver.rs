@@ -131,6 +131,10 @@ impl Receiver {
         (state.script, state.is_refusing) = (Box::new(move |_: &Record| reply), reply == Reply::Refused);
     }
 
+    pub(crate) fn answer_with(&self, script: impl Fn(&Record) -> Reply + Send + 'static) {
+        self.state().script = Box::new(script);
+    }
+
     pub(crate) fn requests(&self) -> usize {
         self.state().requests.len()
     }

@@ -91,10 +91,10 @@ impl Dispatcher {
 
     /// Starts the next attempt, with its batch, if one may start. `may_linger`: more records may still be read.
     pub(super) fn start(&mut self, buffer: &mut Buffer, may_linger: bool, now: Instant) -> Option<Attempt> {
-        for (gate, place) in self.gates.iter_mut().zip(&mut self.places) {
+        for gate in &mut self.gates {
             gate.awaits_turn = false;
-            gate.health.count_failing_requests(buffer, place);
         }
+        self.share_failing_slots(buffer, now);
         self.recovery.reset();
 
         // Suspects go first. Nothing else starts while more of them are being collected.
@@ -184,10 +184,18 @@ impl Dispatcher {
 
     /// Tells the group what this relay has in flight and waits for, once nothing more can start.
     pub(super) fn end_turns(&mut self, buffer: &Buffer, now: Instant) {
+        // The last search may have held the first record of a failing target.
+        self.share_failing_slots(buffer, now);
         for (dest, (gate, place)) in self.gates.iter().zip(&mut self.places).enumerate() {
             place.update(buffer.in_flight_to(dest), gate.awaits_turn);
         }
         self.recovery.report(buffer, now);
+    }
+
+    fn share_failing_slots(&mut self, buffer: &Buffer, now: Instant) {
+        for (gate, place) in self.gates.iter_mut().zip(&mut self.places) {
+            gate.health.share_failing_slots(buffer, place, gate.paused == Some(false), now);
+        }
     }
 
     /// The batch that begins with a record. A retry, a probe and a suspect go alone.

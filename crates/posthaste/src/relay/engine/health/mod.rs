@@ -80,8 +80,7 @@ impl HealthTracker {
             circuits: Circuits::new(dest, bounds, ledger.clone(), now),
             judge: Judge::new(ledger.clone()),
             ledger,
-            slots: (config.has_one_endpoint || config.has_own_limit)
-                .then(|| SharedSlots::new(config.max_in_flight)),
+            slots: (config.has_one_endpoint || config.has_own_limit).then(SharedSlots::default),
             repeats: RepeatOrder::default(),
             batches: Batches::new(relay.settings.window_rows),
             standby: Standby::default(),
@@ -160,11 +159,56 @@ impl HealthTracker {
         }
     }
 
-    /// Tells the group how many slots the failing targets hold, and learns the total.
-    pub(super) fn count_failing_requests(&mut self, buffer: &Buffer, place: &mut Place) {
-        let Some(slots) = &mut self.slots else { return };
+    /// Tells the group how many slots the failing targets hold or whether they wait, and learns if another slot is free.
+    pub(super) fn share_failing_slots(
+        &mut self,
+        buffer: &Buffer,
+        place: &mut Place,
+        is_active: bool,
+        now: Instant,
+    ) {
+        if self.slots.is_none() {
+            return;
+        }
+
         let failing = buffer.busy_targets(self.dest).filter(|(scope, _)| self.circuits.keeps_failing(*scope));
-        slots.set_failing(place.set_failing(failing.map(|(_, requests)| requests).sum()));
+        let requests = failing.map(|(_, requests)| requests).sum();
+        let waits = is_active && requests == 0 && self.is_failing_target_next(buffer, now);
+
+        let is_free = place.failing.update(requests, waits);
+        self.slots.iter_mut().for_each(|slots| slots.set_failing_slot(is_free));
+    }
+
+    /// Whether a failing target has the oldest record that needs only a slot. It then starts on that target's next turn.
+    fn is_failing_target_next(&self, buffer: &Buffer, now: Instant) -> bool {
+        let held = buffer.held(self.dest).filter_map(|(group, ids)| Some((*ids.front()?, group)));
+        let oldest = held
+            .chain(buffer.next_ready(self.dest, Pick::Oldest))
+            .filter(|(_, group)| self.needs_only_slot(*group, buffer, now))
+            .reduce(
+                |first, second| if buffer.earlier(first.0, second.0) == first.0 { first } else { second },
+            );
+        oldest.is_some_and(|(_, group)| group.scope.is_target() && self.keeps_failing(group))
+    }
+
+    /// Whether no breaker holds a group back.
+    fn needs_only_slot(&self, group: Group, buffer: &Buffer, now: Instant) -> bool {
+        let permits = |scope, is_repeat| {
+            let is_in_flight = |ticket| buffer.is_in_flight(ticket);
+            self.circuits.get(scope).is_none_or(|it| it.permit(is_repeat, 0, is_in_flight, now).is_some())
+        };
+        !self.has_better_probe(group, buffer)
+            && permits(Scope::Destination, false)
+            && permits(group.scope, group.is_repeat)
+    }
+
+    /// Whether a group of repeats leaves the probe of an outage to a record that has not failed yet.
+    fn has_better_probe(&self, group: Group, buffer: &Buffer) -> bool {
+        let has_first_tries = || {
+            buffer.held_size(self.dest, Group { is_repeat: false, ..group }).rows > 0
+                || (!group.scope.is_target() && buffer.has_ready(self.dest))
+        };
+        group.is_repeat && self.circuits.is_blocking_all(group.scope) && has_first_tries()
     }
 
     /// Which record of a group may start now, if any.
@@ -172,12 +216,8 @@ impl HealthTracker {
         let dest = self.dest;
         let Group { scope, is_repeat } = group;
         let has_target = scope.is_target();
-        if is_repeat && self.circuits.is_blocking_all(scope) {
-            // A record that has not failed yet is a better probe.
-            let first_tries = buffer.held_size(dest, Group { is_repeat: false, ..group }).rows;
-            if first_tries > 0 || (!has_target && buffer.has_ready(dest)) {
-                return None;
-            }
+        if self.has_better_probe(group, buffer) {
+            return None;
         }
 
         let admits_repeat = |scope| {

@@ -3,22 +3,16 @@
 /// After this many other starts, a failing target gets a slot even if healthy records wait. It may have been repaired.
 const STARTS_PER_TURN: usize = 7;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct SharedSlots {
     healthy_starts: usize,
-    /// The requests in flight to failing targets, from all relays of the group.
-    failing: usize,
-    max_failing: usize,
+    /// Whether the group lets this relay start another request to a failing target.
+    has_failing_slot: bool,
 }
 
 impl SharedSlots {
-    pub(super) fn new(max_in_flight: usize) -> Self {
-        let max_failing = (max_in_flight - max_in_flight.div_ceil(4)).max(1);
-        Self { healthy_starts: 0, failing: 0, max_failing }
-    }
-
-    pub(super) fn set_failing(&mut self, requests: usize) {
-        self.failing = requests;
+    pub(super) fn set_failing_slot(&mut self, is_free: bool) {
+        self.has_failing_slot = is_free;
     }
 
     pub(super) fn started(&mut self, is_failing: bool) {
@@ -32,6 +26,6 @@ impl SharedSlots {
     /// Whether a failing target may take another slot. A quarter stays free, so that a healthy record starts at once.
     /// On its turn it may use that quarter of the current `limit`, but not that of `max_in_flight`, because it may hang.
     pub(super) fn admits_failing(&self, in_flight: usize, limit: usize) -> bool {
-        self.failing < self.max_failing && (in_flight < limit - limit / 4 || !self.prefers_healthy())
+        self.has_failing_slot && (in_flight < limit - limit / 4 || !self.prefers_healthy())
     }
 }
