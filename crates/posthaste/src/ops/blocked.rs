@@ -201,6 +201,9 @@ impl Summary {
         backend: &dyn Backend,
         indexes: &dyn PendingIndexes,
     ) -> Result<(), Error> {
+        let additions = reader.additions().await?;
+        let reader = reader.with_additions(&additions);
+
         let stuck = stuck_messages(reader, backend).await?;
         let in_unfinished_lanes = stuck.iter().filter(|entry| self.is_unfinished(entry.lane));
         let behind: Vec<_> =

@@ -62,11 +62,13 @@ pub(super) struct Reader<'a> {
     started: Instant,
     /// Whether the caller has no use for pending rows without a due time.
     only_scheduled: bool,
+    /// Set by a caller that starts many scans, because reading them takes several catalog queries.
+    additions: Option<&'a [Addition]>,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(admin: &'a dyn Admin, limits: Limits) -> Self {
-        Self { admin, table: None, limits, started: Instant::now(), only_scheduled: false }
+        Self { admin, table: None, limits, started: Instant::now(), only_scheduled: false, additions: None }
     }
 
     pub(super) fn of(table: &'a Table, limits: Limits) -> Self {
@@ -75,6 +77,10 @@ impl<'a> Reader<'a> {
 
     pub(super) fn only_scheduled(self) -> Self {
         Self { only_scheduled: true, ..self }
+    }
+
+    pub(super) fn with_additions(self, additions: &'a [Addition]) -> Self {
+        Self { additions: Some(additions), ..self }
     }
 
     /// The same reader with its whole time budget.
@@ -121,7 +127,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The additions of this table alone. The caller's interface may report those of the whole outbox.
-    async fn additions(self) -> Result<Vec<Addition>, Error> {
+    pub(super) async fn additions(self) -> Result<Vec<Addition>, Error> {
+        if let Some(additions) = self.additions {
+            return Ok(additions.to_vec());
+        }
         match self.admin.branching().map(FanOutSupport::store) {
             Some(store) => store.additions().await,
             None => self.admin.additions().await,
