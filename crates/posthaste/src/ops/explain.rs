@@ -4,9 +4,14 @@ use super::command::format_aggregate;
 use super::context::{self, Context};
 use super::filter::{Filter, StateFilter};
 use super::finding::{Cause, Finding};
-use super::scanner::Reader;
+use super::scanner::{Limits, Reader};
 use crate::admin::Entry;
-use crate::{Error, Key};
+use crate::internal::backend::Backend;
+use crate::internal::pending::Window;
+use crate::{Error, Key, Lane};
+
+/// A lane with this many unscheduled rows is not searched for a stuck message before a failed one.
+const BACKLOG_ROWS: u32 = 2_000;
 
 /// Why a message or a key is in its state.
 #[derive(Debug, Clone)]
@@ -81,9 +86,14 @@ pub(super) async fn key(
     context: &mut Context<'_>,
     key: &Key,
 ) -> Result<Explanation, Error> {
-    // A redriven message can precede the failed one, and be stuck for a reason of its own.
+    // A redriven message can precede the failed one, and be stuck for a reason of its own. Only a scan finds it.
     let failed = if context.may_hide_blockers() { None } else { failed_head(reader, key).await? };
-    let mut entry = failed.filter(|entry| context.is_stuck(entry));
+    let mut entry = match failed {
+        Some(failed) if context.is_stuck(&failed) && is_scan_costly(reader, failed.lane).await? => {
+            Some(failed)
+        }
+        _ => None,
+    };
     let mut timed_out = false;
     if entry.is_none() {
         (entry, timed_out) =
@@ -109,6 +119,20 @@ pub(super) async fn key(
     let commands = vec![Filter { aggregate: Some(key.clone()), ..Filter::default() }.command("list")];
     let findings = vec![Finding { cause, summary, commands }];
     Ok(Explanation { message: None, blocker: None, findings, timed_out, copies: Vec::new() })
+}
+
+/// Whether a scan for one of the lane's keys could read too many rows. A longer time limit than the default allows any number.
+async fn is_scan_costly(reader: Reader<'_>, lane: Lane) -> Result<bool, Error> {
+    if reader.limits.time > Limits::DEFAULT.time {
+        return Ok(false);
+    }
+
+    let backend = reader.backend();
+    let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { return Ok(false) };
+
+    let groups = indexes.group_unscheduled(&[Window { lane, start: i64::MIN }], BACKLOG_ROWS).await;
+    let Some(groups) = reader.unless_unreadable(groups)? else { return Ok(true) };
+    Ok(groups.iter().map(|group| group.rows).sum::<u64>() >= u64::from(BACKLOG_ROWS))
 }
 
 /// The failed message at the head of a key, if the index of blocking rows can find it without reading the backlog.

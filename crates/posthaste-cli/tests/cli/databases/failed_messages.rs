@@ -210,3 +210,21 @@ fn explain_names_an_unrouted_message_before_a_failed_one() {
     let lines = json_lines(&db.ok(&["explain", "--json", "--aggregate", "order/7", "--config", &config]));
     assert_eq!(lines[0]["cause"], "no_route");
 }
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
+fn explain_names_a_redriven_message_before_a_failed_one_if_it_is_stuck_too(db: &Fixture) {
+    db.drain();
+    db.generate(
+        2,
+        &[
+            ("aggregate_id", "'7'"),
+            ("last_error", "CASE WHEN n = 1 THEN 'refused' END"),
+            ("next_attempt_at", &format!("CASE WHEN n = 1 THEN {} END", db.time_from_now("3600"))),
+        ],
+    );
+    let cause = || json_lines(&db.ok(&["explain", "--json", "--aggregate", "order/7"]))[0]["cause"].clone();
+    assert_eq!(cause(), "no_relay");
+
+    db.ok(&["pause", "default"]);
+    assert_eq!(cause(), "paused");
+}

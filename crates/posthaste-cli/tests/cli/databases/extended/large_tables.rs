@@ -151,6 +151,33 @@ fn every_blocked_key_of_a_backlog_is_counted(db: &Fixture) {
     assert_eq!(keys.iter().filter(|key| key["blocked"] == 9).count(), 300);
 }
 
+#[matrix(sqlite)]
+fn only_a_longer_search_finds_a_redriven_message_in_a_backlog(db: &Fixture) {
+    fill(db, SMALL, "CASE WHEN n = 0 THEN 'stuck' ELSE n END", "NULL");
+    let cause = |timeout| {
+        let output = db.ok(&["explain", "--json", "--aggregate", "order/stuck", "--timeout", timeout]);
+        json_lines(&output)[0]["cause"].clone()
+    };
+    assert_eq!([cause("5s"), cause("forever")], ["backoff", "no_relay"]);
+}
+
+#[matrix(mysql)]
+fn explain_does_not_read_the_catalog_for_each_stuck_key(db: &Fixture) {
+    let due = format!("CASE WHEN n < 300 THEN {} END", db.time_from_now("3600"));
+    let error = "CASE WHEN n < 300 THEN 'refused' END";
+    db.generate(SMALL, &[("aggregate_id", "n % 3000"), ("last_error", error), ("next_attempt_at", &due)]);
+    let url = db.mysql().user("SELECT");
+    db.mysql().sql("GRANT SELECT ON {}.* TO {}");
+
+    let result = run_at(&url, &["explain", "--timeout", "forever"]);
+    assert!(result.stdout.contains("9 messages blocked"), "{result:?}");
+    let statements = db.mysql().sql(
+        "SELECT SUM(COUNT_STAR) FROM performance_schema.events_statements_summary_by_user_by_event_name \
+         WHERE USER = '{}'",
+    );
+    assert!(statements.parse::<usize>().unwrap() < 200, "it ran {statements} statements");
+}
+
 #[matrix(postgres, slow(mysql, mariadb))]
 fn a_dashboard_without_a_viewer_does_not_count_the_reminders(db: &Fixture) {
     fill(db, SMALL, own_key(db), &db.time_from_now("200000"));
