@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from pydantic import computed_field
 from sqlalchemy import JSON, Column, Computed, ForeignKeyConstraint, Integer, create_engine, event, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableList
@@ -12,6 +13,7 @@ from sqlalchemy.orm import (
     MappedAsDataclass,
     Session,
     column_property,
+    defer,
     mapped_column,
     query_expression,
     undefer,
@@ -50,6 +52,18 @@ class Post(SQLModel, table=True):
     tags: list[str] = Field(default_factory=list, sa_column=Column(MutableList.as_mutable(JSON)))
     edits: int = Field(0, sa_column_kwargs={"onupdate": text("edits + 1")})
     hidden: int = Field(0, exclude=True, sa_column_kwargs={"onupdate": text("hidden + 1")})
+
+
+class Review(SQLModel, table=True):
+    id: int = Field(primary_key=True)
+    amount: int = 1
+    body: str = "good"
+    edits: int = Field(0, sa_column_kwargs={"onupdate": text("edits + 1")})
+
+    @computed_field
+    @property
+    def length(self) -> int:
+        return len(self.body)
 
 
 class Base(MappedAsDataclass, DeclarativeBase):
@@ -299,3 +313,13 @@ def test_a_list_that_the_flush_sets_still_tracks_its_changes(session):
     outbox.enqueue(session, "e", score)
     score.tags.append("a")
     assert score in session.dirty
+
+
+@on("sqlite")
+def test_a_computed_field_can_load_a_deferred_column(session):
+    session.add(Review(id=1))
+    session.commit()
+    review = session.scalars(select(Review).options(defer(Review.body))).one()
+    review.amount = 5
+    outbox.enqueue(session, "e", review)
+    assert payloads(session) == [dict(id=1, amount=5, edits=1, length=4)]

@@ -86,12 +86,24 @@ def deferred_dump(model: Any, convert: Callable[[str], T]) -> Callable[[], T] | 
 
     # The caller can change the object again before the flush.
     snapshot = copy.copy(model)
+    object.__setattr__(snapshot, "__dict__", _SnapshotValues(vars(model)))
     return UpdatedValue(
         model,
         names,
         read_now=lambda: convert(model.model_dump_json()),
         read_flushed=lambda: convert(_dump_updated(model, snapshot, names)),
     )
+
+
+class _SnapshotValues(dict[str, Any]):
+    """A copy of an object's attributes. SQLAlchemy loads a deferred column into the original, and then reads it here."""
+
+    def __init__(self, original: dict[str, Any]) -> None:
+        super().__init__(original)
+        self._original = original
+
+    def __missing__(self, name: str) -> Any:
+        return self._original[name]
 
 
 def _is_left_out(cls: Any, name: str) -> bool:
