@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Inbox, NoTransaction, Outbox } from "posthaste-client";
+import { Inbox, NoTransaction, Outbox, fromPg } from "posthaste-client";
 
 import { DRIVERS, withDriver } from "./drivers.mjs";
 import { SERVERS, TABLES } from "./support.mjs";
@@ -167,3 +167,13 @@ test("concurrent calls share a prepared statement of TypeORM", (t) =>
       assert.equal(mock.callCount(), 0);
     });
   }));
+
+test("an automatic mock of a pg client is not taken for a pool", async () => {
+  const id = "0190f3a0-0000-7000-8000-000000000000";
+  // As in jest-mock-extended, every other property is a function.
+  const mock = new Proxy(
+    { query: async () => ({ rows: [{ id }] }) },
+    { get: (target, name) => target[name] ?? (() => undefined) },
+  );
+  assert.equal(await outbox.enqueue(fromPg(mock), EVENT), id);
+});

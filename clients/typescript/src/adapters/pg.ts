@@ -46,7 +46,7 @@ export function fromPg(client: PgClient): AsyncAdapter {
 
 /** Returns `undefined` if this version of the driver cannot tell. */
 export function pgInTransaction(client: PgClient): boolean | undefined {
-  const isPool = (client as Client).totalCount !== undefined;
+  const isPool = typeof (client as Client).totalCount === "number";
   if (isPool) return false;
 
   const status = client.getTransactionStatus?.();
