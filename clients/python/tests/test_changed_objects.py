@@ -63,7 +63,7 @@ class Review(SQLModel, table=True):
     @computed_field
     @property
     def length(self) -> int:
-        return len(self.body)
+        return len(self.body) if self.body else 0
 
 
 class Base(MappedAsDataclass, DeclarativeBase):
@@ -321,5 +321,5 @@ def test_a_computed_field_can_load_a_deferred_column(session):
     session.commit()
     review = session.scalars(select(Review).options(defer(Review.body))).one()
     review.amount = 5
-    outbox.enqueue(session, "e", review)
-    assert payloads(session) == [dict(id=1, amount=5, edits=1, length=4)]
+    outbox.enqueue_all(session, [Message("e", review), Message("e", review)])
+    assert [(each["edits"], each["length"]) for each in payloads(session)] == [(1, 4), (1, 4)]

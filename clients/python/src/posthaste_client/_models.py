@@ -96,11 +96,14 @@ def deferred_dump(model: Any, convert: Callable[[str], T]) -> Callable[[], T] | 
 
 
 class _SnapshotValues(dict[str, Any]):
-    """A copy of an object's attributes. SQLAlchemy loads a deferred column into the original, and then reads it here."""
+    """A copy of an object's attributes. SQLAlchemy loads a deferred column into the original, but reads it here."""
 
     def __init__(self, original: dict[str, Any]) -> None:
         super().__init__(original)
         self._original = original
+
+    def __contains__(self, name: object) -> bool:
+        return super().__contains__(name) or name in self._original
 
     def __missing__(self, name: str) -> Any:
         return self._original[name]
