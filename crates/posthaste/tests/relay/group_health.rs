@@ -92,8 +92,7 @@ async fn a_repaired_type_gets_a_turn_beside_the_failing_types_of_other_outboxes(
             let repaired =
                 outboxes.enqueue(0, &many(5, |key| Message::new("repaired").aggregate("user", key)));
             let policy = RetryPolicy::fixed(secs(5)).unlimited_attempts();
-            let relays =
-                outboxes.start(&receiver, |relay| relay.max_in_flight(max_in_flight).retry(policy.clone()));
+            let relays = outboxes.start(&receiver, |relay| relay.max_in_flight(max_in_flight).retry(policy));
             pass(secs(60)).await;
 
             receiver.answer_with(|record| match record.event_type.as_str() {
@@ -122,7 +121,7 @@ async fn a_paused_outbox_leaves_its_turn_to_the_failing_types_of_others() {
     let receiver = Receiver::failing(Reply::Late(500, 2_000)).isolating_types();
     let outboxes = failing_outboxes(2);
     let policy = RetryPolicy::fixed(secs(5)).unlimited_attempts();
-    let _relays = outboxes.start(&receiver, |relay| relay.max_in_flight(2).retry(policy.clone()));
+    let _relays = outboxes.start(&receiver, |relay| relay.max_in_flight(2).retry(policy));
     pass(secs(60)).await;
 
     outboxes.stores[1].memory().set_paused("default", true).await.unwrap();
@@ -139,7 +138,7 @@ async fn an_outbox_with_an_older_backlog_leaves_its_turn_to_the_failing_types_of
     outboxes.enqueue(0, &failing(4));
     outboxes.enqueue(1, &failing(50));
     let policy = RetryPolicy::fixed(secs(5)).unlimited_attempts();
-    let _relays = outboxes.start(&receiver, |relay| relay.max_in_flight(2).retry(policy.clone()));
+    let _relays = outboxes.start(&receiver, |relay| relay.max_in_flight(2).retry(policy));
     pass(secs(30)).await;
 
     // The retries of the first outbox now follow its healthy messages.
