@@ -134,7 +134,7 @@ impl PendingScanner {
             ids.retain(|id| !selection.is_in_hand(id.position));
             let mut rows = Rows::new();
             if !ids.is_empty() {
-                let (loaded, rescanned) = self.load_and_rescan(session, order, request, &ids).await?;
+                let (loaded, rescanned) = self.load_and_rescan(session, order, selection, &ids).await?;
                 rows = loaded;
                 if needs_snapshot(selection, &rows) {
                     return Ok(None);
@@ -171,10 +171,10 @@ impl PendingScanner {
         &self,
         session: &mut Session,
         order: Order,
-        request: &ReadRequest,
+        selection: &Selection<'_>,
         ids: &[RowId],
     ) -> Result<(Rows, Vec<Entry>), Failure> {
-        let lookups = self.rows.lookups(order, request, ids, false);
+        let lookups = self.rows.lookups(order, selection, ids, false);
         let mut sql = lookups.join(";");
         let mut level = Isolation::Committed;
         // A single statement has a snapshot of its own.

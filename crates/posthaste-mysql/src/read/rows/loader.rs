@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use ::bytes::Bytes;
+use posthaste::dialect::Selection;
 use posthaste::{Key, Keys, MessageId, ReadRequest, Scan};
 
 use crate::connection::{ResultSet, Session, get_uuid};
@@ -29,15 +30,18 @@ impl RowLoader {
     pub(crate) fn lookups(
         &self,
         order: Order,
-        request: &ReadRequest,
+        selection: &Selection<'_>,
         rows: &[RowId],
         prefiltered: bool,
     ) -> Vec<String> {
+        let request = selection.read;
+        // There may be many more rows than a small page holds. Their number must not increase the memory of a read.
+        let max_bytes = request.max_bytes.min(selection.lookahead().saturating_mul(MAX_INLINE_PAYLOAD));
         let wanted = if prefiltered { int(1) } else { wanted(&request.keys) };
         let lookup = |chunk: &[RowId]| {
             let values = [
                 ("rows", list(chunk.iter().map(stored_primary_key))),
-                ("max_payload", max_payload(request, rows.len())),
+                ("max_payload", max_payload(max_bytes, rows.len())),
                 ("wanted", wanted.clone()),
                 ("with_blocker", int(!prefiltered)),
             ];
@@ -54,7 +58,7 @@ impl RowLoader {
                 ("lane", int(scan.lane.0)),
                 ("range", order.between(scan.after, scan.until)),
                 ("limit", limit(request.max_scanned)),
-                ("max_payload", max_payload(request, rows)),
+                ("max_payload", max_payload(request.max_bytes, rows)),
                 ("wanted", int(1)),
             ];
             order.bind(&self.load_range, &values)
@@ -87,9 +91,9 @@ impl RowLoader {
     }
 }
 
-/// The largest payload that is loaded together with its row, when a read loads `rows` rows.
-fn max_payload(request: &ReadRequest, rows: usize) -> Literal {
-    limit((request.max_bytes / rows).min(MAX_INLINE_PAYLOAD))
+/// The largest payload that is loaded together with its row, when `rows` payloads share `max_bytes`.
+fn max_payload(max_bytes: usize, rows: usize) -> Literal {
+    limit((max_bytes / rows).min(MAX_INLINE_PAYLOAD))
 }
 
 /// Decodes the results of [`RowLoader::lookups`] and [`RowLoader::ranges`].

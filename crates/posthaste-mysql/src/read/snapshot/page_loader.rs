@@ -54,7 +54,7 @@ impl PageLoader<'_> {
         }
 
         if !missing.is_empty() {
-            let lookups = self.rows.lookups(self.order, self.selection.read, &missing, true);
+            let lookups = self.rows.lookups(self.order, self.selection, &missing, true);
             let results = self.schedule.session.query(&lookups.join(";")).await?;
             rows.extend(decode_rows(results)?);
         }

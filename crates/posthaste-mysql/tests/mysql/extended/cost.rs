@@ -1,12 +1,14 @@
-//! The round trips and statements of fetches and settles.
+//! The round trips, statements and bytes of fetches and settles.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use posthaste::{FetchRequest, LeaseRequest, Outcome, Page, Position, RelayId, Store};
+use posthaste::{FetchRequest, LeaseRequest, Outcome, Page, Position, Record, RelayId, Store};
 use posthaste_mysql::MySqlStore;
 use posthaste_testkit::helpers::settle_request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::drain::Pager;
@@ -21,6 +23,8 @@ struct Observed {
     fixture: Fixture,
     store: MySqlStore,
     queries: Queries,
+    /// The bytes of the server's responses.
+    received: Arc<AtomicUsize>,
 }
 
 impl Observed {
@@ -29,22 +33,28 @@ impl Observed {
         let (listener, queries) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Queries::default());
         let mut options = fixture.database.options().connections(1);
         options.url = options.url.replace(&server.address(), &listener.local_addr().unwrap().to_string());
-        let recorded = queries.clone();
+        let received = Arc::<AtomicUsize>::default();
+        let (recorded, counted) = (queries.clone(), received.clone());
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(forward(client, server, recorded.clone()));
+                tokio::spawn(forward(client, server, recorded.clone(), counted.clone()));
             }
         });
-        let observed = Self { fixture, store: MySqlStore::connect(options).await.unwrap(), queries };
+        let store = MySqlStore::connect(options).await.unwrap();
+        let observed = Self { fixture, store, queries, received };
         observed.take();
         observed
     }
 
     async fn insert(&self, rows: usize) {
+        self.insert_payloads(rows, "1").await;
+    }
+
+    async fn insert_payloads(&self, rows: usize, payload: &str) {
         let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)";
         self.fixture
             .database
-            .execute(&format!("{insert} SELECT 'k', n, 'e', '1' FROM {}", numbers(rows)))
+            .execute(&format!("{insert} SELECT 'k', n, 'e', '{payload}' FROM {}", numbers(rows)))
             .await;
     }
 
@@ -74,10 +84,15 @@ impl Observed {
     }
 }
 
-async fn forward(client: TcpStream, server: Server, queries: Queries) -> std::io::Result<()> {
-    let (mut from_client, mut to_client) = client.into_split();
-    let (mut from_server, mut to_server) = TcpStream::connect(server.address()).await?.into_split();
-    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+async fn forward(
+    client: TcpStream,
+    server: Server,
+    queries: Queries,
+    received: Arc<AtomicUsize>,
+) -> std::io::Result<()> {
+    let (mut from_client, to_client) = client.into_split();
+    let (from_server, mut to_server) = TcpStream::connect(server.address()).await?.into_split();
+    tokio::spawn(copy_and_count(from_server, to_client, received));
     loop {
         // Three bytes of length, and a sequence number that is 0 for a command.
         let header = from_client.read_u32_le().await?;
@@ -87,6 +102,22 @@ async fn forward(client: TcpStream, server: Server, queries: Queries) -> std::io
             queries.lock().unwrap().push(String::from_utf8_lossy(sql).into_owned());
         }
         to_server.write_all(&[&header.to_le_bytes()[..], &body].concat()).await?;
+    }
+}
+
+async fn copy_and_count(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    count: Arc<AtomicUsize>,
+) -> std::io::Result<()> {
+    let mut buffer = vec![0; 64 * 1024];
+    loop {
+        let length = from.read(&mut buffer).await?;
+        if length == 0 {
+            return Ok(());
+        }
+        count.fetch_add(length, Ordering::Relaxed);
+        to.write_all(&buffer[..length]).await?;
     }
 }
 
@@ -173,5 +204,31 @@ async fn a_page_of_a_backlog_is_loaded_without_a_listing() {
         queries.retain(|sql| !sql.contains("is_read_only"));
         assert_eq!(queries.len(), 3, "{server:?}: the horizon, the rows and the COMMIT");
         assert!(!queries.concat().contains("(PRIMARY)"), "{server:?}: no row is looked up again");
+    }
+}
+
+#[tokio::test]
+async fn a_small_page_leaves_the_payloads_of_other_pending_rows_on_the_server() {
+    const PAGE_ROWS: usize = 64;
+
+    for server in SERVERS {
+        // A scan of the ready index finds fewer than 1,024 rows. More rows are listed in a snapshot.
+        for (pending, payload_bytes) in [(1_000, 16 * 1024), (1_000, 4 * 1024), (1_500, 16 * 1024)] {
+            let case = format!("{server:?}, {pending} payloads of {payload_bytes} bytes");
+            let observed = Observed::new(server).await;
+            let payload = format!("\"{}\"", "x".repeat(payload_bytes - 2));
+            observed.insert_payloads(pending, &payload).await;
+
+            let mut request = FetchRequest::new(everything());
+            request.read.max_rows = PAGE_ROWS;
+            observed.received.store(0, Ordering::Relaxed);
+            let records = observed.store.fetch(&request).await.unwrap().page.records;
+            let received = observed.received.load(Ordering::Relaxed);
+
+            assert_eq!(records.len(), PAGE_ROWS, "{case}");
+            let is_whole = |record: &Record| record.payload.as_deref() == Some(payload.as_bytes());
+            assert!(records.iter().all(is_whole), "{case}");
+            assert!(received < 3 * PAGE_ROWS * 16 * 1024, "{case}: the store received {received} bytes");
+        }
     }
 }
