@@ -18,11 +18,12 @@ fn total(db: &Fixture) -> usize {
             let others = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
             until("the other connections have ended", || client.value(others) == "0");
 
-            // Before PostgreSQL 15, a collector publishes the reports later, in their order. A reset follows them as a marker.
-            let last_reset = "SELECT coalesce(stats_reset::text, '') FROM pg_stat_database WHERE datname = current_database()";
-            let previous = client.value(last_reset);
-            client.execute("SELECT pg_stat_reset_single_table_counters('outbox_lane'::regclass)");
-            until("the statistics are current", || client.value(last_reset) != previous);
+            // Before PostgreSQL 15, a collector publishes the reports later, in their order. An ANALYZE follows them as a marker.
+            // The marker must be a table's counter, because those of a database can be published before those of its tables.
+            let marker = "SELECT pg_stat_get_analyze_count('pg_language'::regclass)";
+            let previous = client.value(marker);
+            client.execute("ANALYZE pg_language");
+            until("the statistics are current", || client.value(marker) != previous);
 
             "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'outbox'"
         }
