@@ -57,14 +57,13 @@ fn values(order: Order) -> Vec<(&'static str, Literal)> {
         ("created_ts", int(created_ts(ids()[0]))),
         ("range", order.between(Some(position(1, Uuid::nil())), None)),
         ("after", after_id(Uuid::nil())),
-        ("until", int(i64::MAX / 2)),
+        ("scan", int(0)),
         ("max_payload", int(16_384)),
         ("key_columns", Literal::raw("")),
         ("hashes", Literal::raw("1, 2")),
         ("wanted", Literal::raw("TRUE")),
         ("outcomes", Literal::raw(outcomes)),
     ];
-    values.extend(["scan", "from"].map(|name| (name, int(0))));
     values.extend(["with_blocker", "attempts", "status", "age"].map(|name| (name, int(1))));
     values
 }
@@ -99,6 +98,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
         arms("read/snapshot/scheduled_by_key", &["posthaste_held"]),
         one("read/snapshot/undeleted", 0, &["PRIMARY"]),
         one("read/rows/load_payloads", 0, &["PRIMARY"]),
+        one("read/rows/find_payloads", 0, &["PRIMARY"]),
         one("read/pending_entries", 4_096, &["posthaste_ready"]),
         one("read/rows/load_rows", 0, &["PRIMARY", "posthaste_held"]),
         one("maintenance/settled_rows", 1_000, &["idx_status_id"]),

@@ -13,7 +13,7 @@ use posthaste_mysql::MySqlOptions;
 use posthaste_testkit::helpers::settle_request;
 use tokio::task::JoinHandle;
 
-use crate::support::{Database, Fixture, SERVERS, Server, everything};
+use crate::support::{Database, Fixture, SERVERS, Server, everything, numbers};
 
 async fn read(fixture: &Fixture) -> BTreeMap<String, Record> {
     let records = fixture.store.read(&everything()).await.unwrap().records;
@@ -167,6 +167,101 @@ async fn dead_row_with_a_duplicate_id_is_not_read() {
     let records = fixture.store.read(&everything()).await.unwrap().records;
     assert_eq!(records.len(), 1_100);
     assert!(records.iter().all(|record| record.event_type == "ready"));
+}
+
+/// A payload is loaded after its row if it is large, or if the read examines many more rows than the page holds.
+#[tokio::test]
+async fn dead_row_with_a_duplicate_id_does_not_supply_the_payload() {
+    for (pending, payload_bytes) in [(1_000, 4 * 1024), (100, 20 * 1024), (1_100, 20 * 1024)] {
+        let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
+        let payload = format!("\"{}\"", "x".repeat(payload_bytes));
+        // The ids are one second apart, so a twin's `created_ts` is also that of another row.
+        let insert = format!(
+            "INSERT INTO outbox (event_type, payload, id)
+            SELECT 'ready', '{payload}', UNHEX(CONCAT(LPAD(HEX(1797000000000 + n * 1000), 12, '0'), '735E9F310D3202A05E01'))
+            FROM {}",
+            numbers(pending)
+        );
+        fixture.database.execute(&insert).await;
+        let duplicates = "INSERT INTO outbox (event_type, payload, id, created_ts, status)
+            SELECT 'its twin', '2', id, created_ts + 1, -1 FROM outbox";
+        fixture.database.execute(duplicates).await;
+
+        let mut request = everything();
+        request.max_rows = 64;
+        let records = fixture.store.read(&request).await.unwrap().records;
+
+        let is_whole = |record: &&Record| record.payload.as_deref() == Some(payload.as_bytes());
+        assert_eq!(
+            records.iter().filter(is_whole).count(),
+            64,
+            "{pending} payloads of {payload_bytes} bytes"
+        );
+    }
+}
+
+/// An adopted table that is partitioned by `created_at` has that column in its primary key, so ids can repeat.
+#[tokio::test]
+async fn settled_row_with_the_same_created_ts_does_not_supply_the_payload() {
+    let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
+    let widen = "ALTER TABLE outbox DROP PRIMARY KEY, ADD PRIMARY KEY (id, created_ts, created_at)";
+    fixture.database.execute(widen).await;
+    let payload = format!("\"{}\"", "x".repeat(20 * 1024));
+    let insert = format!(
+        "INSERT INTO outbox (event_type, payload, id, created_at, status) VALUES
+        ('large', '{payload}', X'01A28414709C735E9F310D3202A05E01', '2026-01-01', 0),
+        ('its twin', '2', X'01A28414709C735E9F310D3202A05E01', '2026-01-02', 1)"
+    );
+    fixture.database.execute(&insert).await;
+
+    assert!(read(&fixture).await["large"].payload.as_deref() == Some(payload.as_bytes()));
+}
+
+/// A read repairs rows once, and may then find further wrong ones. Omitting those would let their successors overtake.
+#[tokio::test]
+async fn row_with_wrong_created_ts_that_follows_a_repair_has_its_payload() {
+    let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
+    let payload = format!("\"{}\"", "x".repeat(20 * 1024));
+    let insert = format!(
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, id, created_ts, status) VALUES
+        ('a', '1', 'sent', '1', X'01A28414709C735E9F310D3202A05E01', 0x01A28414709C DIV 1000, 1),
+        ('a', '1', 'a twin', '1', X'01A28414709C735E9F310D3202A05E01', 1, 0),
+        ('a', '1', 'another twin', '1', X'01A28414709C735E9F310D3202A05E01', 2, 0),
+        ('a', '1', 'large', '{payload}', X'01A28414709C735E9F310D3202A05E02', 3, 0)"
+    );
+    fixture.database.execute(&insert).await;
+
+    // The first scan loads one more row than it may examine, so it sees only the twins.
+    let mut request = everything();
+    request.max_scanned = 1;
+    let records = fixture.store.read(&request).await.unwrap().records;
+
+    assert_eq!(records.iter().map(|record| &record.event_type).collect::<Vec<_>>(), ["large"]);
+    assert!(records[0].payload.as_deref() == Some(payload.as_bytes()));
+}
+
+#[tokio::test]
+async fn pending_twin_that_follows_a_repair_does_not_supply_the_payload() {
+    let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
+    let payload = format!("\"{}\"", "x".repeat(20 * 1024));
+    let other_payload = payload.replace('x', "y");
+    let insert = format!(
+        "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, id, created_ts, status) VALUES
+        ('a', '1', 'sent', '1', X'01A28414709C735E9F310D3202A05E01', 0x01A28414709C DIV 1000, 1),
+        ('a', '1', 'a twin', '1', X'01A28414709C735E9F310D3202A05E01', 1, 0),
+        ('a', '1', 'a twin', '1', X'01A28414709C735E9F310D3202A05E01', 2, 0),
+        ('a', '1', 'a twin', '1', X'01A28414709C735E9F310D3202A05E01', 3, 0),
+        ('a', '1', 'large', '{payload}', X'01A28414709C735E9F310D3202A05E02', 0x01A28414709C DIV 1000, 0),
+        ('a', '1', 'its twin', '{other_payload}', X'01A28414709C735E9F310D3202A05E02', 0x01A28414709C DIV 1000 + 1, 0)"
+    );
+    fixture.database.execute(&insert).await;
+
+    let mut request = everything();
+    request.max_scanned = 2;
+    let records = fixture.store.read(&request).await.unwrap().records;
+
+    assert_eq!(records[0].event_type, "large");
+    assert!(records[0].payload.as_deref() == Some(payload.as_bytes()));
 }
 
 /// A header keeps its stored text. MySQL normalizes numbers, and MariaDB stores what the producer wrote.

@@ -1,2 +1,2 @@
--- The payloads that load_rows.sql omitted. The range of created_ts allows partition pruning.
-SELECT t.id, t.payload FROM {outbox} t FORCE INDEX (PRIMARY) WHERE t.id IN (:ids) AND t.created_ts BETWEEN :from AND :until
+-- The payloads that load_rows.sql omitted, by whole primary keys. On MariaDB, another row can have the same id.
+SELECT t.id, t.payload FROM {outbox} t FORCE INDEX (PRIMARY) WHERE (t.id, t.created_ts) IN (:rows) AND t.status = 0

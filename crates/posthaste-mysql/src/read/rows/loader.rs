@@ -9,7 +9,7 @@ use posthaste::{Key, Keys, MessageId, ReadRequest, Scan};
 use crate::connection::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
-use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
+use crate::table::value::{Literal, bytes, int, limit, list, primary_keys, uuid};
 use crate::table::{Order, statements};
 
 /// Bounds the memory that the server needs to plan a statement.
@@ -22,7 +22,7 @@ pub(crate) type Rows = HashMap<RowId, PendingRow>;
 
 statements! {
     /// Builds and runs the statements that load rows and payloads.
-    pub(crate) struct RowLoader { begin_snapshot, load_rows, load_range, load_payloads }
+    pub(crate) struct RowLoader { begin_snapshot, load_rows, load_range, load_payloads, find_payloads }
 }
 
 impl RowLoader {
@@ -75,20 +75,28 @@ impl RowLoader {
         let mut payloads = HashMap::new();
         for chunk in messages.chunks(MAX_ROWS_PER_STATEMENT) {
             let ids = || chunk.iter().map(|id| *id.as_uuid());
-            // The range of `created_ts` lets the server prune partitions.
-            let times = || ids().map(created_ts);
-            let from = int(times().min().unwrap_or_default());
-            let until = int(times().max().unwrap_or_default());
-            let sql =
-                self.load_payloads.bind(&[("ids", list(ids().map(uuid))), ("from", from), ("until", until)]);
-            for mut row in session.rows(&sql).await? {
-                let id = get_uuid(&row, "id")?;
-                let payload: Vec<u8> = take(&mut row, 1)?;
-                payloads.insert(id.as_u128(), payload.into());
+            let sql = self.load_payloads.bind(&[("rows", primary_keys(ids()))]);
+            payloads.extend(select_payloads(session, &sql).await?);
+
+            // A pending row must not count as gone, because the rest of its key would overtake it.
+            let missing: Vec<_> =
+                ids().filter(|id| !payloads.contains_key(&id.as_u128())).map(uuid).collect();
+            if !missing.is_empty() {
+                let sql = self.find_payloads.bind(&[("ids", list(missing))]);
+                payloads.extend(select_payloads(session, &sql).await?);
             }
         }
         Ok(payloads)
     }
+}
+
+async fn select_payloads(session: &mut Session, sql: &str) -> Result<Vec<(u128, Bytes)>, Failure> {
+    let decode = |mut row| {
+        let id = get_uuid(&row, "id")?;
+        let payload: Vec<u8> = take(&mut row, 1)?;
+        Ok((id.as_u128(), payload.into()))
+    };
+    session.rows(sql).await?.into_iter().map(decode).collect()
 }
 
 /// The largest payload that is loaded together with its row, when `rows` payloads share `max_bytes`.
