@@ -235,8 +235,8 @@ installation() {
 }
 
 mixed_deployment() {
-  local release binary
-  for release in ${POSTHASTE_TEST_RELEASE:-$(ls crates/posthaste-cli/tests/cli/releases/released)}; do
+  local release binary releases=crates/posthaste-cli/tests/cli/releases/released/releases.txt
+  for release in ${POSTHASTE_TEST_RELEASE:-$(cut -d' ' -f1 $releases)}; do
     step "released binary $release"
     binary=$(ci/releases/released-binary "$release")
   done

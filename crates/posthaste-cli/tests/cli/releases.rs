@@ -1,6 +1,8 @@
-//! Compatibility with every release. The files in `released/COMMIT/` record a release and never change.
+//! Compatibility with every release. `released/releases.txt` lists the releases with their commits. The files in
+//! `released/VERSION/` record a release and never change.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
@@ -21,37 +23,40 @@ const ADD_INDEX: [&str; 3] = ["migrate", "--add", "idempotency-key-index"];
 
 const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/releases/released");
 /// 0.1.0 has no schema additions, enqueue routines or cancelled messages.
-const FIRST_RELEASE: &str = "986bd30";
+const FIRST_RELEASE: &str = "0.1.0";
 
-/// Whether a release has adopted tables, relay reports and many outboxes, which came with 0.1.2.
+/// The version and the commit of each release, oldest first.
+static RELEASED: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+    include_str!("releases/released/releases.txt").lines().map(|line| line.split_once(' ').unwrap()).collect()
+});
+
+/// Whether `release` is `version` or a later one.
+fn is_at_least(release: &str, version: &str) -> bool {
+    let position = |wanted| RELEASED.iter().position(|(version, _)| *version == wanted).expect(wanted);
+    position(release) >= position(version)
+}
+
+/// Whether a release has adopted tables, relay reports and many outboxes.
 fn has_adoption(release: &str) -> bool {
-    ![FIRST_RELEASE, "e17e3aa"].contains(&release)
+    is_at_least(release, "0.1.2")
 }
 
-/// Whether a release has fan-out, which came with 0.1.3.
 fn has_fan_out(release: &str) -> bool {
-    has_adoption(release) && release != "6c31427"
+    is_at_least(release, "0.1.3")
 }
 
-/// Whether a release has `init` and the addition `history`, which came with 0.1.5.
+/// Whether a release has `init` and the addition `history`.
 fn has_init(release: &str) -> bool {
-    has_fan_out(release) && !["f3a4eb7", "7e38aa27"].contains(&release)
+    is_at_least(release, "0.1.5")
 }
 
-/// The commits of all releases, oldest first, or the one in `POSTHASTE_TEST_RELEASE`.
-static COMMITS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    if let Ok(release) = std::env::var("POSTHASTE_TEST_RELEASE") {
-        return vec![release];
-    }
-
-    let records = std::fs::read_dir(RECORDS).unwrap();
-    let mut commits: Vec<_> =
-        records.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    let changelog =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../CHANGELOG.md")).unwrap();
-    let headings: Vec<_> = changelog.lines().rev().filter(|line| line.starts_with("## ")).collect();
-    commits.sort_by_key(|commit| headings.iter().position(|heading| heading.contains(commit)).expect(commit));
-    commits
+/// The versions of all releases, oldest first, or the one in `POSTHASTE_TEST_RELEASE`.
+static SELECTED: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let Ok(wanted) = std::env::var("POSTHASTE_TEST_RELEASE") else {
+        return RELEASED.iter().map(|(version, _)| *version).collect();
+    };
+    let found = RELEASED.iter().find(|(version, commit)| [*version, *commit].contains(&wanted.as_str()));
+    vec![found.expect("POSTHASTE_TEST_RELEASE is not in releases.txt").0]
 });
 
 thread_local! {
@@ -60,7 +65,7 @@ thread_local! {
 
 /// Prints each release, to identify it in failures.
 fn releases() -> impl DoubleEndedIterator<Item = &'static str> {
-    COMMITS.iter().map(String::as_str).inspect(|release| println!("release {release}"))
+    SELECTED.iter().copied().inspect(|release| println!("release {release}"))
 }
 
 /// The oldest and the newest of these releases. Within [`every_release`], all of them.
@@ -76,8 +81,11 @@ fn every_release(test: impl FnOnce()) {
     SAMPLES_EVERY_RELEASE.set(false);
 }
 
+/// A file of a release. A release without that file shares the latest earlier one.
 fn recorded(release: &str, name: &str) -> String {
-    std::fs::read_to_string(format!("{RECORDS}/{release}/{name}")).unwrap()
+    let versions = RELEASED.iter().rev().filter(|(version, _)| is_at_least(release, version));
+    let mut paths = versions.map(|(version, _)| Path::new(RECORDS).join(version).join(name));
+    std::fs::read_to_string(paths.find(|path| path.exists()).expect(name)).unwrap()
 }
 
 /// The name of the schema or database in which the tables were recorded.

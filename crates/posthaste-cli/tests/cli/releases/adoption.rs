@@ -75,7 +75,7 @@ fn a_released_adoption_keeps_working(engine: Engine) {
     for release in sample(releases().filter(|release| has_adoption(release))) {
         let db = restore(engine, database, release);
         db.run_line("migrate --check").succeeded();
-        let reuses_ids = engine == Engine::Sqlite && release == "6c31427";
+        let reuses_ids = engine == Engine::Sqlite && release == "0.1.2";
         assert_eq!(adoption_severity(&db), if reuses_ids { "warning" } else { "ok" });
         assert_eq!(db.findings().contains("SQLite reuses that id"), reuses_ids);
         check_forwarding(&db, if reuses_ids { "1" } else { db.pick("2", "1", "1") });
@@ -100,7 +100,7 @@ fn a_released_adoption_keeps_working(engine: Engine) {
 
 #[test]
 fn doctor_names_what_the_released_sqlite_triggers_get_wrong() {
-    let db = restore(Engine::Sqlite, "sqlite", "6c31427");
+    let db = restore(Engine::Sqlite, "sqlite", "0.1.2");
     db.execute(
         "ALTER TABLE events ADD aggregatetype TEXT; ALTER TABLE events ADD tracingspancontext TEXT; \
          CREATE TRIGGER frozen BEFORE UPDATE ON events BEGIN SELECT RAISE(IGNORE); END; \

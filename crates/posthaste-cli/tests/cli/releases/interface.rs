@@ -1,6 +1,6 @@
 //! Released flags, variables, JSON fields, metrics and routes still exist.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Stdio;
 
 use posthaste_test_macros::tier;
@@ -8,11 +8,11 @@ use posthaste_test_support::Receiver;
 use serde_json::Value;
 
 use super::branches::{CONFIG, webhooks};
-use super::{Binary, CURRENT, recorded, releases};
+use super::{Binary, CURRENT, RECORDS, is_at_least, releases};
 use crate::no_server::help::listed_commands;
 use crate::support::{Fixture, HttpRelay, Ui, json_lines, run, until_matches, until_some};
 
-/// The interface of a binary, one entry per line of `released/COMMIT/interface.txt`.
+/// The interface of a binary, as the entries of `released/interface.txt`.
 #[derive(Default)]
 struct Interface(BTreeSet<String>);
 
@@ -518,13 +518,20 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
     interface.0
 }
 
+/// Each recorded entry, with the first release that has it.
+pub(super) fn recorded_interface() -> BTreeMap<String, String> {
+    let text = std::fs::read_to_string(format!("{RECORDS}/interface.txt")).unwrap();
+    let lines = text.lines().map(|line| line.split_once(' ').unwrap());
+    lines.map(|(since, entry)| (entry.to_owned(), since.to_owned())).collect()
+}
+
 #[tier(features)]
 #[test]
 fn released_flags_variables_fields_metrics_and_routes_exist() {
     let current = interface_of(CURRENT);
-    for release in releases() {
-        let released = recorded(release, "interface.txt");
-        let missing: Vec<_> = released.lines().filter(|entry| !current.contains(*entry)).collect();
-        assert!(missing.is_empty(), "removed or changed since {release}: {missing:#?}");
-    }
+    let newest = releases().next_back().unwrap();
+
+    let mut missing = recorded_interface();
+    missing.retain(|entry, since| is_at_least(newest, since) && !current.contains(entry));
+    assert!(missing.is_empty(), "removed or changed, with the first release of each: {missing:#?}");
 }

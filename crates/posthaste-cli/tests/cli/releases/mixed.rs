@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::branches::{CONFIG, DESTINATIONS, webhooks};
 use super::configuration::check_configuration;
-use super::interface::interface_of;
-use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, has_adoption, has_fan_out, recorded, releases};
+use super::interface::{interface_of, recorded_interface};
+use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, has_adoption, has_fan_out, is_at_least, releases};
 use crate::support::{
     EVENTS, Engine, Fixture, Running, check_numbered, field, json_lines, numbered_lines, until, until_matches,
 };
@@ -220,10 +220,17 @@ fn share_an_adopted_table(db: &Fixture, first: &str, second: &str) {
 fn the_recorded_interface_matches_the_release() {
     for release in releases() {
         let binary = released_binary(release);
-        let actual: String = interface_of(&binary).into_iter().map(|entry| entry + "\n").collect();
-        let path = format!("{}/interface-{release}.txt", env!("CARGO_TARGET_TMPDIR"));
-        fs::write(&path, &actual).unwrap();
         check_configuration(&binary, release, |_| true);
-        assert!(actual == recorded(release, "interface.txt"), "the recorded interface differs from {path}");
+
+        let actual = interface_of(&binary);
+        let mut recorded = recorded_interface();
+        recorded.retain(|_, since| is_at_least(release, since));
+        let missing: Vec<_> = recorded.keys().filter(|entry| !actual.contains(*entry)).collect();
+        assert!(missing.is_empty(), "{release} lacks these recorded entries: {missing:#?}");
+
+        let line = |entry: &String| format!("{} {entry}\n", recorded.get(entry).map_or(release, String::as_str));
+        let path = format!("{}/interface-{release}.txt", env!("CARGO_TARGET_TMPDIR"));
+        fs::write(&path, actual.iter().map(line).collect::<String>()).unwrap();
+        assert_eq!(actual.len(), recorded.len(), "{path} has entries that are not recorded");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::RECORDS;
+use super::{RECORDS, RELEASED};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -18,9 +18,17 @@ fn each_release_has_its_own_version_and_the_workspace_has_the_next() {
     assert_eq!(versions, (0..versions.len()).map(|patch| format!("0.1.{patch}")).collect::<Vec<_>>());
     let (current, released) = headings.split_last().unwrap();
     assert_eq!(versions.last(), Some(&VERSION), "{current}");
-    for record in fs::read_dir(RECORDS).unwrap() {
-        let commit = record.unwrap().file_name().into_string().unwrap();
-        assert!(released.iter().any(|heading| heading.contains(&commit)), "no section names {commit}");
+
+    let listed: Vec<_> =
+        RELEASED.iter().map(|(version, commit)| format!("{version}, commit `{commit}`")).collect();
+    assert_eq!(released, listed);
+}
+
+#[test]
+fn each_directory_of_recordings_belongs_to_a_release() {
+    let entries = fs::read_dir(RECORDS).unwrap().map(|entry| entry.unwrap().path());
+    for directory in entries.filter(|path| path.is_dir()) {
+        assert!(RELEASED.iter().any(|(version, _)| directory.ends_with(version)), "{}", directory.display());
     }
 }
 

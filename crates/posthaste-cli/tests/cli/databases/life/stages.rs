@@ -194,7 +194,7 @@ pub(super) fn upgrade(team: &mut Team) {
     expect_problems(team, "relay_health", &[]);
 
     let directory = std::env::var_os("POSTHASTE_TEST_RELEASED_BINARIES");
-    let binary = directory.map(|directory| Path::new(&directory).join("posthaste-f3a4eb7"));
+    let binary = directory.map(|directory| Path::new(&directory).join("posthaste-0.1.3"));
     // A run can be limited to another release.
     if let Some(binary) = binary.filter(|binary| binary.exists()) {
         team.commit("released", "ready");

@@ -19,14 +19,14 @@ struct Accepted {
 
 const ACCEPTED: &[Accepted] = &[
     Accepted {
-        kept_by: &["f3a4eb7"],
+        kept_by: &["0.1.3"],
         applies: |case, row| case.has_any(&["--drain", "--once"]) && case.may_clean(row),
         reason: "Since 0.1.4, a drain with an explicit retention cleans up. Otherwise an outbox that only cron \
                  drains would grow for ever. Its summary says what it deleted.",
     },
     Accepted {
         // How far a release gets within the run depends on the machine's load.
-        kept_by: &["f3a4eb7", "7e38aa27", "9b93bf64", "c8c21207"],
+        kept_by: &["0.1.3", "0.1.4", "0.1.5", "0.1.6"],
         applies: |case, row| {
             let is_deleted_when_published = case.has_any(&["delete"]) && row.label == "forwarded";
             case.has_any(&["--for"]) && (case.may_clean(row) || is_deleted_when_published)
@@ -34,13 +34,13 @@ const ACCEPTED: &[Accepted] = &[
         reason: "Since 0.1.4, a relay with an explicit retention starts its first cleanup at once.",
     },
     Accepted {
-        kept_by: &["f3a4eb7"],
+        kept_by: &["0.1.3"],
         applies: |case, row| case.has_routes && case.has_any(&["--upkeep-every"]) && is_retired(row),
         reason: "Since 0.1.4, copies expire after their destination has left the configuration. Nothing else would \
                  delete them.",
     },
     Accepted {
-        kept_by: &["f3a4eb7"],
+        kept_by: &["0.1.3"],
         applies: |case, row| {
             let is_selected =
                 row.label == "expired" || case.has_any(&["--include-dead", "--event-type", "--all"]);
@@ -49,7 +49,7 @@ const ACCEPTED: &[Accepted] = &[
         reason: "Since 0.1.4, commands find every branch in the catalog. 0.1.3 overlooked a removed one.",
     },
     Accepted {
-        kept_by: &["f3a4eb7"],
+        kept_by: &["0.1.3"],
         applies: |case, row| {
             // MySQL always drops dead letters with their partition.
             let is_selected = matches!(row.label, "expired" | "dead");
