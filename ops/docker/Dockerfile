@@ -1,6 +1,6 @@
 # The relay in a small image. From the root of the repository:
 #
-#   docker build -f ops/docker/Dockerfile -t posthaste:0.1.7 .
+#   docker build -f ops/docker/Dockerfile -t posthaste:0.1.8 .
 
 FROM rust:1.95-slim-bookworm AS build
 # Python collects the manual. The others are for librdkafka.

@@ -26,7 +26,7 @@ const ACCEPTED: &[Accepted] = &[
     },
     Accepted {
         // How far a release gets within the run depends on the machine's load.
-        kept_by: &["0.1.3", "0.1.4", "0.1.5", "0.1.6"],
+        kept_by: &["0.1.3", "0.1.4", "0.1.5", "0.1.6", "0.1.7"],
         applies: |case, row| {
             let is_deleted_when_published = case.has_any(&["delete"]) && row.label == "forwarded";
             case.has_any(&["--for"]) && (case.may_clean(row) || is_deleted_when_published)
