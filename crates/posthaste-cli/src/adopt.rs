@@ -6,6 +6,7 @@
 
 mod catalog;
 mod check;
+mod defaults;
 mod doubts;
 mod draft;
 mod expressions;
@@ -20,7 +21,11 @@ mod receipts;
 mod registry;
 mod removal;
 mod results;
+mod row_check;
 mod source;
+mod statements;
+mod status_counts;
+mod statuses;
 mod support;
 mod switch;
 mod triggers;
@@ -32,5 +37,5 @@ pub(crate) use self::check::diagnose;
 pub(crate) use self::draft::Backlog;
 pub(crate) use self::mapping::Mapping;
 pub(crate) use self::plan::Plan;
-pub(crate) use self::switch::install;
+pub(crate) use self::switch::{Changes, install};
 pub(crate) use self::undo::Undo;

@@ -1,5 +1,6 @@
 //! What the database's catalog says about a table.
 
+use super::defaults::ColumnDefault;
 use super::files::sql;
 use crate::database::dialect::{Dialect, Values, fill};
 use crate::database::session::{Fault, Name, Row, Session, unquote};
@@ -37,6 +38,7 @@ pub(super) struct Column {
     pub(super) is_generated: bool,
     /// In characters.
     pub(super) max_length: Option<usize>,
+    pub(super) default: ColumnDefault,
 }
 
 pub(super) struct Table {
@@ -66,6 +68,7 @@ impl Table {
                 && !keywords(&row[4]).iter().any(|word| word == "autoincrement"),
             is_generated: is_true(&row[7]),
             max_length: row[8].parse().ok(),
+            default: ColumnDefault::parse(&row[9], is_true(&row[5]), dialect),
         };
         let columns = about(session, sql!(dialect, "columns"), name).await?.into_iter().map(column).collect();
         let unsupported_kind = Some(table[0].clone()).filter(|kind| !kind.is_empty());

@@ -46,6 +46,7 @@ impl Draft {
         };
 
         adoption.version = VERSION;
+        adoption.is_repeated = false;
         Ok(Self { adoption, earlier, state, is_renamed, others })
     }
 
@@ -60,6 +61,7 @@ impl Draft {
         adoption.marks_rows = expressions.is_unsent().is_some();
         adoption.sent_column = columns.marked().next().map(|it| it.name.clone()).unwrap_or_default();
         adoption.sent_values = columns.status.as_ref().map(|it| it.values.clone()).unwrap_or_default();
+        adoption.record_default(columns.default_status());
 
         // Forgetting the flag when the command is repeated must not delete rows.
         adoption.keeps_rows |= keep_rows;

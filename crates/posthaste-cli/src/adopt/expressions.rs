@@ -2,6 +2,7 @@
 //! them fail.
 
 use super::catalog::{Column, Kind};
+use super::defaults::ColumnDefault;
 use super::mapping::Columns;
 use crate::database::dialect::Dialect::{self, MySql, Postgres, Sqlite};
 
@@ -69,6 +70,44 @@ impl Expressions<'_> {
             return self.columns.sent_at.as_ref().map(|column| format!("{} IS NULL", self.of(column)));
         };
         Some(format!("({0} IS NULL OR {0} NOT IN ({1}))", self.of(&status.column), status.sent.join(", ")))
+    }
+
+    /// The condition that an unsent row has the default status, which it gets back if a row is saved twice. Only such a
+    /// mark may be restored. `row` is the prefix of its columns. `None` if no row can meet the condition.
+    pub(super) fn is_reset(&self, row: &str) -> Option<String> {
+        let name = |column: &Column| format!("{row}{}", self.dialect.quote(&column.name));
+        let Some(status) = &self.columns.status else {
+            return self.columns.sent_at.as_ref().map(|column| format!("{} IS NULL", name(column)));
+        };
+
+        let column = name(&status.column);
+        match &status.column.default {
+            ColumnDefault::Constant(default) => {
+                Some(format!("({column} = {default} AND {column} NOT IN ({}))", status.sent.join(", ")))
+            }
+            ColumnDefault::Null => Some(format!("{column} IS NULL")),
+            ColumnDefault::Unknown => None,
+        }
+    }
+
+    /// The condition that a row has a custom status, which is neither the default nor a sent value. It is never NULL.
+    pub(super) fn has_custom_status(&self) -> Option<String> {
+        self.columns.status.as_ref()?;
+        let unsent = self.is_unsent()?;
+        Some(match self.is_reset("NEW.") {
+            Some(is_reset) => format!("({unsent} AND ({is_reset}) IS NOT TRUE)"),
+            None => unsent,
+        })
+    }
+
+    /// The row's status in the form that `--sent-value` takes.
+    pub(super) fn status_text(&self) -> Option<String> {
+        let column = &self.columns.status.as_ref()?.column;
+        Some(match (self.dialect, column.kind) {
+            // MySQL would print a BIT as bytes.
+            (MySql, Kind::Integer) => format!("{} + 0", self.of(column)),
+            _ => self.text(column),
+        })
     }
 
     /// The assignments that mark a row as sent, so that the old relay leaves it alone.

@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 
 use super::catalog::{Column, Kind, Table};
+use super::defaults::ColumnDefault;
 use crate::database::dialect::Dialect;
 use crate::failure::Failure;
 
@@ -150,6 +151,14 @@ impl Columns {
     /// The columns that mark a row as sent. The first of them decides whether a row counts as sent.
     pub(super) fn marked(&self) -> impl Iterator<Item = &Column> {
         self.status.iter().map(|status| &status.column).chain(&self.sent_at)
+    }
+
+    /// The status of new rows as an SQL literal, if the status column declares it.
+    pub(super) fn default_status(&self) -> Option<&str> {
+        match &self.status.as_ref()?.column.default {
+            ColumnDefault::Constant(literal) => Some(literal),
+            ColumnDefault::Null | ColumnDefault::Unknown => None,
+        }
     }
 
     /// The columns whose values are part of a message.

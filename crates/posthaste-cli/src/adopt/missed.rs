@@ -5,20 +5,32 @@
 
 use super::expressions::Expressions;
 use super::registry::{Adoption, Skipped};
+use super::status_counts::StatusCounts;
 use super::values::row_values;
 use crate::database::dialect::{Dialect, Values, fill};
-use crate::database::session::{Fault, Session};
+use crate::database::session::{Fault, Row, Session};
 
 /// `doctor` examines this many rows, if the key tells which are the newest.
 const RECENT_ROWS: u32 = 100_000;
 
 const FIND_UNMARKED: &str =
     "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND {has_receipt} LIMIT 1";
+const COUNT_BACKLOG: &str =
+    "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND {backlog} AND {is_traceable}";
 
 pub(super) struct Missed {
     pub(super) count: u64,
+    /// Further rows, which were either missed or have outlived their receipts.
+    pub(super) uncertain: u64,
     /// The condition that selects the missed rows from the backlog. `None` if they look like the skipped rows.
     pub(super) condition: Option<String>,
+}
+
+impl Missed {
+    /// Adds a condition to that on the missed rows.
+    pub(super) fn and(&self, condition: &str) -> String {
+        format!("{} AND {condition}", self.condition.as_deref().unwrap_or("TRUE"))
+    }
 }
 
 /// Queries on the rows of an adopted table.
@@ -49,8 +61,13 @@ impl<'a> Rows<'a> {
         Ok(self)
     }
 
-    /// Counts the missed rows. `None` if they cannot be distinguished from other rows.
-    pub(super) async fn missed(&self, session: &mut Session) -> Result<Option<Missed>, Fault> {
+    /// Counts the missed rows. `None` if they cannot be distinguished from other rows. `uncertain` is the condition from
+    /// [`uncertain`](Self::uncertain).
+    pub(super) async fn missed(
+        &self,
+        session: &mut Session,
+        uncertain: Option<&str>,
+    ) -> Result<Option<Missed>, Fault> {
         let adoption = self.adoption;
         let is_serial = self.row.columns.key.is_serial;
         let skipped = adoption.skipped.or(adoption.imports_backlog.then(Skipped::default));
@@ -61,12 +78,79 @@ impl<'a> Rows<'a> {
             None if is_serial => (Some(self.after_a_receipt(session).await?), 0),
             None => return Ok(None),
         };
-        let count = "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND {backlog} AND {is_traceable}";
-        let count = self.number(session, count, condition.as_deref().unwrap_or("TRUE")).await?;
-        Ok(Some(Missed {
-            count: count.unwrap_or_default().unsigned_abs().saturating_sub(expected),
-            condition,
-        }))
+
+        let selected = condition.as_deref().unwrap_or("TRUE");
+        let total = self.count(session, selected).await?.saturating_sub(expected);
+        let uncertain = match uncertain.filter(|_| total > 0) {
+            Some(uncertain) => self.count(session, &format!("{selected} AND {uncertain}")).await?.min(total),
+            None => 0,
+        };
+        Ok(Some(Missed { count: total - uncertain, uncertain, condition }))
+    }
+
+    /// The condition on the rows whose custom status may have been set after they were sent. `None` if a row without a
+    /// receipt is a missed one regardless of its status.
+    pub(super) fn maybe_sent(&self) -> Option<String> {
+        let applies = self.row.columns.default_status().is_some() || self.adoption.rows_outlive_receipts();
+        self.row.has_custom_status().filter(|_| applies)
+    }
+
+    /// As [`maybe_sent`](Self::maybe_sent), but without the rows that would still have a receipt.
+    pub(super) async fn uncertain(&self, session: &mut Session) -> Result<Option<String>, Fault> {
+        let Some(maybe_sent) = self.maybe_sent() else { return Ok(None) };
+        let find = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {backlog} LIMIT 1";
+        if self.number(session, find, &maybe_sent).await?.is_none() {
+            return Ok(Some(maybe_sent));
+        }
+        if self.has_forgotten_nothing(session).await? {
+            return Ok(None);
+        }
+        if !self.row.columns.key.is_serial {
+            return Ok(Some(maybe_sent));
+        }
+
+        let Some(first) = self.first_with_receipt(session, "TRUE").await? else {
+            return Ok(Some(maybe_sent));
+        };
+        // An import gives new receipts to old rows.
+        let last_uncertain = first.max(self.adoption.last_id_at_import.unwrap_or(first));
+        Ok(Some(format!("({maybe_sent} AND NOT {})", self.above(last_uncertain))))
+    }
+
+    /// Whether no receipt has expired yet, and the rows from before the adoption are still marked as sent.
+    async fn has_forgotten_nothing(&self, session: &mut Session) -> Result<bool, Fault> {
+        let Some(at_start) = self.adoption.sent_rows_at_start else { return Ok(false) };
+        let first_receipt = "SELECT 1 FROM {keys} WHERE {receipt_column} = {first_receipt}";
+        if session.count(&self.fill(first_receipt, "TRUE")).await? == 0 {
+            return Ok(false);
+        }
+
+        let sent =
+            "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND NOT ({unsent}) AND NOT {has_receipt}";
+        Ok(self.number(session, sent, "TRUE").await?.map(i64::unsigned_abs) == Some(at_start))
+    }
+
+    /// The statuses of the rows in the backlog that meet a condition.
+    pub(super) async fn statuses_in_backlog(
+        &self,
+        session: &mut Session,
+        condition: &str,
+    ) -> Result<StatusCounts, Fault> {
+        self.statuses(session, "{backlog}", condition).await
+    }
+
+    /// The custom statuses of the rows that have a receipt.
+    pub(super) async fn custom_statuses(&self, session: &mut Session) -> Result<StatusCounts, Fault> {
+        match self.row.has_custom_status() {
+            Some(condition) => self.statuses(session, "{has_receipt}", &condition).await,
+            None => Ok(StatusCounts::default()),
+        }
+    }
+
+    /// Whether a forwarded row has the default status again.
+    pub(super) async fn has_lost_marks(&self, session: &mut Session) -> Result<bool, Fault> {
+        let Some(is_reset) = self.row.is_reset("NEW.") else { return Ok(false) };
+        Ok(self.number(session, FIND_UNMARKED, &is_reset).await?.is_some())
     }
 
     /// Whether a forwarded row has no mark.
@@ -94,26 +178,28 @@ impl<'a> Rows<'a> {
 
     /// Whether marks have been lost for long, and a row has neither a mark nor a receipt.
     async fn may_have_forgotten(&self, session: &mut Session) -> Result<bool, Fault> {
-        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND NOT {has_receipt} LIMIT 1";
-        Ok(self.has_old_unmarked(session).await? && self.number(session, sql, "TRUE").await?.is_some())
+        let Some(is_reset) = self.row.is_reset("NEW.") else { return Ok(false) };
+        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND NOT {has_receipt} LIMIT 1";
+        Ok(self.has_old_receipt(session, &is_reset).await?
+            && self.number(session, sql, &is_reset).await?.is_some())
     }
 
-    /// Whether a row that was forwarded over an hour ago has no mark.
-    async fn has_old_unmarked(&self, session: &mut Session) -> Result<bool, Fault> {
+    /// Whether a row that meets a condition was forwarded over an hour ago.
+    async fn has_old_receipt(&self, session: &mut Session, condition: &str) -> Result<bool, Fault> {
         let limit = match self.row.dialect {
             Dialect::Sqlite => "strftime('%s', 'now', '-1 hour') * 1000",
             Dialect::Postgres | Dialect::MySql => "CURRENT_TIMESTAMP - INTERVAL '1' HOUR",
         };
         let sql = format!(
-            "SELECT 1 FROM {{source}} AS NEW WHERE {{examined}} AND {{unsent}} \
+            "SELECT 1 FROM {{source}} AS NEW WHERE {{examined}} \
              AND EXISTS ({{find_receipt}} AND {{keys}}.created_at < {limit}) LIMIT 1"
         );
-        Ok(self.number(session, &sql, "TRUE").await?.is_some())
+        Ok(self.number(session, &sql, condition).await?.is_some())
     }
 
-    /// The statement that marks the forwarded rows that have no mark.
-    pub(super) fn restore_marks(&self) -> String {
-        fill("UPDATE {source} AS NEW SET {mark} WHERE {unsent} AND {has_receipt}", &self.values).concat()
+    /// The statement that marks the forwarded rows that meet a condition.
+    pub(super) fn mark_forwarded(&self, condition: &str) -> String {
+        self.fill("UPDATE {source} AS NEW SET {mark} WHERE {examined} AND {has_receipt}", condition)
     }
 
     /// Whether a forwarded row has its mark.
@@ -146,38 +232,81 @@ impl<'a> Rows<'a> {
     }
 
     /// The condition that selects the rows that should still have a receipt. Receipts expire in order, so a row that
-    /// follows one with a receipt must have one too. Concurrent producers disturb that order slightly, so the receipts
-    /// that expire next do not count.
+    /// follows one with a receipt must have one too.
     async fn after_a_receipt(&self, session: &mut Session) -> Result<String, Fault> {
+        let after_skipped =
+            self.adoption.skipped.and_then(|it| it.last_id).map_or("TRUE".to_owned(), |id| self.above(id));
+        let first = self.first_with_receipt(session, &after_skipped).await?;
+        Ok(first.map_or("FALSE".to_owned(), |id| self.above(id)))
+    }
+
+    /// The lowest key that has a receipt. Concurrent producers disturb the order of receipts slightly, so those that
+    /// expire next do not count.
+    async fn first_with_receipt(&self, session: &mut Session, condition: &str) -> Result<Option<i64>, Fault> {
         let margin = if self.row.dialect == Dialect::Sqlite {
             ""
         } else {
             "AND {keys}.created_at > LEAST((SELECT min(created_at) FROM {keys}) + INTERVAL '1' MINUTE, \
              CURRENT_TIMESTAMP - INTERVAL '5' MINUTE)"
         };
-        let first = format!(
-            "SELECT min({{key}}) FROM {{source}} AS NEW WHERE {{backlog}} AND {{key}} > (SELECT {{key}} FROM {{source}} AS NEW \
-             WHERE {{examined}} AND EXISTS ({{find_receipt}} {margin}) ORDER BY {{key}} LIMIT 1)"
+        let sql = format!(
+            "SELECT {{key}} FROM {{source}} AS NEW WHERE {{examined}} AND EXISTS ({{find_receipt}} {margin}) \
+             ORDER BY {{key}} LIMIT 1"
         );
-        let after =
-            self.adoption.skipped.and_then(|it| it.last_id).map_or("TRUE".to_owned(), |id| self.above(id));
-        Ok(self.number(session, &first, &after).await?.map_or("FALSE".to_owned(), |id| self.above(id - 1)))
+        self.number(session, &sql, condition).await
     }
 
     fn above(&self, id: i64) -> String {
-        format!("{} > {id}", self.row.of(&self.row.columns.key))
+        format!("({} > {id})", self.row.of(&self.row.columns.key))
     }
 
-    /// The result of a query in which `{examined}` stands for `condition` and the limit to recent rows.
+    async fn count(&self, session: &mut Session, condition: &str) -> Result<u64, Fault> {
+        Ok(self.number(session, COUNT_BACKLOG, condition).await?.unwrap_or_default().unsigned_abs())
+    }
+
+    /// Groups the rows that meet both conditions by their status. Only `template` can have placeholders.
+    async fn statuses(
+        &self,
+        session: &mut Session,
+        template: &str,
+        condition: &str,
+    ) -> Result<StatusCounts, Fault> {
+        if self.row.columns.status.is_none() {
+            return Ok(StatusCounts::default());
+        }
+
+        let sql = format!(
+            "SELECT {{status}}, count({{status}}), count(*) FROM {{source}} AS NEW WHERE {{examined}} AND {template} \
+             GROUP BY 1 ORDER BY 3 DESC, 1"
+        );
+        let group = |row: Row| {
+            let is_null = row[1] == "0";
+            ((!is_null).then(|| row[0].clone()), row[2].parse().unwrap_or_default())
+        };
+        Ok(StatusCounts(self.query(session, &sql, condition).await?.into_iter().map(group).collect()))
+    }
+
     async fn number(
         &self,
         session: &mut Session,
         template: &str,
         condition: &str,
     ) -> Result<Option<i64>, Fault> {
-        let examined = format!("{condition} AND {}", self.recent.as_deref().unwrap_or("TRUE"));
-        let sql = fill(template, &[&[("examined", Some(examined))], &self.values[..]].concat()).concat();
-        let sql = if self.recent.is_some() { self.row.dialect.time_limited(&sql) } else { sql };
-        Ok(session.query(&sql).await?.first().and_then(|row| row[0].parse().ok()))
+        Ok(self.query(session, template, condition).await?.first().and_then(|row| row[0].parse().ok()))
+    }
+
+    /// Runs a query in which `{examined}` stands for `condition` and the limit to recent rows.
+    async fn query(&self, session: &mut Session, template: &str, condition: &str) -> Result<Vec<Row>, Fault> {
+        let sql = match &self.recent {
+            Some(recent) => {
+                self.row.dialect.time_limited(&self.fill(template, &format!("{condition} AND {recent}")))
+            }
+            None => self.fill(template, condition),
+        };
+        session.query(&sql).await
+    }
+
+    fn fill(&self, template: &str, examined: &str) -> String {
+        fill(template, &[&[("examined", Some(examined.to_owned()))], &self.values[..]].concat()).concat()
     }
 }

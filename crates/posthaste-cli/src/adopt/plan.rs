@@ -12,8 +12,10 @@ use super::receipts::{Verdict, judge};
 use super::registry::{Adoption, Skipped, VERSION, hash};
 use super::removal::Removal;
 use super::source::Source;
+use super::statements::Statements;
+use super::statuses::{CustomRows, overwriting_trigger};
 use crate::database::Target;
-use crate::database::dialect::{Dialect, Values, fill, owned};
+use crate::database::dialect::{Dialect, owned};
 use crate::database::session::Session;
 use crate::failure::Failure;
 use crate::output::counted;
@@ -28,6 +30,8 @@ pub(crate) struct Plan {
     pub(crate) unsent: u64,
     /// How many of the unsent rows are dead letters.
     pub(crate) dead: u64,
+    /// The number of forwarded rows whose marks are restored.
+    pub(crate) lost_marks: u64,
     /// Whether the same triggers are already installed, and work.
     pub(crate) is_installed: bool,
     pub(crate) warnings: Vec<String>,
@@ -45,10 +49,8 @@ pub(crate) struct Plan {
     is_renamed: bool,
     removal: Removal,
     dialect: Dialect,
-    values: Values,
+    pub(super) sql: Statements,
     replaces_routine: bool,
-    /// A condition that finds new rows through an index.
-    recent: &'static str,
 }
 
 impl Plan {
@@ -73,12 +75,13 @@ impl Plan {
         draft.record_leftovers(&obstacles, &source.table);
         let backlog = draft.choose_backlog(choice);
         let mut warnings = Vec::from_iter(draft.choose_id_prefix(session, &source.name, mapping));
-        let verdict = judge(session, &mut draft, &expressions, &obstacles, backlog).await?;
+        let verdict = judge(session, &mut draft, &expressions, &obstacles, choice, backlog).await?;
         warnings.extend(verdict.map(|it| it.warning().to_owned()));
         let Draft { adoption, earlier, state, is_renamed, .. } = draft;
 
         warnings.extend(source.check_safety(session, mapping, &obstacles, &adoption).await?);
         let values = source.sql_values(session, &obstacles, &adoption, &mut warnings).await?;
+        let recent = if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" };
 
         let mut plan = Self {
             from: source.name.to_string(),
@@ -86,6 +89,7 @@ impl Plan {
             backlog,
             unsent: 0,
             dead: 0,
+            lost_marks: 0,
             is_installed: false,
             warnings,
             advice: advice(mapping.layout, adoption.marks_rows),
@@ -97,10 +101,9 @@ impl Plan {
             earlier,
             is_renamed,
             removal,
-            recent: if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" },
             adoption,
             dialect,
-            values,
+            sql: Statements::new(dialect, values, recent),
         };
         plan.examine_rows(session, &source, state, choice, mapping.layout).await?;
         Ok(plan)
@@ -119,14 +122,65 @@ impl Plan {
         let is_undecided = choice.is_none() && !self.adoption.marks_rows;
         let is_working = !matches!(state, None | Some(AdoptionHealth::Broken(_)));
 
-        let is_repair = self.compare(session, state, &expressions, choice).await?;
+        let uncertain = self.spare_custom_statuses(session, &expressions, choice).await?;
+        let is_repair = self.compare(session, state, &expressions, choice, uncertain.as_deref()).await?;
         self.survey(session, &source.columns, layout).await?;
+        self.record_import(session, &source.columns).await?;
+        self.record_start(session, &source.columns).await?;
 
         if self.unsent > 0 && !is_repair {
             self.check_backlog(&expressions, is_working, is_undecided, layout)?;
         }
         if self.unsent > 1 && self.backlog == Backlog::Import {
-            self.warnings.extend(doubts::order(session, &source.table, &expressions, &self.values).await?);
+            self.warnings
+                .extend(doubts::order(session, &source.table, &expressions, self.sql.values()).await?);
+        }
+        Ok(())
+    }
+
+    /// Whether an earlier adoption has marked rows, to which the application may since have given a custom status.
+    fn follows_marking(&self) -> bool {
+        self.earlier.as_ref().is_some_and(|it| it.marks_rows && it.was_installed())
+    }
+
+    /// Leaves out the rows that may have got their custom status after they were sent. Returns the condition on them.
+    async fn spare_custom_statuses(
+        &mut self,
+        session: &mut Session,
+        row: &Expressions<'_>,
+        choice: Option<Backlog>,
+    ) -> Result<Option<String>, Failure> {
+        if !self.follows_marking() {
+            return Ok(None);
+        }
+
+        let custom = CustomRows::find(session, &self.adoption, row, self.verdict, choice).await?;
+        self.warnings.extend(custom.warnings());
+        if let Some(uncertain) = &custom.uncertain {
+            self.sql.restrict_import(&format!("NOT {uncertain}"));
+        }
+        Ok(custom.uncertain)
+    }
+
+    /// Records up to which key an import disturbs the order of the receipts.
+    async fn record_import(&mut self, session: &mut Session, columns: &Columns) -> Result<(), Failure> {
+        if self.backlog == Backlog::Import
+            && self.unsent > 0
+            && columns.key.is_serial
+            && columns.status.is_some()
+        {
+            let last = session.query(&self.sql.fill("SELECT max({key_name}) FROM {source}").concat()).await?;
+            self.adoption.last_id_at_import = last.concat().concat().parse().ok();
+        }
+        Ok(())
+    }
+
+    /// Counts the sent rows at the first adoption of a table whose statuses cannot tell a missed row from an old one.
+    async fn record_start(&mut self, session: &mut Session, columns: &Columns) -> Result<(), Failure> {
+        let lacks_default = columns.status.is_some() && columns.default_status().is_none();
+        if self.earlier.is_none() && self.adoption.keeps_rows && lacks_default {
+            let sent = self.sql.fill("SELECT count(*) FROM {source} AS NEW WHERE {state} = 1").concat();
+            self.adoption.sent_rows_at_start = Some(session.count(&sent).await?);
         }
         Ok(())
     }
@@ -139,13 +193,14 @@ impl Plan {
         state: Option<AdoptionHealth>,
         row: &Expressions<'_>,
         choice: Option<Backlog>,
+        uncertain: Option<&str>,
     ) -> Result<bool, Failure> {
-        let statements = [self.fill(sql!(self.dialect, "drop_forward")), self.triggers()].concat();
+        let statements = [self.sql.fill(sql!(self.dialect, "drop_forward")), self.sql.triggers()].concat();
         self.adoption.fingerprint = hash(&statements.concat());
 
         let is_broken = matches!(state, Some(AdoptionHealth::Broken(_)));
         let is_repair = match self.earlier.clone().filter(|it| !is_broken && it.fingerprint != 0) {
-            Some(earlier) => self.follow(session, &earlier, row, choice).await?,
+            Some(earlier) => self.follow(session, &earlier, row, choice, uncertain).await?,
             None => false,
         };
         if !is_repair {
@@ -153,7 +208,8 @@ impl Plan {
         }
 
         self.is_installed = matches!(state, Some(AdoptionHealth::Working | AdoptionHealth::Unverified(_)))
-            && self.earlier.as_ref() == Some(&self.adoption);
+            && self.earlier.as_ref() == Some(&self.adoption)
+            && overwriting_trigger(session, &self.adoption).await?.is_none();
         if !self.is_installed {
             self.warnings.extend(self.removal.warnings(&self.adoption.source(session)));
         }
@@ -170,6 +226,7 @@ impl Plan {
         earlier: &Adoption,
         row: &Expressions<'_>,
         choice: Option<Backlog>,
+        uncertain: Option<&str>,
     ) -> Result<bool, Failure> {
         let dropped: Vec<_> =
             earlier.columns.iter().filter(|it| !self.adoption.columns.contains(it)).collect();
@@ -199,7 +256,7 @@ impl Plan {
         if !self.has_same_rows(earlier) {
             return Ok(false);
         }
-        let missed = Rows::all(session, &self.adoption, row).missed(session).await?;
+        let missed = Rows::all(session, &self.adoption, row).missed(session, uncertain).await?;
         let Some(missed) = missed.filter(|missed| missed.count > 0) else { return Ok(false) };
         let problem = format!("{} never reached the outbox", counted(missed.count, "row"));
         match (missed.condition, choice) {
@@ -215,22 +272,25 @@ impl Plan {
             )),
             (Some(condition), _) => {
                 self.warnings.push(format!("{problem}; they follow the newer rows, possibly out of order"));
-                let is_missed = format!("{} AND {condition}", self.fill("{is_traceable}").concat());
-                for (_, value) in self.values.iter_mut().filter(|(name, _)| ["backlog", "unsent"].contains(name)) {
-                    *value = value.take().map(|value| format!("{value} AND {is_missed}"));
-                }
+                let is_missed = format!("{} AND {condition}", self.sql.fill("{is_traceable}").concat());
+                self.sql.restrict_import(&is_missed);
                 self.backlog = Backlog::Import;
             }
         }
         Ok(self.backlog == Backlog::Import)
     }
 
-    /// Whether the same rows count as unsent as in an earlier adoption.
+    /// Whether what an earlier adoption has recorded about the unsent rows still holds.
     fn has_same_rows(&self, earlier: &Adoption) -> bool {
         let this = &self.adoption;
+        // A further sent value invalidates only a count of the skipped rows.
+        let adds_values = !earlier.sent_values.is_empty()
+            && earlier.sent_values.iter().all(|value| this.sent_values.contains(value))
+            && earlier.skipped.is_none_or(|it| it.rows == 0 || it.last_id.is_some());
+        let has_same_values = adds_values || earlier.sent_values == this.sent_values;
+
         (earlier.marks_rows, earlier.columns.last()) == (this.marks_rows, this.columns.last())
-            && (earlier.version == 0
-                || (&earlier.sent_column, &earlier.sent_values) == (&this.sent_column, &this.sent_values))
+            && (earlier.version == 0 || earlier.sent_column == this.sent_column && has_same_values)
     }
 
     /// Decides which unsent rows `doctor` expects from now on. Missed rows become expected only by the user's choice.
@@ -255,15 +315,22 @@ impl Plan {
     ) -> Result<(), Failure> {
         let counts =
             "SELECT count(*), count(CASE WHEN {state} = -1 THEN 1 END) FROM {source} AS NEW WHERE {backlog}";
-        let counts = session.query(&self.fill(counts).concat()).await?.concat();
+        let counts = session.query(&self.sql.fill(counts).concat()).await?.concat();
         [self.unsent, self.dead] = [0, 1].map(|index| counts[index].parse().unwrap_or_default());
-        let sent = self.fill("SELECT 1 FROM {source} AS NEW WHERE {state} = 1 LIMIT 1").concat();
-        if let Some(status) = columns.status.as_ref().filter(|_| self.unsent > 0 && layout.is_none())
+        if let Some(lost_marks) = self.lost_marks_query("count(*)") {
+            self.lost_marks = session.count(&lost_marks).await?;
+        }
+
+        let sent = self.sql.fill("SELECT 1 FROM {source} AS NEW WHERE {state} = 1 LIMIT 1").concat();
+        let has_worked =
+            self.follows_marking() && self.earlier.as_ref().is_some_and(|it| self.has_same_rows(it));
+        if let Some(status) =
+            columns.status.as_ref().filter(|_| self.unsent > 0 && layout.is_none() && !has_worked)
             && session.count(&sent).await? == 0
         {
             let column = self.dialect.quote(&status.column.name);
             let sql =
-                self.fill_with("SELECT DISTINCT {column} FROM {source} LIMIT 10", &[("column", &column)]);
+                self.sql.fill_with("SELECT DISTINCT {column} FROM {source} LIMIT 10", &[("column", &column)]);
             let found = session.query(&sql.concat()).await?.concat();
             let problem = format!("no row has the status in --sent-value; the statuses are {found:?}");
             let is_meant = |found: &String| {
@@ -276,7 +343,7 @@ impl Plan {
         }
         let leased = "SELECT count(*) FROM {source} AS NEW WHERE status = 'pending' AND lease_until > CURRENT_TIMESTAMP";
         if layout == Some(Layout::GoOutbox)
-            && session.count(&self.fill(leased).concat()).await.is_ok_and(|it| it > 0)
+            && session.count(&self.sql.fill(leased).concat()).await.is_ok_and(|it| it > 0)
         {
             self.warnings.push(
                 "a go-outbox relay holds leases; if it still runs, it can publish those rows too".to_owned(),
@@ -344,23 +411,9 @@ impl Plan {
         Ok(())
     }
 
-    fn fill(&self, template: &str) -> Vec<String> {
-        fill(template, &self.values)
-    }
-
-    fn fill_with(&self, template: &str, values: &[(&'static str, &str)]) -> Vec<String> {
-        let values = values.iter().map(|&(name, value)| (name, Some(value.to_owned())));
-        fill(template, &values.chain(self.values.iter().cloned()).collect())
-    }
-
-    /// On PostgreSQL, keeps others from using a function that has its owner's privileges.
-    fn revoke(&self, placeholder: &str) -> Vec<String> {
-        if self.dialect != Dialect::Postgres {
-            return Vec::new();
-        }
-        let function = self.fill(placeholder).concat();
-        let values = [("function", function.as_str()), ("function_text", &self.dialect.literal(&function))];
-        self.fill_with(include_str!("postgres/revoke.sql"), &values)
+    /// The statement that updates the record of an adoption whose triggers stay, if the record has changed.
+    pub(super) fn update_record(&self, session: &Session) -> Option<String> {
+        (self.earlier.as_ref() != Some(&self.adoption)).then(|| self.adoption.save(session))
     }
 
     /// Records the adoption, and creates everything but the triggers on the adopted table.
@@ -368,58 +421,42 @@ impl Plan {
         let dialect = self.dialect;
         let mut unfinished = self.adoption.clone();
         unfinished.fingerprint = 0;
+        unfinished.is_repeated = self.earlier.as_ref().is_some_and(Adoption::was_installed);
         unfinished.version = self.earlier.as_ref().map_or(VERSION, |earlier| earlier.version);
-        let mut statements = self.fill(sql!(dialect, "registry"));
+        let mut statements = self.sql.fill(sql!(dialect, "registry"));
         if self.replaces_routine {
-            statements.extend(self.fill(sql!(dialect, "enqueue")));
+            statements.extend(self.sql.fill(sql!(dialect, "enqueue")));
         }
         statements.extend(self.removal.drop_pruning());
-        if self.adoption.has_prune_trigger() {
+        let can_restore_marks = !self.sql.fill("{is_reset}").is_empty();
+        if self.adoption.has_prune_trigger(can_restore_marks) {
             let template = if dialect == Dialect::Sqlite && self.adoption.keeps_rows {
                 include_str!("sqlite/keep_mark.sql")
             } else {
                 sql!(dialect, "prune")
             };
-            statements.extend([self.fill(template), self.revoke("{prune}")].concat());
+            statements.extend([self.sql.fill(template), self.sql.revoke("{prune}")].concat());
+        }
+        if self.earlier.is_none() && self.adoption.sent_rows_at_start.is_some() {
+            statements.extend(self.sql.fill(sql!(dialect, "first_receipt")));
         }
         statements.push(unfinished.save(session));
         statements
     }
 
-    /// Lists the keys of the backlog in order, as SQL literals. After a first pass, only new rows are left.
-    pub(super) fn list(&self, is_first: bool) -> String {
-        let list =
-            "SELECT {key_literal} FROM {source} AS NEW WHERE {selected} AND {backlog} ORDER BY {order}";
-        self.fill_with(list, &[("selected", if is_first { "TRUE" } else { self.recent })]).concat()
-    }
-
-    /// Imports the rows with these keys, or the whole backlog.
-    pub(super) fn import(&self, keys: Option<&[String]>) -> Vec<String> {
-        let key = self.fill("{key}").concat();
-        let selected = keys.map_or("TRUE".to_owned(), |keys| format!("{key} IN ({})", keys.join(", ")));
-        [self.import_path(), self.fill_with(sql!(self.dialect, "import"), &[("selected", &selected)])]
-            .concat()
+    /// Whether the import changes the rows of the adopted table.
+    pub(crate) fn marks_rows(&self) -> bool {
+        self.adoption.marks_rows
     }
 
     /// The query for the keys of the forwarded rows whose marks must be restored, if there are any.
-    pub(crate) fn list_lost_marks(&self) -> Option<String> {
-        let list = "SELECT {key_literal} FROM {source} AS NEW WHERE {unsent} AND {has_receipt}";
-        (self.verdict == Some(Verdict::LostMarks)).then(|| self.fill(list).concat())
+    pub(super) fn list_lost_marks(&self) -> Option<String> {
+        self.lost_marks_query("{key_literal}")
     }
 
-    /// Marks the rows with these keys, as the import does.
-    pub(super) fn mark(&self, keys: &[String]) -> Vec<String> {
-        let update = "UPDATE {source} AS NEW SET {mark} WHERE {key} IN ({selected})";
-        let mark = self.fill_with(update, &[("selected", &keys.join(", "))]);
-        [self.import_path(), mark].concat()
-    }
-
-    /// Sets the `search_path` of the import, so that the functions of a PostgreSQL table resolve names as they do in
-    /// the trigger.
-    fn import_path(&self) -> Vec<String> {
-        self.fill(
-            "SELECT set_config('search_path', concat_ws(', ', {import_path}, nullif(current_setting('search_path'), '')), true)",
-        )
+    fn lost_marks_query(&self, result: &str) -> Option<String> {
+        let query = format!("SELECT {result} FROM {{source}} AS NEW WHERE {{is_reset}} AND {{has_receipt}}");
+        (self.verdict == Some(Verdict::LostMarks)).then(|| self.sql.fill(&query).concat())
     }
 
     /// Waits for open transactions on the adopted table, and keeps new ones out.
@@ -435,17 +472,20 @@ impl Plan {
             }
             Dialect::Sqlite => "",
         };
-        self.fill_with(template, &[("others", &others)])
-    }
-
-    pub(super) fn triggers(&self) -> Vec<String> {
-        [self.fill(sql!(self.dialect, "forward")), self.revoke("{forward}")].concat()
+        self.sql.fill_with(template, &[("others", &others)])
     }
 
     /// A script that does everything. Unlike the command, it imports the whole backlog while it holds the lock.
-    pub(crate) fn script(&self, session: &Session) -> String {
+    pub(crate) async fn script(&self, session: &mut Session) -> Result<String, Failure> {
         let dialect = self.dialect;
-        let import = if self.backlog == Backlog::Import { self.import(None) } else { Vec::new() };
+        let may_have_custom_statuses =
+            self.follows_marking() && self.adoption.marks_rows && self.adoption.expects_unmarked_rows();
+        let import = match self.backlog {
+            Backlog::Import if may_have_custom_statuses => self.sql.import_all_by_keys(session).await?,
+            Backlog::Import => self.sql.import_all(),
+            Backlog::Skip => Vec::new(),
+        };
+
         let statements = [
             owned(dialect.settings()),
             session.select_database(),
@@ -454,11 +494,11 @@ impl Plan {
             self.lock(session, &self.removal),
             import,
             self.removal.drop_forwarding(),
-            self.triggers(),
+            self.sql.triggers(),
             vec![self.adoption.save(session)],
             dialect.end("COMMIT"),
         ];
-        dialect.script(&statements.concat())
+        Ok(dialect.script(&statements.concat()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides whether an unsent row that has a receipt was forwarded.
 //!
-//! Usually the application has overwritten its mark, as an ORM does when it saves a new row again. But it can also be a
-//! new row that bypassed the trigger, and got the id of a deleted row.
+//! Usually the application has overwritten its mark, as an ORM does when it saves a new row again, or has given it a
+//! custom status. But it can also be a new row that bypassed the trigger, and got the id of a deleted row.
 
 use super::catalog::Kind;
 use super::draft::{Backlog, Draft};
@@ -49,18 +49,20 @@ impl Verdict {
 }
 
 /// Examines the rows of a table that is adopted again, and records in the draft whether their receipts count.
-/// Returns `None` if no row is in doubt.
+/// Returns `None` if no row is in doubt. `choice` is what the user has asked for, and `backlog` what applies.
 pub(super) async fn judge(
     session: &mut Session,
     draft: &mut Draft,
     row: &Expressions<'_>,
     obstacles: &Obstacles,
+    choice: Option<Backlog>,
     backlog: Backlog,
 ) -> Result<Option<Verdict>, Fault> {
     let adoption = &mut draft.adoption;
     let Some(earlier) = draft.earlier.as_ref().filter(|it| it.columns.last() == adoption.columns.last())
     else {
         adoption.loses_marks = false;
+        adoption.has_custom_statuses = false;
         return Ok(None);
     };
 
@@ -75,7 +77,11 @@ pub(super) async fn judge(
         return Ok(None);
     }
 
-    if was_bypassed && may_have_reused_ids(session, &rows, adoption, row).await? {
+    let has_lost_marks = rows.has_lost_marks(session).await?;
+    let has_custom_statuses = !rows.custom_statuses(session).await?.is_empty();
+    let may_be_new = was_bypassed && may_have_reused_ids(session, &rows, adoption, row).await?;
+    let imports_custom_statuses = choice == Some(Backlog::Import) || rows.maybe_sent().is_none();
+    if may_be_new && (has_lost_marks || imports_custom_statuses) {
         // An import that cannot mark a row needs the receipt, or it would import that row in every pass.
         if obstacles.against_mark().is_some() {
             return Ok(Some(Verdict::Unknown));
@@ -84,15 +90,18 @@ pub(super) async fn judge(
         if backlog == Backlog::Import {
             adoption.loses_marks = false;
             adoption.may_stay_unmarked = false;
+            adoption.has_custom_statuses = false;
         }
         return Ok(Some(Verdict::ReusedIds));
     }
 
-    if adoption.relies_on_receipts() {
-        return Ok(None);
+    let mut verdict = may_be_new.then_some(Verdict::ProbablyLostMarks);
+    if has_lost_marks && !adoption.relies_on_receipts() {
+        *adoption = rows.with_lost_marks(session).await?;
+        verdict = Some(if adoption.reuses_ids { Verdict::ProbablyLostMarks } else { Verdict::LostMarks });
     }
-    *adoption = rows.with_lost_marks(session).await?;
-    Ok(Some(if adoption.reuses_ids { Verdict::ProbablyLostMarks } else { Verdict::LostMarks }))
+    adoption.has_custom_statuses |= has_custom_statuses && !adoption.relies_on_receipts();
+    Ok(verdict)
 }
 
 /// Whether the database reuses ids, or the table may be a new one that counts from the start.
@@ -108,7 +117,7 @@ async fn may_have_reused_ids(
     if adoption.relies_on_receipts() || rows.has_marked(session).await? {
         return Ok(false);
     }
-    if !adoption.loses_marks {
+    if !adoption.expects_unmarked_rows() {
         return rows.has_unmarked_without_uuid(session).await;
     }
 

@@ -54,15 +54,25 @@ pub(super) struct Adoption {
     pub(super) sent_column: String,
     /// The values of that column in sent rows. Empty if the column is a time.
     pub(super) sent_values: Vec<String>,
+    /// The default of that column, as the SQL literal that the triggers compare with.
+    default_status: Option<String>,
     /// Whether the table has ever had a rule that can keep a row from being marked.
     pub(super) may_stay_unmarked: bool,
     /// Whether the application has overwritten a mark. A row with a receipt then counts as forwarded. It is deleted or
     /// marked again by the time its receipt expires.
     pub(super) loses_marks: bool,
-    /// Whether the table has ever had a rule that can keep a row from being deleted.
+    /// Whether the application has given a forwarded row a custom status. A row with a receipt then counts as forwarded.
+    pub(super) has_custom_statuses: bool,
+    /// Whether the table has ever had a rule that can keep a row from being deleted. The pruning trigger also sets it.
     pub(super) may_stay_undeleted: bool,
     /// `None` if the backlog was imported, or was not counted.
     pub(super) skipped: Option<Skipped>,
+    /// The table's highest key at the last import, if the keys count up. Receipts up to it may be out of order.
+    pub(super) last_id_at_import: Option<i64>,
+    /// The number of sent rows before the first import. Set only if the adoption has written its first receipt.
+    pub(super) sent_rows_at_start: Option<u64>,
+    /// Whether an unfinished adoption repeats one that was finished.
+    pub(super) is_repeated: bool,
     /// The expired row that SQLite's trigger keeps, so that its id is not reused. The trigger sets it.
     kept_id: Option<i64>,
 }
@@ -106,6 +116,14 @@ impl Adoption {
         }
     }
 
+    /// Records the default of the status column. Returns whether the triggers were made for another one.
+    pub(super) fn record_default(&mut self, default: Option<&str>) -> bool {
+        let earlier = std::mem::replace(&mut self.default_status, default.map(str::to_owned));
+        // A trigger for a column with a default does not record the rows that it leaves.
+        self.may_stay_undeleted |= earlier.is_some() && default.is_none();
+        earlier.is_some() && earlier != self.default_status
+    }
+
     /// Records that receipts may have expired while no trigger deleted or marked their rows.
     pub(super) fn record_missed_pruning(&mut self) {
         self.may_stay_undeleted = true;
@@ -141,6 +159,16 @@ impl Adoption {
         !self.marks_rows || self.may_stay_unmarked
     }
 
+    /// Whether an unsent row with a receipt counts as forwarded.
+    pub(super) fn expects_unmarked_rows(&self) -> bool {
+        self.may_stay_unmarked || self.loses_marks || self.has_custom_statuses
+    }
+
+    /// Whether the first import has ended, so that the triggers may have forwarded rows.
+    pub(super) fn was_installed(&self) -> bool {
+        self.fingerprint != 0 || self.is_repeated
+    }
+
     /// Whether a forwarded row can look unsent again, once its receipt has expired.
     pub(super) fn forgets_rows(&self) -> bool {
         self.relies_on_receipts() && self.rows_outlive_receipts()
@@ -151,8 +179,8 @@ impl Adoption {
     }
 
     /// Whether a trigger deletes the row of an expired receipt, or restores the mark of a kept row.
-    pub(super) fn has_prune_trigger(&self) -> bool {
-        !self.keeps_rows || self.loses_marks && !self.relies_on_receipts()
+    pub(super) fn has_prune_trigger(&self, can_restore_marks: bool) -> bool {
+        !self.keeps_rows || can_restore_marks && self.loses_marks && !self.relies_on_receipts()
     }
 
     /// Whether messages contain a key that the database would reuse.
@@ -207,6 +235,7 @@ impl Adoption {
             ("name", Some(dialect.literal(&self.name))),
             ("from", Some(dialect.literal(self.original_table.as_ref().unwrap_or(&self.table)))),
             ("prefix", Some(dialect.literal(&self.receipt_prefix()))),
+            ("first_receipt", Some(dialect.literal(&format!("{RECEIPT}{}", self.token)))),
             ("channel", session.channel().map(|channel| dialect.literal(&channel))),
         ]
     }

@@ -5,33 +5,47 @@ use posthaste::Finding;
 use super::catalog::{Column, Kind, Table};
 use super::expressions::Expressions;
 use super::mapping::{Columns, Status, TRACE_CONTEXT, status_literal};
-use super::missed::{Missed, Rows};
+use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
-use super::support::command;
-use super::support::{check_payload, check_type};
+use super::row_check::RowCheck;
+use super::statuses::overwriting_trigger;
+use super::support::{CHECK, check_payload, check_type, command};
 use super::triggers::{Role, Trigger};
 use crate::database::dialect::Dialect;
 use crate::database::session::{Fault, Name, Session};
-use crate::output::counted;
 
-pub(super) const CHECK: &str = "adoption";
-
-/// The statement that marks the forwarded rows that look unsent, if there are any.
-pub(super) async fn restore_marks(
+/// Warnings about the forwarded rows that look unsent. Each ends with the statement that marks them.
+pub(super) async fn repairs_of_marks(
     session: &mut Session,
     adoption: &Adoption,
     table: &Table,
-) -> Result<Option<String>, Fault> {
+) -> Result<Vec<String>, Fault> {
     let dialect = session.dialect;
     let code = forwarding_code(session, adoption).await?;
     let Some(columns) = code.and_then(|code| recorded_columns(adoption, table, dialect, &code)) else {
-        return Ok(None);
+        return Ok(Vec::new());
     };
 
     let row = Expressions { dialect, columns: &columns };
     let rows = Rows::all(session, adoption, &row).recent(session).await?;
-    Ok(rows.has_unmarked(session).await?.then(|| rows.restore_marks()))
+    let mut repairs = Vec::new();
+    if let Some(is_reset) = row.is_reset("NEW.")
+        && rows.has_lost_marks(session).await?
+    {
+        let statement = rows.mark_forwarded(&is_reset);
+        repairs.push(format!("some forwarded rows look unsent; to mark them, run: {statement}"));
+    }
+
+    let statuses = rows.custom_statuses(session).await?;
+    if let Some(is_custom) = row.has_custom_status().filter(|_| !statuses.is_empty()) {
+        repairs.push(format!(
+            "some forwarded rows have a status that is not a --sent-value ({statuses}); if the old relay would publish \
+             them, this statement overwrites their status: {}",
+            rows.mark_forwarded(&is_custom)
+        ));
+    }
+    Ok(repairs)
 }
 
 /// The code of the trigger that forwards rows.
@@ -66,11 +80,20 @@ impl Results {
         let Some(columns) = recorded_columns(&adoption, table, dialect, &code) else { return Ok(()) };
         let obstacles = Obstacles::find(session, &source, table, &columns).await?;
         obstacles.record(&mut adoption, table);
+        let has_other_default = adoption.record_default(columns.default_status());
         if let Some(kind) = &table.unsupported_kind {
             let message = format!("{source} is adopted, but it is {kind}, so rows can bypass the trigger");
             self.findings.push(Finding::warning(CHECK, message, "adopt the tables that receive the rows"));
         }
-        for reason in outdated(&adoption, table, &columns, &obstacles, &code) {
+        let mut reasons = outdated(&adoption, table, &columns, &obstacles, &code);
+        if let Some(trigger) = overwriting_trigger(session, &adoption).await? {
+            reasons
+                .push(format!("its old trigger {trigger} overwrites any status that is not a --sent-value"));
+        }
+        if has_other_default {
+            reasons.push("the default of its status has changed".to_owned());
+        }
+        for reason in reasons {
             let message = format!("{source} must be adopted again: {reason}");
             self.findings.push(Finding::warning(CHECK, message, again.as_str()));
         }
@@ -78,115 +101,15 @@ impl Results {
             self.findings.push(Finding::warning(CHECK, problem, fix));
         }
         self.check_types(session, &source, &adoption, table, &code).await?;
-        self.check_rows(session, adoption, &Expressions { dialect, columns: &columns }, &obstacles, &again)
-            .await
-    }
 
-    /// Looks for missed rows, and for forwarded rows that look unsent. `again` is the advice to repeat the adoption.
-    async fn check_rows(
-        &mut self,
-        session: &mut Session,
-        mut adoption: Adoption,
-        row: &Expressions<'_>,
-        obstacles: &Obstacles,
-        again: &str,
-    ) -> Result<(), Fault> {
-        let source = adoption.source(session);
-        let rows = Rows::all(session, &adoption, row).recent(session).await?;
-        let has_unmarked = match rows.has_unmarked(session).await {
-            Err(fault) if fault.is_denied() => return self.check_marks(session, adoption, row, again).await,
-            result => result?,
+        let mut rows = RowCheck {
+            row: &Expressions { dialect, columns: &columns },
+            obstacles: &obstacles,
+            again: &again,
+            findings: &mut self.findings,
+            has_checked_rows: &mut self.has_checked_rows,
         };
-        let has_lost_marks = has_unmarked && !adoption.may_stay_unmarked && !adoption.loses_marks;
-        if has_lost_marks {
-            adoption = rows.with_lost_marks(session).await?;
-        }
-
-        let missed = find_missed(session, &adoption, row).await?;
-        self.has_checked_rows = missed.is_some();
-        if let Some(missed) = missed.filter(|it| it.count > 0) {
-            let caution = if has_lost_marks {
-                "; a row that is older than keep_idempotency_keys may have been published"
-            } else {
-                ""
-            };
-            self.findings.insert(0, missed_rows(&source, &adoption, &missed, again, caution));
-        } else if adoption.marks_rows && adoption.forgets_rows() && obstacles.against_mark().is_none() {
-            self.check_forgotten(session, adoption.clone(), row, again).await?;
-        }
-
-        if has_lost_marks {
-            let message = format!(
-                "forwarded rows of {source} are not marked as sent, as when an ORM saves a row twice"
-            );
-            let fix = format!("{again}, to record that; it does not publish these rows again");
-            self.findings.push(Finding::warning(CHECK, message, fix));
-        } else if has_unmarked {
-            let cause = obstacles.against_mark().map(|it| format!(", because of {it}")).unwrap_or_default();
-            let message = format!("forwarded rows of {source} are not marked as sent{cause}");
-            let fix = if adoption.version == 0 { again } else { "keep the old relay stopped" };
-            self.findings.push(Finding::warning(CHECK, message, fix));
-        }
-        Ok(())
-    }
-
-    /// Looks for missed rows by their marks alone, for a user who may not read the receipts.
-    async fn check_marks(
-        &mut self,
-        session: &mut Session,
-        mut adoption: Adoption,
-        row: &Expressions<'_>,
-        again: &str,
-    ) -> Result<(), Fault> {
-        let expects_unmarked = adoption.may_stay_unmarked || adoption.loses_marks;
-        adoption.may_stay_unmarked = false;
-        adoption.loses_marks = false;
-        let missed = find_missed(session, &adoption, row).await?;
-        self.has_checked_rows = missed.is_some();
-        let Some(missed) = missed.filter(|it| it.count > 0) else { return Ok(()) };
-
-        let source = adoption.source(session);
-        let grant = format!("grant SELECT on {}", session.own("key"));
-        if expects_unmarked {
-            let message = format!(
-                "{} of {source} may never have reached the outbox",
-                counted(missed.count, "unsent row")
-            );
-            self.findings.push(Finding::warning(
-                CHECK,
-                message,
-                format!("{grant}, so that this user can tell"),
-            ));
-        } else {
-            let caution = format!(
-                "; adopt needs the table's owner; to leave out the rows that only lost their mark, {grant}"
-            );
-            let mut finding = missed_rows(&source, &adoption, &missed, again, &caution);
-            finding.message.push_str(", or lost the mark as sent");
-            self.findings.insert(0, finding);
-        }
-        Ok(())
-    }
-
-    /// Reports the unsent rows that were either missed, or have outlived their receipts.
-    async fn check_forgotten(
-        &mut self,
-        session: &mut Session,
-        mut adoption: Adoption,
-        row: &Expressions<'_>,
-        again: &str,
-    ) -> Result<(), Fault> {
-        // With these flags, every row without a mark and a receipt counts.
-        adoption.may_stay_unmarked = false;
-        adoption.loses_marks = true;
-        if let Some(Missed { count: count @ 1.., .. }) = find_missed(session, &adoption, row).await? {
-            let source = adoption.source(session);
-            let message =
-                format!("{} of {source} may never have reached the outbox", counted(count, "unsent row"));
-            let fix = format!("mark those as sent that were published, and then {again} and --backlog");
-            self.findings.push(Finding::warning(CHECK, message, fix));
-        }
-        Ok(())
+        rows.run(session, adoption).await
     }
 
     async fn check_types(
@@ -213,25 +136,6 @@ impl Results {
         }
         Ok(())
     }
-}
-
-async fn find_missed(
-    session: &mut Session,
-    adoption: &Adoption,
-    row: &Expressions<'_>,
-) -> Result<Option<Missed>, Fault> {
-    Rows::all(session, adoption, row).recent(session).await?.missed(session).await
-}
-
-/// The finding for missed rows. `caution` ends its fix.
-fn missed_rows(source: &Name, adoption: &Adoption, missed: &Missed, again: &str, caution: &str) -> Finding {
-    let publish = if missed.condition.is_some() && (adoption.imports_backlog || !adoption.marks_rows) {
-        "to publish them"
-    } else {
-        "and --backlog to publish them with any rows that the adoption skipped"
-    };
-    let message = format!("{} of {source} never reached the outbox", counted(missed.count, "row"));
-    Finding::error(CHECK, message, format!("{again} {publish}, or with --no-backlog to leave them{caution}"))
 }
 
 /// The faults that the triggers of 0.1.2 have on this table, and those that a change of the table has caused since.

@@ -8,6 +8,9 @@ use crate::database::dialect::{Dialect, fill};
 use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
+/// The name of the check in the findings of `doctor`.
+pub(super) const CHECK: &str = "adoption";
+
 /// The types of MySQL whose bytes or text are their value.
 const MYSQL: &str = "char varchar tinytext text mediumtext longtext enum set json binary varbinary tinyblob blob mediumblob \
     longblob uuid bit tinyint smallint mediumint int bigint decimal float double date time datetime timestamp year inet4 inet6";

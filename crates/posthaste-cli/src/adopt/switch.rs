@@ -21,24 +21,37 @@ const MAX_LOCKED_ROWS: usize = 2_000;
 /// Producers catch up for this long after a failed attempt to get a lock.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Imports the backlog and installs the triggers. Returns the number of imported rows.
+/// What an adoption does to the rows that the table already has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Changes {
+    pub(crate) imported: u64,
+    /// The forwarded rows that get their mark back.
+    pub(crate) restored: u64,
+}
+
+/// Imports the backlog and installs the triggers.
 ///
 /// The trigger comes last, so that the outbox receives the rows in their order and a running relay can publish them at
 /// once. Each pass imports the rows of one snapshot, which has a key's earlier rows if it has a later one.
-pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) -> Result<u64, Failure> {
+pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) -> Result<Changes, Failure> {
     try_mark(session, plan).await?;
     if !plan.is_installed {
         let statements = plan.prepare(session);
         transact(session, &statements, wait).await?;
+    } else if let Some(update) = plan.update_record(session) {
+        transact(session, &[update], wait).await?;
     }
+
     let mut progress = Progress::new(plan.unsent, "imported");
     let result = catch_up(session, plan, wait, &mut progress).await;
     progress.finish();
     let imported = result?;
 
+    let mut restored = 0;
     if let Some(list) = plan.list_lost_marks() {
         for batch in session.query(&list).await?.concat().chunks(BATCH_ROWS) {
-            transact(session, &plan.mark(batch), wait).await?;
+            transact(session, &plan.sql.restore_marks(batch), wait).await?;
+            restored += batch.len() as u64;
             yield_to_writers(session.dialect).await;
         }
     }
@@ -52,7 +65,7 @@ pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) 
         let save = adoption.save(session);
         transact(session, &[save], wait).await?;
     }
-    Ok(imported)
+    Ok(Changes { imported, restored })
 }
 
 /// Refuses a backlog that cannot be marked as sent, before anything is changed.
@@ -60,11 +73,11 @@ async fn try_mark(session: &mut Session, plan: &Plan) -> Result<(), Failure> {
     if plan.backlog == Backlog::Skip || !plan.adoption.marks_rows || plan.unsent == 0 {
         return Ok(());
     }
-    let first = session.query(&format!("{} LIMIT 1", plan.list(true))).await?.concat();
+    let first = session.query(&format!("{} LIMIT 1", plan.sql.list(true))).await?.concat();
     if first.first().is_none_or(String::is_empty) {
         return Ok(());
     }
-    let result = session.execute(&[session.dialect.begin(), plan.mark(&first)].concat()).await;
+    let result = session.execute(&[session.dialect.begin(), plan.sql.mark(&first)].concat()).await;
     roll_back(session).await;
     match result {
         Err(fault) if fault.is_denied() => Err(fault.into()),
@@ -92,7 +105,7 @@ async fn catch_up(
     loop {
         let keys = backlog(session, plan, deadline.is_none()).await?;
         for batch in keys.chunks(BATCH_ROWS) {
-            transact(session, &plan.import(Some(batch)), wait).await?;
+            transact(session, &plan.sql.import(batch), wait).await?;
             imported += batch.len() as u64;
             progress.set(imported.min(plan.unsent));
             yield_to_writers(session.dialect).await;
@@ -141,10 +154,12 @@ async fn switch(session: &mut Session, plan: &Plan) -> Result<Option<u64>, Fault
     if keys.len() > MAX_LOCKED_ROWS {
         return Ok(None);
     }
-    let import = keys.chunks(BATCH_ROWS).flat_map(|batch| plan.import(Some(batch))).collect();
+    let import = keys.chunks(BATCH_ROWS).flat_map(|batch| plan.sql.import(batch)).collect();
     let save = vec![plan.adoption.save(session)];
     session
-        .execute(&[import, removal.drop_forwarding(), plan.triggers(), save, dialect.end("COMMIT")].concat())
+        .execute(
+            &[import, removal.drop_forwarding(), plan.sql.triggers(), save, dialect.end("COMMIT")].concat(),
+        )
         .await?;
     Ok(Some(keys.len() as u64))
 }
@@ -153,7 +168,7 @@ async fn backlog(session: &mut Session, plan: &Plan, is_first: bool) -> Result<V
     if plan.backlog == Backlog::Skip {
         return Ok(Vec::new());
     }
-    let keys = session.query(&plan.list(is_first)).await?.concat();
+    let keys = session.query(&plan.sql.list(is_first)).await?.concat();
     let mut seen = HashSet::new();
     if keys.iter().any(|key| key.is_empty() || !seen.insert(key)) {
         let failure = Failure::failed(format!("rows of {} have no id, or share one", plan.from));

@@ -7,7 +7,7 @@ use super::files::sql;
 use super::identify::{Relation, identify};
 use super::registry::{Adoption, REGISTRY};
 use super::removal::Removal;
-use super::results::restore_marks;
+use super::results::repairs_of_marks;
 use super::switch::transact;
 use super::visibility::require_triggers;
 use crate::database::dialect::{Dialect, fill, owned};
@@ -20,9 +20,9 @@ pub(crate) struct Undo {
     pub(crate) into: String,
     /// Whether forwarded rows were marked as sent.
     pub(crate) marks_rows: bool,
-    /// The statement that marks forwarded rows that look unsent. The user runs it, because the user may have reset
-    /// those rows for the old relay.
-    pub(crate) repair: Option<String>,
+    /// Warnings with the statements that mark forwarded rows that look unsent. The user runs those, because the user
+    /// may have reset the rows for the old relay.
+    pub(crate) repairs: Vec<String>,
     pub(crate) warnings: Vec<String>,
     statements: Vec<String>,
 }
@@ -70,17 +70,17 @@ impl Undo {
                 statements.push(forget(session, &adoption, &all));
             }
 
-            let repair = match table.filter(|_| is_complete) {
+            let repairs = match table.filter(|_| is_complete) {
                 // The removal must also work if the rows cannot be read.
-                Some(table) => restore_marks(session, &adoption, &table).await.unwrap_or_default(),
-                None => None,
+                Some(table) => repairs_of_marks(session, &adoption, &table).await.unwrap_or_default(),
+                None => Vec::new(),
             };
             let into = session.own("").to_string();
             return Ok(Self {
                 from: source.to_string(),
                 into,
                 marks_rows: adoption.marks_rows,
-                repair,
+                repairs,
                 warnings,
                 statements,
             });

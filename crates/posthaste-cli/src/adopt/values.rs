@@ -9,6 +9,10 @@ use crate::database::dialect::{Dialect, Values, fill};
 use crate::database::session::Session;
 use crate::failure::Failure;
 
+/// The assignment with which a trigger sets [`Adoption::may_stay_undeleted`] in the registry.
+const RECORD_LEFTOVER: &str =
+    r#"definition = replace(definition, '"may_stay_undeleted":false', '"may_stay_undeleted":true')"#;
+
 /// The names of the adoption's objects, and the expressions over a row.
 pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption) -> Values {
     let dialect = row.dialect;
@@ -26,7 +30,7 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
     let unsent = row.is_unsent().unwrap_or_else(|| "TRUE".to_owned());
     let mut backlog = unsent.clone();
     let mut is_traceable = format!("{} IS NOT NULL", row.of(key));
-    if adoption.relies_on_receipts() || adoption.loses_marks {
+    if !adoption.marks_rows || adoption.expects_unmarked_rows() {
         backlog = format!("{backlog} AND NOT EXISTS ({find_receipt})");
     }
     if adoption.relies_on_receipts() {
@@ -51,6 +55,8 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
         ("mark", row.mark("")),
         ("mark_new", row.mark("NEW.")),
         ("unsent", Some(unsent)),
+        ("status", row.status_text()),
+        ("is_reset", row.is_reset("NEW.")),
         ("backlog", Some(backlog)),
         ("is_traceable", Some(is_traceable)),
         ("kept_id", Some(kept_id)),
@@ -58,6 +64,7 @@ pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Ad
         ("has_receipt", Some(format!("EXISTS ({find_receipt})"))),
         ("find_receipt", Some(find_receipt)),
         ("key_name", Some(key_name)),
+        ("receipt_column", Some(column.to_owned())),
     ]);
     values.extend(expiry_values(session, row, adoption, &source));
     values
@@ -89,21 +96,30 @@ fn expiry_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption, 
 
     // A row that has lost its mark unexpectedly is kept. Without its receipt it would look missed, so it is marked again.
     let is_deletable = match row.is_sent("") {
-        Some(is_sent) if adoption.may_stay_unmarked || adoption.loses_marks => {
+        Some(is_sent) if adoption.expects_unmarked_rows() => {
             format!("({is_sent} OR {owns_receipt})")
         }
         Some(is_sent) => is_sent,
         None => "1 = 1".to_owned(),
     };
     let has_lost_mark = row
-        .is_sent("")
+        .is_reset("")
         .filter(|_| !adoption.may_stay_unmarked)
-        .map(|is_sent| format!("({is_sent}) IS NOT TRUE AND {owns_receipt}"));
+        .map(|is_reset| format!("{is_reset} AND {owns_receipt}"));
+
+    // A custom status stays. Without a default, only the registry can tell that such a row need not be a missed one.
+    let needs_record = row.columns.default_status().is_none() && !adoption.rows_outlive_receipts();
+    let stays_unmarked = row
+        .is_sent("")
+        .filter(|_| row.columns.status.is_some() && needs_record)
+        .map(|is_sent| format!("NOT coalesce({is_sent}, FALSE) AND {owns_receipt}"));
 
     let highest_id = format!("(SELECT max({}) FROM {source})", dialect.quote(&key.name));
     vec![
         ("expired", Some(row.expired(&prefix))),
         ("has_lost_mark", has_lost_mark),
+        ("stays_unmarked", stays_unmarked),
+        ("record_leftover", Some(RECORD_LEFTOVER.to_owned())),
         ("is_deletable", Some(is_deletable)),
         ("if_deleting", (!adoption.keeps_rows).then(String::new)),
         ("if_keeping", adoption.keeps_rows.then(String::new)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::CommandFuture;
-use crate::adopt::{Backlog, Mapping, Plan, Undo, install};
+use crate::adopt::{Backlog, Changes, Mapping, Plan, Undo, install};
 use crate::database::Target;
 use crate::database::session::Session;
 use crate::failure::{Failure, note, warn};
@@ -87,48 +87,68 @@ async fn adopt(session: &mut Session, target: &Target, args: &Args) -> Result<()
     plan.warnings.iter().for_each(|warning| warn(warning));
     if args.print {
         note(plan.advice);
-        return Ok(print_script(&plan.script(session))?);
+        return Ok(print_script(&plan.script(session).await?)?);
     }
+
     let Plan { from, into, advice, .. } = &plan;
-    let (mut imported, dead, skipped) =
+    let (imported, dead, skipped) =
         if plan.backlog == Backlog::Import { (plan.unsent, plan.dead, 0) } else { (0, 0, plan.unsent) };
-    let rows = |imported| match skipped {
-        0 if dead == 0 => counted(imported, "row"),
-        0 => format!("{}, including {}", counted(imported, "row"), counted(dead, "dead letter")),
+    let rows = |changes: Changes| match skipped {
+        0 if dead == 0 => counted(changes.imported, "row"),
+        0 => format!("{}, including {}", counted(changes.imported, "row"), counted(dead, "dead letter")),
         _ => format!("none of its {}", counted(skipped, "existing row")),
     };
-    let is_change = !plan.is_installed || imported > 0 || plan.list_lost_marks().is_some();
+
+    let mut changes = Changes { imported, restored: plan.lost_marks };
+    let is_change = !plan.is_installed || changes.imported > 0 || changes.restored > 0;
+    let preview = format!("forward {from} into {into}, and import {}", rows(changes));
     let text = if !is_change {
         format!("{from} is already forwarded into {into}")
     } else if args.dry_run {
-        format!("would forward {from} into {into}, and import {}\n{advice}", rows(imported))
+        format!("would {preview}\nwould change {}\n{advice}", describe_marks(&plan, changes))
     } else {
         ask(
             args,
-            &format!("{advice}\nThis will forward {from} into {into}, and import {}.", rows(imported)),
+            &format!("{advice}\nThis will {preview}. It will change {}.", describe_marks(&plan, changes)),
         )?;
-        imported = install(session, &plan, args.wait).await?;
-        format!("forwarding {from} into {into}; imported {}\n{advice}", rows(imported))
+        changes = install(session, &plan, args.wait).await?;
+        let marks = describe_marks(&plan, changes);
+        format!("forwarding {from} into {into}; imported {}\nchanged {marks}\n{advice}", rows(changes))
     };
+
     let result = json!({
         "action": "adopt", "from": from, "table": into, "dry_run": args.dry_run, "changed": is_change,
-        "imported": imported, "dead": dead, "skipped": skipped, "advice": advice,
+        "imported": changes.imported, "dead": dead, "skipped": skipped, "marked": marked(&plan, changes),
+        "restored": changes.restored, "advice": advice,
     });
     report(args, &text, &result)
+}
+
+/// The number of the application's rows that are marked as sent.
+fn marked(plan: &Plan, changes: Changes) -> u64 {
+    if plan.marks_rows() { changes.imported + changes.restored } else { 0 }
+}
+
+fn describe_marks(plan: &Plan, changes: Changes) -> String {
+    let marked = marked(plan, changes);
+    let rows = format!("{} of {}", counted(marked, "row"), plan.from);
+    match (marked, changes.restored) {
+        (0, _) => rows,
+        (_, 0) => format!("{rows} to sent"),
+        (_, restored) => format!("{rows} to sent, including {restored} that had lost this mark"),
+    }
 }
 
 async fn undo(session: &mut Session, args: &Args) -> Result<(), Failure> {
     let undo = Undo::new(session, &args.from).await?;
     undo.warnings.iter().for_each(|warning| warn(warning));
-    if let Some(repair) = &undo.repair {
-        warn(&format!("some forwarded rows look unsent; to mark them, run: {repair}"));
-    }
+    undo.repairs.iter().for_each(|repair| warn(repair));
 
     let Undo { from, into, .. } = &undo;
     let advice = format!(
         "Messages that were forwarded stay in {into}. To keep their order, let the relay publish them before you start \
          the old one. {}",
-        if undo.repair.is_some() {
+        if !undo.repairs.is_empty() {
             "Some of their rows are not marked, so an old relay or another adoption publishes them again."
         } else if undo.marks_rows {
             "Their rows are marked as sent, including those of dead letters and delayed messages."

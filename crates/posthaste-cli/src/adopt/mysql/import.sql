@@ -7,4 +7,4 @@ FROM (SELECT {used} FROM {source} AS NEW WHERE {selected} AND {backlog} ORDER BY
 
 INSERT IGNORE INTO {keys} (idempotency_key) SELECT {receipt} FROM {source} AS NEW WHERE {selected} AND {unsent};
 
-UPDATE {source} AS NEW SET {mark} WHERE {selected} AND {unsent};
+UPDATE {source} AS NEW SET {mark} WHERE {selected} AND {unsent} AND {may_mark};

@@ -6,4 +6,4 @@ FROM (SELECT * FROM {source} AS NEW WHERE {selected} AND {backlog} ORDER BY {ord
 
 INSERT INTO {keys} (key) SELECT {receipt} FROM {source} AS NEW WHERE {selected} AND {unsent} ON CONFLICT DO NOTHING;
 
-UPDATE {source} AS NEW SET {mark} WHERE {selected} AND {unsent};
+UPDATE {source} AS NEW SET {mark} WHERE {selected} AND {unsent} AND {may_mark};

@@ -1,11 +1,12 @@
 -- Deletes a row of the adopted table, by its key, when a relay deletes the row's receipt.
--- A row that stays is marked again if it has lost its mark.
+-- A row that stays is marked again if it has the default status. Any other status is left as it is.
 CREATE OR REPLACE FUNCTION {prune}() RETURNS trigger LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = {prune_path} AS $posthaste$
 #variable_conflict use_column
 BEGIN
     {if_deleting}DELETE FROM {source} AS expired WHERE {expired} AND {is_deletable};
     IF NOT FOUND THEN UPDATE {source} AS expired SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
+    IF NOT FOUND THEN UPDATE {registry} SET {record_leftover} WHERE name = {name} AND EXISTS (SELECT FROM {source} AS expired WHERE {expired} AND {stays_unmarked}); END IF;
     RETURN NULL;
 EXCEPTION
     -- After a lock conflict, the relay retries.

@@ -3,4 +3,4 @@ INSERT INTO {enqueue} SELECT {state}, {arguments} FROM {source} AS NEW WHERE {se
 
 INSERT OR IGNORE INTO {keys} (idempotency_key) SELECT {receipt} FROM {source} AS NEW WHERE {selected} AND {unsent};
 
-UPDATE {source} AS NEW SET {mark} WHERE {selected} AND {unsent};
+UPDATE {source} AS NEW SET {mark} WHERE {selected} AND {unsent} AND {may_mark};

@@ -1,6 +1,6 @@
 -- Deletes a row of the adopted table, by its key, when a relay deletes the row's receipt. Without AUTOINCREMENT, SQLite
 -- would reuse the highest id. So that row is recorded in the registry, and deleted with a later one.
--- A row that stays is marked again if it has lost its mark.
+-- A row that stays is marked again if it has the default status. Any other status is left as it is.
 CREATE TRIGGER {prune} AFTER DELETE ON {keys} WHEN substr(OLD.idempotency_key, 1, length({prefix})) = {prefix}
 BEGIN
     DELETE FROM {source} WHERE {key_name} = {kept_id} AND {key_name} < {highest_id} AND {is_deletable};
@@ -9,4 +9,5 @@ BEGIN
         AND {key_name} < {highest_id}
     ;
     UPDATE OR IGNORE {source} SET {mark} WHERE {expired} AND {has_lost_mark};
+    UPDATE {registry} SET {record_leftover} WHERE name = {name} AND EXISTS (SELECT 1 FROM {source} WHERE {expired} AND {stays_unmarked});
 END;

@@ -8,4 +8,5 @@ mod lifecycle;
 mod missed;
 pub(crate) mod renames;
 mod rules;
+mod statuses;
 mod types;

@@ -3,7 +3,7 @@
 use posthaste_test_macros::{matrix, slow_repeat};
 use serde_json::{Value, json};
 
-use super::{every_release, has_adoption, load, recorded, releases, sample};
+use super::{every_release, has_adoption, is_at_least, load, recorded, releases, sample};
 use crate::databases::adopt::renames::rename_triggers;
 use crate::support::{EVENTS, Engine, Fixture, Schema, field, until};
 
@@ -76,7 +76,9 @@ fn a_released_adoption_keeps_working(engine: Engine) {
         let db = restore(engine, database, release);
         db.run_line("migrate --check").succeeded();
         let reuses_ids = engine == Engine::Sqlite && release == "0.1.2";
-        assert_eq!(adoption_severity(&db), if reuses_ids { "warning" } else { "ok" });
+        let overwrites = is_at_least(release, "0.1.6");
+        assert_eq!(adoption_severity(&db), if reuses_ids || overwrites { "warning" } else { "ok" });
+        assert_eq!(db.findings().contains("overwrites any status"), overwrites);
         assert_eq!(db.findings().contains("SQLite reuses that id"), reuses_ids);
         check_forwarding(&db, if reuses_ids { "1" } else { db.pick("2", "1", "1") });
         check_missed_row(&db);
@@ -96,6 +98,35 @@ fn a_released_adoption_keeps_working(engine: Engine) {
 
         check_report(&restore(engine, database, release));
     }
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
+fn adopting_again_replaces_the_trigger_that_overwrites_a_status(engine: Engine) {
+    let db = restore(engine, engine.key(), "0.1.7");
+    assert_eq!(db.adopt(EVENTS)["changed"], true);
+
+    db.execute("UPDATE events SET state = 'archived' WHERE topic = 'forwarded'");
+    db.execute("DELETE FROM outbox_key");
+    assert_eq!(db.value("SELECT state FROM events WHERE topic = 'forwarded'"), "archived");
+}
+
+#[test]
+fn adopting_again_replaces_the_sqlite_trigger_that_reverts_updates() {
+    let db = restore(Engine::Sqlite, "sqlite", "0.1.7");
+    let options = format!("{EVENTS} --keep-rows");
+    db.adopt(&options);
+    // 0.1.7 installs this trigger on a table that keeps its rows and has lost a mark.
+    let name = db.value("SELECT name FROM outbox_adopted");
+    db.execute(&format!(
+        "CREATE TRIGGER {name}_prune AFTER UPDATE ON events \
+         WHEN (NEW.\"state\" IS NULL OR NEW.\"state\" NOT IN ('sent')) \
+         BEGIN UPDATE OR IGNORE events SET state = 'sent' WHERE id = NEW.id; END"
+    ));
+    assert!(db.findings().contains("overwrites any status"), "{}", db.findings());
+
+    db.adopt(&options);
+    db.execute("UPDATE events SET state = 'archived' WHERE topic = 'forwarded'");
+    assert_eq!(db.value("SELECT state FROM events WHERE topic = 'forwarded'"), "archived");
 }
 
 #[test]

@@ -55,6 +55,20 @@ fn doctor_only_warns_if_the_table_is_known_to_lose_marks(engine: Engine) {
 }
 
 #[matrix(postgres, mysql, slow(mariadb))]
+fn doctor_only_warns_about_archived_rows(engine: Engine) {
+    let site = site_with_adopted_events(engine);
+    site.db.execute("UPDATE events SET state = 'archived'");
+
+    let report = site.run_as("operator", "doctor --json");
+    assert!(findings(&report.stdout).starts_with("warning \"1 unsent row of"), "{report:?}");
+    assert!(report.code == 0 && report.stdout.contains("--sent-value"), "{report:?}");
+
+    site.db.bypass_triggers("INSERT INTO events (topic) VALUES ('missed')");
+    let report = site.run_as("operator", "doctor --json");
+    assert!(findings(&report.stdout).starts_with("error \"1 row of"), "{report:?}");
+}
+
+#[matrix(postgres, mysql, slow(mariadb))]
 fn show_finds_a_row_by_its_uuid(engine: Engine) {
     let site = site_with_operator(engine);
     site.db.create_debezium();

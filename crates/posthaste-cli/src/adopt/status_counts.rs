@@ -1,0 +1,32 @@
+//! Describes rows by their statuses.
+
+use std::fmt;
+
+/// A message lists at most this many statuses.
+const MAX_LISTED: usize = 5;
+
+/// The number of rows with each status, most frequent first. NULL has no text.
+#[derive(Default)]
+pub(super) struct StatusCounts(pub(super) Vec<(Option<String>, u64)>);
+
+impl StatusCounts {
+    pub(super) fn rows(&self) -> u64 {
+        self.0.iter().map(|(_, rows)| rows).sum()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl fmt::Display for StatusCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let describe = |(status, rows): &(Option<String>, u64)| match status {
+            Some(status) => format!("{rows} with {status:?}"),
+            None => format!("{rows} with NULL"),
+        };
+        let listed: Vec<_> = self.0.iter().take(MAX_LISTED).map(describe).collect();
+        let others = if self.0.len() > MAX_LISTED { ", and others" } else { "" };
+        write!(f, "{}{others}", listed.join(", "))
+    }
+}
