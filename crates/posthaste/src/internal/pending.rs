@@ -101,11 +101,24 @@ pub struct BlockingGroup {
     pub first_sequence: i64,
 }
 
-/// The unscheduled rows of a lane, from a sequence number on.
+/// A range of a lane's unscheduled rows.
 #[derive(Debug, Clone, Copy)]
 pub struct Window {
     pub lane: Lane,
-    pub start: i64,
+    /// The position that precedes its rows. The minor part matters only if sequence numbers can be equal.
+    pub after: Position,
+    /// Its highest sequence number.
+    pub end: i64,
+    /// Whether a store with a single lane takes half of the rows from the window's end, instead of the first rows only.
+    pub is_sample: bool,
+}
+
+impl Window {
+    /// A sample of the rows from a sequence number on.
+    pub fn sample(lane: Lane, start: i64) -> Self {
+        let after = Position { major: start.saturating_sub(1), minor: u128::MAX };
+        Self { lane, after, end: i64::MAX, is_sample: true }
+    }
 }
 
 /// The examined rows of a window that wait for the same row, or for none.
@@ -115,4 +128,6 @@ pub struct WindowGroup {
     pub window: usize,
     pub blocker: Option<MessageId>,
     pub rows: u64,
+    /// The position of the last of them.
+    pub last: Position,
 }

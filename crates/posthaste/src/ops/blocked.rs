@@ -1,11 +1,16 @@
 //! Counts the blocked messages by the message that they wait for.
 //!
-//! No index has the blocked messages. The search starts from the index of blocking rows, and reads the lanes behind them.
-//! That summary has a bounded cost. If it is partial, a scan completes it.
+//! No index has the blocked messages. The search starts from the index of blocking rows, and samples the lanes behind
+//! them. If that summary is partial, it follows the stuck messages, and then reads the remaining rows.
+
+mod counts;
+mod sweep;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
+use self::counts::{Counts, add, raise};
+use self::sweep::{MIN_WINDOW_ROWS, Sweep};
 use super::filter::{Filter, StateFilter};
 use super::index::Index;
 use super::retries::FIRST_ROWS;
@@ -13,70 +18,44 @@ use super::scanner::{Limits, Order, Reader, Scanner};
 use crate::admin::Entry;
 use crate::internal::backend::{Backend, DueRange};
 use crate::internal::pending::{Entries, PendingIndexes, Window};
-use crate::{Count, Error, ErrorKind, Lane, MessageId};
+use crate::{Count, Error, Lane};
 
-/// The rows that one query examines.
+/// The rows that one query of the summary examines.
 const ROWS: u32 = 20_000;
-/// The same for windows in which most rows are blocked.
-const BLOCKED_ROWS: u32 = 100_000;
-const MIN_WINDOW_ROWS: u32 = 100;
 /// How many failed messages, and how many dead letters, are followed individually.
 const MAX_STUCK: usize = 100;
 /// The rows that are read of one key, or of the dead letters.
 const STEP_ROWS: usize = 1_000;
-/// The rows that a scan is expected to read in a millisecond.
-const UNSCHEDULED_PER_MILLI: u64 = 200;
-const SCHEDULED_PER_MILLI: u64 = 40;
-
-/// The number of blocked messages for each blocker.
-pub(super) type Counts = HashMap<MessageId, u64>;
+/// The rows that the complete search may read, unless its time limit is above the default.
+const UNSCHEDULED_BUDGET: u64 = 1_000_000;
+const SCHEDULED_BUDGET: u64 = 200_000;
 
 /// Returns the counts, and whether they are lower bounds.
 pub(super) async fn count(reader: Reader<'_>) -> Result<(Counts, bool), Error> {
-    let mut partial = None;
     if let Some(backend) = reader.backend()
         && let Some(indexes) = backend.pending_indexes()
-        && let Some(summary) = reader.unless_unreadable(Summary::read(reader, &*backend, indexes).await)?
+        && let Some(mut summary) = reader.unless_unreadable(Summary::begin(indexes).await)?
     {
-        let is_partial = summary.is_partial();
-        let counts = summary.into_counts();
-        if !is_partial || !is_worth_scanning(reader, indexes).await? {
-            return Ok((counts, is_partial));
+        if summary.is_partial() {
+            Box::pin(summary.complete(reader, &*backend, indexes)).await?;
         }
-        partial = Some(counts);
+        let is_partial = summary.is_partial();
+        return Ok((summary.into_counts(), is_partial));
     }
 
-    let mut scanned = Counts::new();
-    let filter = Filter { state: Some(StateFilter::Blocked), ..Filter::default() };
-    let scan = reader.restarted().visit(&filter, |entry| add(&mut scanned, entry.blocked_by, 1)).await;
-    let timed_out = match scan {
-        // A query that times out must not discard the summary.
-        Err(error) if partial.is_some() && error.kind() == ErrorKind::Unavailable => true,
-        scan => scan?,
-    };
-    if timed_out {
-        partial.into_iter().flatten().for_each(|(blocker, rows)| raise(&mut scanned, blocker, rows));
-    }
-    Ok((scanned, timed_out))
+    let mut counts = Counts::new();
+    let timed_out =
+        reader.restarted().visit(&blocked(), |entry| add(&mut counts, entry.blocked_by, 1)).await?;
+    Ok((counts, timed_out))
 }
 
-/// Whether a scan can be expected to end within the time limit. A pass would not stop there.
-///
-/// A longer time limit than the default always allows the scan.
-async fn is_worth_scanning(reader: Reader<'_>, indexes: &dyn PendingIndexes) -> Result<bool, Error> {
-    if reader.limits.time > Limits::DEFAULT.time {
-        return Ok(true);
-    }
+fn blocked() -> Filter {
+    Filter { state: Some(StateFilter::Blocked), ..Filter::default() }
+}
 
-    let millis = u64::try_from(reader.limits.time.as_millis()).unwrap_or_default();
-    let one_step = reader.limits.rows as u64;
-    let unscheduled = (millis * UNSCHEDULED_PER_MILLI).max(one_step);
-    let scheduled = (millis * SCHEDULED_PER_MILLI).max(one_step);
-
-    let census = indexes.census(Entries { unscheduled, due: scheduled, later: scheduled }).await;
-    let Some(census) = reader.unless_unreadable(census)? else { return Ok(false) };
-    let found = census.entries;
-    Ok(found.unscheduled < unscheduled && found.due + found.later < scheduled)
+/// The caller lifts the budget by raising the time limit.
+fn budget(reader: Reader<'_>, rows: u64) -> Option<u64> {
+    (reader.limits.time <= Limits::DEFAULT.time).then_some(rows)
 }
 
 /// The number of blocked messages, from the first part of the search.
@@ -91,12 +70,7 @@ struct Summary {
     unscheduled: Counts,
     has_more_blocking_rows: bool,
     /// The lanes that were not read to their end.
-    unfinished: Vec<Unfinished>,
-}
-
-struct Unfinished {
-    window: Window,
-    is_mostly_blocked: bool,
+    unfinished: Vec<Window>,
 }
 
 impl Summary {
@@ -104,18 +78,6 @@ impl Summary {
         let mut summary = Self::default();
         let windows = summary.read_blocking_rows(indexes).await?;
         summary.read_lanes(indexes, windows).await?;
-        Ok(summary)
-    }
-
-    async fn read(
-        reader: Reader<'_>,
-        backend: &dyn Backend,
-        indexes: &dyn PendingIndexes,
-    ) -> Result<Self, Error> {
-        let mut summary = Self::begin(indexes).await?;
-        if summary.is_partial() {
-            reader.unless_unreadable(Box::pin(summary.refine(reader, backend, indexes)).await)?;
-        }
         Ok(summary)
     }
 
@@ -146,7 +108,7 @@ impl Summary {
             let lanes = indexes.census(Entries::default()).await?.lanes;
             starts = (0..lanes).map(|lane| (Lane(lane), i64::MIN)).collect();
         }
-        Ok(starts.into_iter().map(|(lane, start)| Window { lane, start }).collect())
+        Ok(starts.into_iter().map(|(lane, start)| Window::sample(lane, start)).collect())
     }
 
     /// Reads the lanes. If a few of them hold most rows, those are read again with a larger share.
@@ -160,7 +122,7 @@ impl Summary {
             if self.unfinished.is_empty() || self.unfinished.len() > windows.len() / 2 {
                 return Ok(());
             }
-            windows = self.unfinished.iter().map(|lane| lane.window).collect();
+            windows.clone_from(&self.unfinished);
         }
     }
 
@@ -170,63 +132,100 @@ impl Summary {
         indexes: &dyn PendingIndexes,
         windows: &[Window],
         rows: u32,
-    ) -> Result<Vec<Unfinished>, Error> {
+    ) -> Result<Vec<Window>, Error> {
         let Some(share) = rows.checked_div(windows.len().try_into().unwrap_or(u32::MAX)) else {
             return Ok(Vec::new());
         };
         let share = share.max(MIN_WINDOW_ROWS);
 
         let mut examined = vec![0; windows.len()];
-        let mut blocked = vec![0; windows.len()];
         for group in indexes.group_unscheduled(windows, share).await? {
             examined[group.window] += group.rows;
             if let Some(blocker) = group.blocker {
-                blocked[group.window] += group.rows;
                 raise(&mut self.unscheduled, blocker, group.rows);
             }
         }
 
         let full = (0..windows.len()).filter(|index| examined[*index] >= u64::from(share));
-        let describe = |index: usize| Unfinished {
-            window: windows[index],
-            is_mostly_blocked: blocked[index] > examined[index] / 2,
-        };
-        Ok(full.map(describe).collect())
+        Ok(full.map(|index| windows[index]).collect())
     }
 
-    /// Continues a partial search where blocked messages are most likely.
-    async fn refine(
+    /// Continues a partial search. A query that times out leaves the summary partial.
+    async fn complete(
         &mut self,
         reader: Reader<'_>,
         backend: &dyn Backend,
         indexes: &dyn PendingIndexes,
     ) -> Result<(), Error> {
-        let additions = reader.additions().await?;
-        let reader = reader.with_additions(&additions);
+        let stuck = reader.unless_unreadable(stuck_messages(reader, backend).await)?.unwrap_or_default();
+        reader.unless_unreadable(self.read_keys(reader, &stuck).await)?;
 
-        let stuck = stuck_messages(reader, backend).await?;
-        let in_unfinished_lanes = stuck.iter().filter(|entry| self.is_unfinished(entry.lane));
-        let behind: Vec<_> =
-            in_unfinished_lanes.map(|entry| Window { lane: entry.lane, start: entry.sequence }).collect();
-        self.read_windows(indexes, &behind, ROWS).await?;
-
-        for entry in &stuck {
-            self.read_key(reader, entry).await?;
-            if !reader.has_time() {
-                return Ok(());
-            }
+        let reader = reader.restarted();
+        let mut sweep = Sweep::new(&self.unfinished, &stuck);
+        reader.unless_unreadable(sweep.run(reader, indexes, budget(reader, UNSCHEDULED_BUDGET)).await)?;
+        if sweep.is_finished() {
+            self.unfinished.clear();
+        }
+        for (blocker, rows) in sweep.into_counts() {
+            raise(&mut self.unscheduled, blocker, rows);
         }
 
-        let crowded: Vec<_> =
-            self.unfinished.iter().filter(|lane| lane.is_mostly_blocked).map(|lane| lane.window).collect();
-        let still_unfinished = self.read_windows(indexes, &crowded, BLOCKED_ROWS).await?;
-        self.unfinished.retain(|lane| !lane.is_mostly_blocked);
-        self.unfinished.extend(still_unfinished);
+        if self.has_more_blocking_rows {
+            reader.unless_unreadable(self.read_scheduled(reader, indexes).await)?;
+        }
+        Ok(())
+    }
+
+    /// Counts the blocked ones among all scheduled rows. Those have no order in which the first are more likely to be
+    /// blocked, so none are read if they exceed the budget.
+    async fn read_scheduled(
+        &mut self,
+        reader: Reader<'_>,
+        indexes: &dyn PendingIndexes,
+    ) -> Result<(), Error> {
+        let one_step = reader.limits.rows as u64;
+        let budget = budget(reader, SCHEDULED_BUDGET);
+        let limit = budget.unwrap_or(one_step);
+        let found = indexes.census(Entries { unscheduled: 0, due: limit, later: limit }).await?.entries;
+
+        let scheduled = found.due + found.later;
+        let is_small = scheduled < one_step;
+        if !is_small && (budget.is_some_and(|budget| scheduled >= budget) || !reader.has_time()) {
+            return Ok(());
+        }
+
+        let filter = blocked();
+        let mut scanner = reader.only_scheduled().scan(&filter).await?;
+        if !is_small {
+            scanner.stop_passes_in_time();
+        }
+
+        let mut counts = Counts::new();
+        let is_scheduled = |entry: &Entry| entry.info.next_attempt_at.is_some();
+        let scan = scanner
+            .visit(|entry| add(&mut counts, entry.blocked_by.filter(|_| is_scheduled(&entry)), 1))
+            .await;
+        for (blocker, rows) in counts {
+            raise(&mut self.scheduled, blocker, rows);
+        }
+        self.has_more_blocking_rows = scan?;
         Ok(())
     }
 
     fn is_unfinished(&self, lane: Lane) -> bool {
-        self.unfinished.iter().any(|unfinished| unfinished.window.lane == lane)
+        self.unfinished.iter().any(|window| window.lane == lane)
+    }
+
+    async fn read_keys(&mut self, reader: Reader<'_>, stuck: &[Entry]) -> Result<(), Error> {
+        let additions = reader.additions().await?;
+        let reader = reader.with_additions(&additions);
+        for entry in stuck {
+            self.read_key(reader, entry).await?;
+            if !reader.has_time() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Counts the messages behind a stuck one, as far as an index has them by key.
@@ -278,17 +277,4 @@ async fn newest(mut scanner: Scanner<'_>) -> Result<Vec<Entry>, Error> {
     scanner.request.descending = true;
     scanner.request.rows = STEP_ROWS;
     Ok(scanner.step().await?.into_iter().map(|(_, entry)| entry).collect())
-}
-
-fn add(counts: &mut Counts, blocker: Option<MessageId>, rows: u64) {
-    if let Some(blocker) = blocker {
-        *counts.entry(blocker).or_default() += rows;
-    }
-}
-
-/// Records a lower bound from a read that may overlap earlier ones.
-fn raise(counts: &mut Counts, blocker: MessageId, rows: u64) {
-    if rows > counts.get(&blocker).copied().unwrap_or_default() {
-        counts.insert(blocker, rows);
-    }
 }

@@ -130,7 +130,7 @@ async fn is_scan_costly(reader: Reader<'_>, lane: Lane) -> Result<bool, Error> {
     let backend = reader.backend();
     let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { return Ok(false) };
 
-    let groups = indexes.group_unscheduled(&[Window { lane, start: i64::MIN }], BACKLOG_ROWS).await;
+    let groups = indexes.group_unscheduled(&[Window::sample(lane, i64::MIN)], BACKLOG_ROWS).await;
     let Some(groups) = reader.unless_unreadable(groups)? else { return Ok(true) };
     Ok(groups.iter().map(|group| group.rows).sum::<u64>() >= u64::from(BACKLOG_ROWS))
 }

@@ -102,7 +102,7 @@ impl Operations {
 
     /// Returns the `limit` keys that have the most blocked messages.
     ///
-    /// If the table is too large for the time limit, it examines only the messages that are most likely to be blocked.
+    /// It looks behind the failed and parked messages first. The time limit or a budget of rows can end the search early.
     ///
     /// # Errors
     /// The store's error.

@@ -30,6 +30,10 @@ pub(super) struct Pass {
     pub(super) has_many_scheduled: bool,
     /// How many matches the next pass collects, at least.
     pub(super) expected: usize,
+    /// The time after which it starts no statement.
+    pub(super) deadline: Option<Instant>,
+    /// Whether the deadline has ended it early.
+    pub(super) has_skipped_lanes: bool,
     /// The matches that were not handed out yet, in scan order.
     keys: VecDeque<Position>,
     /// Whether no match follows `keys`.
@@ -59,6 +63,8 @@ impl Pass {
             lanes: (0..census.lanes).map(Lane).collect(),
             has_many_scheduled: census.entries.due + census.entries.later >= many,
             expected: 0,
+            deadline: None,
+            has_skipped_lanes: false,
             keys: VecDeque::new(),
             is_complete: false,
         };
@@ -130,6 +136,11 @@ impl Pass {
             let mut remaining = &self.lanes[..];
             let mut width = if request.ordering_key().is_some() { remaining.len() } else { 1 };
             while !remaining.is_empty() {
+                if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                    self.has_skipped_lanes = true;
+                    break;
+                }
+
                 let (lanes, rest) = remaining.split_at(width.min(remaining.len()));
                 remaining = rest;
 

@@ -316,14 +316,9 @@ impl<'a> Reader<'a> {
     pub(super) async fn visit(
         self,
         filter: &'a Filter,
-        mut visit: impl FnMut(Entry) + Send,
+        visit: impl FnMut(Entry) + Send,
     ) -> Result<bool, Error> {
-        let mut scanner = self.scan(filter).await?;
-        scanner.expect_matches(usize::MAX);
-        while scanner.can_continue() {
-            scanner.step().await?.into_iter().for_each(|(_, entry)| visit(entry));
-        }
-        Ok(!scanner.is_finished)
+        self.scan(filter).await?.visit(visit).await
     }
 }
 
@@ -353,6 +348,22 @@ impl Scanner<'_> {
         if let Some(pass) = &mut self.pass {
             pass.expected = matches;
         }
+    }
+
+    /// Lets a pass end at the time limit. Its matches then need not be the first, so only [`visit`](Self::visit) may follow.
+    pub(super) fn stop_passes_in_time(&mut self) {
+        if let Some(pass) = &mut self.pass {
+            pass.deadline = self.reader.started.checked_add(self.reader.limits.time);
+        }
+    }
+
+    /// Visits every match. Returns whether the time limit ended the scan early.
+    pub(super) async fn visit(mut self, mut visit: impl FnMut(Entry) + Send) -> Result<bool, Error> {
+        self.expect_matches(usize::MAX);
+        while self.can_continue() {
+            self.step().await?.into_iter().for_each(|(_, entry)| visit(entry));
+        }
+        Ok(!self.is_finished || self.pass.is_some_and(|pass| pass.has_skipped_lanes))
     }
 
     /// Whether enough work went into rows that did not match to suggest an index.

@@ -228,7 +228,8 @@ fn the_recorded_interface_matches_the_release() {
         let missing: Vec<_> = recorded.keys().filter(|entry| !actual.contains(*entry)).collect();
         assert!(missing.is_empty(), "{release} lacks these recorded entries: {missing:#?}");
 
-        let line = |entry: &String| format!("{} {entry}\n", recorded.get(entry).map_or(release, String::as_str));
+        let line =
+            |entry: &String| format!("{} {entry}\n", recorded.get(entry).map_or(release, String::as_str));
         let path = format!("{}/interface-{release}.txt", env!("CARGO_TARGET_TMPDIR"));
         fs::write(&path, actual.iter().map(line).collect::<String>()).unwrap();
         assert_eq!(actual.len(), recorded.len(), "{path} has entries that are not recorded");

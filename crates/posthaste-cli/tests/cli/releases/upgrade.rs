@@ -7,7 +7,7 @@ use posthaste_test_macros::{matrix, slow_repeat};
 use serde_json::{Value, json};
 
 use super::{FIRST_RELEASE, every_release, has_init, load, recorded, releases, sample};
-use crate::support::{Engine, Fixture};
+use crate::support::{Engine, Fixture, json_lines};
 
 fn restore(fixture: &Fixture, database: &str, release: &str) {
     load(fixture, database, &recorded(release, &format!("{database}.sql")));
@@ -145,6 +145,20 @@ fn released_tables_are_converted_to_a_sequence(engine: Engine) {
         assert!(!fixture.run(&["doctor"]).stdout.contains(advice));
         check_contents(fixture, database, release);
     }
+}
+
+// Without a sequence, the rows of one statement have the same position, apart from their ids.
+#[matrix(mysql, slow(mariadb))]
+fn a_table_without_a_sequence_counts_each_blocked_row_once(engine: Engine) {
+    let fixture = &Fixture::bare_on(engine);
+    restore(fixture, engine.key(), FIRST_RELEASE);
+    let due = format!("CASE WHEN n = 0 THEN {} END", fixture.time_from_now("3600"));
+    let created = fixture.time("1700000000 + SIGN(n)");
+    fixture
+        .generate(70_000, &[("aggregate_id", "'one'"), ("next_attempt_at", &due), ("created_at", &created)]);
+
+    let first = &json_lines(&fixture.ok(&["explain", "--json", "--timeout", "forever"]))[0];
+    assert_eq!((&first["aggregate"], &first["blocked"]), (&json!("order/one"), &json!(69_999)));
 }
 
 // SQLite has no routines, so the command enqueues there.

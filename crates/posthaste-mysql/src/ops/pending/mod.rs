@@ -1,14 +1,13 @@
 //! Bounded summaries of the indexes of pending rows.
 
 use mysql_async::Row;
-use posthaste::Error;
 use posthaste::internal::pending::{BlockingGroup, Census, Entries, LaneSpan, Window, WindowGroup};
-use uuid::Uuid;
+use posthaste::{Error, ErrorKind, Position};
 
 use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
 use crate::ops::inspect::blocked_by;
-use crate::table::value::{Literal, int, lane, limit, list, position};
+use crate::table::value::{Literal, int, lane, limit, list};
 use crate::table::{MAX_ARMS, OrderCache, Table, statements};
 
 const OPERATION: &str = "counting";
@@ -91,7 +90,8 @@ pub(crate) async fn group_unscheduled(
     let sql = Sql::new(&table.name);
     let order = order.get(OPERATION).await?;
     let arm = |(number, window): (usize, &Window)| {
-        let range = order.around(Some(position(window.start, Uuid::nil())), None);
+        let end = (window.end < i64::MAX).then_some(Position { major: window.end, minor: u128::MAX });
+        let range = order.between(Some(window.after), end);
         let values =
             [("number", limit(number)), ("lane", int(window.lane.0)), ("range", range), ("limit", int(rows))];
         order.bind(&sql.group_unscheduled, &values)
@@ -99,9 +99,29 @@ pub(crate) async fn group_unscheduled(
 
     let arms: Vec<_> = windows.iter().enumerate().map(arm).collect();
     let decode = |row: &Row| {
-        Ok(WindowGroup { window: get(row, "number")?, blocker: blocked_by(row)?, rows: get(row, "total")? })
+        Ok(WindowGroup {
+            window: get(row, "number")?,
+            blocker: blocked_by(row)?,
+            rows: get(row, "total")?,
+            last: last_position(row)?,
+        })
     };
     query(table, &arms, decode).await
+}
+
+fn last_position(row: &Row) -> Result<Position, Failure> {
+    let unreadable =
+        || Error::new(ErrorKind::Database, "the database returned an unreadable position").into();
+    parse_position(&get::<String>(row, "last")?).ok_or_else(unreadable)
+}
+
+/// Parses 16 hexadecimal digits of a position's major part, which are followed by those of its minor part.
+fn parse_position(digits: &str) -> Option<Position> {
+    let (major, minor) = digits.split_at_checked(16)?;
+    Some(Position {
+        major: u64::from_str_radix(major, 16).ok()?.cast_signed(),
+        minor: u128::from_str_radix(minor, 16).ok()?,
+    })
 }
 
 /// Samples the first lanes, and both ends of each lane.

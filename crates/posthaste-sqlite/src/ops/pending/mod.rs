@@ -1,7 +1,7 @@
 //! Bounded summaries of the indexes of pending rows.
 
 use posthaste::internal::pending::{BlockingGroup, Census, Entries, LaneSpan, Window, WindowGroup};
-use posthaste::{Error, MessageId};
+use posthaste::{Error, MessageId, Position};
 use rusqlite::Row;
 use rusqlite::types::ValueRef;
 
@@ -59,10 +59,14 @@ pub(crate) fn group_unscheduled(
     let sql = Sql::new(table.name()).group_unscheduled;
     table.read(session, OPERATION, |tx| {
         let mut groups = Vec::new();
-        for (window, Window { start, .. }) in windows.iter().enumerate() {
-            let decode =
-                |row: &Row<'_>| Ok(WindowGroup { window, blocker: blocker(row)?, rows: count(row, 1)? });
-            groups.extend(tx.all(&sql, [*start, rows.into()], decode)?);
+        for (index, window) in windows.iter().enumerate() {
+            let from_end = if window.is_sample { rows / 2 } else { 0 };
+            let params = [window.after.major, window.end, (rows - from_end).into(), from_end.into()];
+            let decode = |row: &Row<'_>| {
+                let last = Position::from_sequence(row.get(2)?);
+                Ok(WindowGroup { window: index, blocker: blocker(row)?, rows: count(row, 1)?, last })
+            };
+            groups.extend(tx.all(&sql, params, decode)?);
         }
         Ok(groups)
     })

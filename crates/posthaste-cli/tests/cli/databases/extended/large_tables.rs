@@ -1,7 +1,7 @@
 //! What the operator's tools answer beside many pending messages, and how many rows they read for it.
 
 use posthaste_test_macros::matrix;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::rows_read::rows_read;
 use crate::support::{Fixture, HttpRelay, Ui, field, json_lines, run_at};
@@ -149,6 +149,69 @@ fn every_blocked_key_of_a_backlog_is_counted(db: &Fixture) {
 
     let keys = json_lines(&db.ok(&["explain", "--json", "--limit", "1000"]));
     assert_eq!(keys.iter().filter(|key| key["blocked"] == 9).count(), 300);
+}
+
+/// Generates a backlog and reminders. The key `failed` blocks 40 messages in the middle of the backlog, and the key
+/// `delayed` blocks 30. All reminders are due before those blockers, so no search for failed messages finds them early.
+fn fill_with_blocked_keys_in_the_middle(db: &Fixture, backlog: usize, reminders: usize) {
+    let middle = backlog / 2;
+    let key = format!(
+        "CASE WHEN n = 0 OR n BETWEEN {middle} AND {middle} + 39 THEN 'failed' \
+         WHEN n = 1 OR n BETWEEN {middle} + 40 AND {middle} + 69 THEN 'delayed' ELSE {} END",
+        own_key(db)
+    );
+    let due = format!(
+        "CASE WHEN n < 2 THEN {} WHEN n >= {backlog} THEN {} END",
+        db.time_from_now("7200"),
+        db.time_from_now("3600")
+    );
+    let error = "CASE WHEN n = 0 THEN 'refused' END";
+    db.generate(
+        backlog + reminders,
+        &[("aggregate_id", &key), ("next_attempt_at", &due), ("last_error", error)],
+    );
+}
+
+/// The blocked keys that `explain` lists with their counts, and whether it calls the list partial.
+fn blocked_keys(db: &Fixture, options: &str) -> (Vec<(String, u64)>, bool) {
+    let result = db.run_line(&format!("explain --json {options}"));
+    let is_partial = result.stderr.contains("is partial");
+    let key = |line: &Value| Some((line["aggregate"].as_str()?.to_owned(), line["blocked"].as_u64()?));
+    (json_lines(&result.succeeded()).iter().filter_map(key).collect(), is_partial)
+}
+
+fn both_keys() -> Vec<(String, u64)> {
+    vec![("order/failed".to_owned(), 40), ("order/delayed".to_owned(), 30)]
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
+fn the_overview_names_keys_that_are_blocked_in_the_middle_of_a_backlog(db: &Fixture) {
+    fill_with_blocked_keys_in_the_middle(db, 22_000, 41_000);
+    let names_both = |page: &str| page.contains("order/failed") && page.contains("order/delayed");
+    Ui::start(db, &["--refresh", "1h"]).wait_for("/", names_both);
+    assert_eq!(blocked_keys(db, "--timeout forever"), (both_keys(), false));
+}
+
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
+fn reminders_beyond_the_budget_hide_no_key_that_is_blocked_in_a_backlog(db: &Fixture) {
+    fill_with_blocked_keys_in_the_middle(db, 22_000, 205_000);
+    assert_eq!(blocked_keys(db, ""), (both_keys(), true));
+    assert_eq!(blocked_keys(db, "--timeout forever"), (both_keys(), false));
+}
+
+#[matrix(sqlite, postgres, slow(mysql, mariadb))]
+fn the_search_for_blocked_keys_stops_at_its_time_limit(db: &Fixture) {
+    let rows = 150_000;
+    let due = format!("CASE WHEN n < 1000 THEN {} END", db.time_from_now("3600"));
+    db.generate(rows, &[("aggregate_id", "n % 1000"), ("next_attempt_at", &due)]);
+
+    let mut is_partial = false;
+    let read = rows_read(db, || is_partial = blocked_keys(db, "--timeout 1ms").1);
+    let complete = rows_read(db, || {
+        let (keys, is_partial) = blocked_keys(db, "--timeout forever --limit 1000");
+        assert!(!is_partial && keys.len() == 1_000 && keys.iter().all(|key| key.1 == 149), "{keys:?}");
+    });
+    assert!(is_partial && read <= complete / 2, "it read {read} of {complete} rows");
 }
 
 #[matrix(sqlite)]
