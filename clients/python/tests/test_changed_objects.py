@@ -11,6 +11,7 @@ from sqlalchemy.orm import (
     DeclarativeBase,
     Mapped,
     MappedAsDataclass,
+    QueryContext,
     Session,
     column_property,
     defer,
@@ -19,6 +20,7 @@ from sqlalchemy.orm import (
     undefer,
     with_expression,
 )
+from sqlalchemy.orm.attributes import flag_modified
 from sqlmodel import Field, Relationship, SQLModel
 from support import on
 
@@ -52,6 +54,12 @@ class Post(SQLModel, table=True):
     tags: list[str] = Field(default_factory=list, sa_column=Column(MutableList.as_mutable(JSON)))
     edits: int = Field(0, sa_column_kwargs={"onupdate": text("edits + 1")})
     hidden: int = Field(0, exclude=True, sa_column_kwargs={"onupdate": text("hidden + 1")})
+
+
+class Profile(SQLModel, table=True):
+    id: int = Field(primary_key=True)
+    details: dict = Field(sa_column=Column(JSON))
+    edits: int = Field(0, sa_column_kwargs={"onupdate": lambda: 1})
 
 
 class Review(SQLModel, table=True):
@@ -323,3 +331,89 @@ def test_a_computed_field_can_load_a_deferred_column(session):
     review.amount = 5
     outbox.enqueue_all(session, [Message("e", review), Message("e", review)])
     assert [(each["edits"], each["length"]) for each in payloads(session)] == [(1, 4), (1, 4)]
+
+
+@pytest.mark.parametrize("model", [Post, Note])
+def test_a_refresh_listener_gets_its_context(session, model, request):
+    seen = []
+
+    def record(instance, context, names):
+        seen.append((type(context), context.session, context.query is not None, "edits" in names))
+
+    instance = session.get(model, 1)
+    event.listen(model, "refresh", record)
+    request.addfinalizer(lambda: event.remove(model, "refresh", record))
+    instance.amount = 5
+    outbox.enqueue(session, "e", instance)
+    assert seen == [(QueryContext, session, True, True)]
+    assert payloads(session)[0]["edits"] == 1
+
+
+def gather_changes(db, load, changes, listener=None):
+    """Each of the concurrent calls applies one change to the same object, and enqueues it."""
+
+    async def call(own, instance, change):
+        change(instance)
+        await AsyncOutbox().enqueue(own, "e", instance)
+
+    async def run():
+        engine = create_async_engine(db.url_for("asyncpg" if db.kind == "postgres" else "aiosqlite"))
+        async with AsyncSession(engine) as own, own.begin():
+            instance = await load(own)
+            if listener:
+                event.listen(own.sync_session, "before_flush", lambda *_: listener(instance))
+            await asyncio.gather(*(call(own, instance, change) for change in changes))
+        await engine.dispose()
+
+    asyncio.run(run())
+
+
+def add_tag(tag):
+    return lambda instance: instance.tags.append(tag)
+
+
+@on("sqlite", "postgres")
+def test_gathered_calls_keep_their_own_changes_of_a_list(db, session):
+    gather_changes(db, lambda own: own.get(Post, 1), map(add_tag, "abc"))
+    events = payloads(session)
+    assert [each["tags"] for each in events] == [["a"], ["a", "b"], ["a", "b", "c"]]
+    assert events[0]["edits"] == 1
+
+
+def test_gathered_calls_keep_their_own_changes_inside_a_document(db, session):
+    def add_name(name):
+        def change(profile):
+            profile.details["people"][0]["names"].append(name)
+            flag_modified(profile, "details")
+
+        return change
+
+    session.add(Profile(id=1, details={"people": [{"names": []}]}))
+    session.commit()
+    gather_changes(db, lambda own: own.get(Profile, 1), map(add_name, "ab"))
+    assert [each["details"]["people"][0]["names"] for each in payloads(session)] == [["a"], ["a", "b"]]
+
+
+def test_gathered_calls_keep_their_own_changes_of_a_new_object(db, session):
+    async def add(own):
+        post = Post()
+        own.add(post)
+        return post
+
+    gather_changes(db, add, map(add_tag, "ab"))
+    assert [(each["id"], each["tags"]) for each in payloads(session)] == [(2, ["a"]), (2, ["a", "b"])]
+
+
+@pytest.mark.parametrize("model", [Post, Note])
+def test_a_gathered_call_has_the_changes_of_a_listener_but_not_those_of_another_call(db, session, model):
+    def touch(instance):
+        instance.id = 1
+
+    def set_amount(instance):
+        instance.amount = 9
+
+    def listener(instance):
+        instance.edits = 7
+
+    gather_changes(db, lambda own: own.get(model, 1), [touch, set_amount], listener)
+    assert [(each["amount"], each["edits"]) for each in payloads(session)] == [(1, 7), (9, 7)]

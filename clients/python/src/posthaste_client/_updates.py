@@ -1,6 +1,6 @@
 """Predicts which columns of a changed SQLAlchemy object its flush will set, and reads them afterwards."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import eq
 from typing import Any
 
@@ -8,23 +8,34 @@ _UNKNOWN = object()
 # Old versions of SQLite allow 999 parameters.
 _MAX_PARAMETERS = 900
 
+# Returns the values that a call's columns had before another task changed them.
+ReadOwnValues = Callable[[], Mapping[str, Any]]
+
 
 class UpdatedValue:
     """A part of a payload that depends on columns which the flush may set. Calling it returns the value to send."""
 
     def __init__(
-        self, instance: Any, names: list[str], read_now: Callable[[], Any] | None, read_flushed: Callable[[], Any]
+        self,
+        instance: Any,
+        names: list[str],
+        read_now: Callable[[], Any] | None,
+        read_flushed: Callable[[ReadOwnValues], Any],
+        *,
+        is_whole_object: bool,
     ) -> None:
-        """Without `read_now`, the value is not loaded yet."""
+        """Without `read_now`, the value is not loaded yet. `names` are the columns that the flush may set."""
         self.state = instance._sa_instance_state
         self.names = names
+        self.is_whole_object = is_whole_object
+        self.own_values: ReadOwnValues = dict
         self._read_now = read_now
         self._read_flushed = read_flushed
         self._remembered: Any = _UNKNOWN
         self._is_superseded = False
 
     def __call__(self) -> Any:
-        return self._remembered if self._is_superseded else self._read_flushed()
+        return self._remembered if self._is_superseded else self._read_flushed(self.own_values)
 
     def remember(self) -> None:
         """Must precede any code of the application that can change the object again."""
@@ -75,10 +86,10 @@ def load_updated(session: Any, connection: Any, values: Sequence[UpdatedValue]) 
     for (mapper, names), states in groups.items():
         size = _MAX_PARAMETERS // len(mapper.primary_key)
         for start in range(0, len(states), size):
-            _load(connection, mapper, names, states[start : start + size])
+            _load(session, connection, mapper, names, states[start : start + size])
 
 
-def _load(connection: Any, mapper: Any, names: Sequence[str], states: list[Any]) -> None:
+def _load(session: Any, connection: Any, mapper: Any, names: Sequence[str], states: list[Any]) -> None:
     from sqlalchemy import and_, or_, select
     from sqlalchemy.orm.attributes import set_committed_value
 
@@ -90,6 +101,10 @@ def _load(connection: Any, mapper: Any, names: Sequence[str], states: list[Any])
         # For an IN with tuples, SQLite would scan the table.
         condition = or_(*(and_(*map(eq, keys, identity)) for identity in instances))
 
+    # Listeners expect the context of a query. Running that query could involve a replica, or the application's filters.
+    on_refresh = mapper.class_manager.dispatch.refresh
+    context = session.query(mapper).filter(condition)._compile_context() if on_refresh else None
+
     columns = [getattr(mapper.class_, name) for name in names]
     for row in connection.execute(select(*keys, *columns).select_from(mapper).where(condition)):
         instance = instances.get(row[: len(keys)])
@@ -97,7 +112,7 @@ def _load(connection: Any, mapper: Any, names: Sequence[str], states: list[Any])
             for name, value in zip(names, row[len(keys) :], strict=True):
                 set_committed_value(instance, name, value)
             # Mutable types and composites depend on this event.
-            mapper.class_manager.dispatch.refresh(instance._sa_instance_state, None, set(names))
+            on_refresh(instance._sa_instance_state, context, set(names))
 
 
 def updated_columns(instance: Any) -> list[str]:
@@ -116,15 +131,31 @@ def updated_columns(instance: Any) -> list[str]:
         # Only the query that has loaded such a value knows its expression.
         if ("query_expression", True) in attribute.strategy_key:
             return False
-        if _is_sql_expression(state.dict[attribute.key]):
-            return True
-        if any(column in linked or _is_generated(column, state.mapper) for column in attribute.columns):
-            return True
-
         was_assigned = attribute.key in state.committed_state
-        return not was_assigned and (has_listener or any(column.onupdate is not None for column in attribute.columns))
+        return _is_set_by_statement(state, attribute, linked) or (has_listener and not was_assigned)
 
     return [each.key for each in state.mapper.column_attrs if each.key in state.dict and may_change(each)]
+
+
+def application_columns(state: Any) -> list[str]:
+    """The loaded attributes that only the application can change, although it may do so in a listener of the flush."""
+    linked = _linked_columns(state)
+
+    def is_final(attribute: Any) -> bool:
+        may_get_default = state.pending and state.dict[attribute.key] is None
+        return not (may_get_default or _is_set_by_statement(state, attribute, linked))
+
+    return [each.key for each in state.mapper.column_attrs if each.key in state.dict and is_final(each)]
+
+
+def _is_set_by_statement(state: Any, attribute: Any, linked: set[Any]) -> bool:
+    if _is_sql_expression(state.dict[attribute.key]):
+        return True
+    if any(column in linked or _is_generated(column, state.mapper) for column in attribute.columns):
+        return True
+
+    was_assigned = attribute.key in state.committed_state
+    return not was_assigned and any(column.onupdate is not None for column in attribute.columns)
 
 
 def _linked_columns(state: Any) -> set[Any]:
