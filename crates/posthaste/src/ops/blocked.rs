@@ -8,9 +8,11 @@ mod sweep;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use self::counts::{Counts, add, raise};
-use self::sweep::{MIN_WINDOW_ROWS, Sweep};
+use self::sweep::{Allowance, MIN_WINDOW_ROWS, Sweep};
 use super::filter::{Filter, StateFilter};
 use super::index::Index;
 use super::retries::FIRST_ROWS;
@@ -26,9 +28,11 @@ const ROWS: u32 = 20_000;
 const MAX_STUCK: usize = 100;
 /// The rows that are read of one key, or of the dead letters.
 const STEP_ROWS: usize = 1_000;
-/// The rows that the complete search may read, unless its time limit is above the default.
-const UNSCHEDULED_BUDGET: u64 = 1_000_000;
-const SCHEDULED_BUDGET: u64 = 200_000;
+/// The rows that the complete search reads.
+const UNSCHEDULED_ROWS: RangeInclusive<u64> = 200_000..=1_000_000;
+const SCHEDULED_ROWS: RangeInclusive<u64> = 40_000..=200_000;
+/// With a shorter time limit, only the rows of one step are certain to be read.
+const SHORT_TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns the counts, and whether they are lower bounds.
 pub(super) async fn count(reader: Reader<'_>) -> Result<(Counts, bool), Error> {
@@ -53,9 +57,12 @@ fn blocked() -> Filter {
     Filter { state: Some(StateFilter::Blocked), ..Filter::default() }
 }
 
-/// The caller lifts the budget by raising the time limit.
-fn budget(reader: Reader<'_>, rows: u64) -> Option<u64> {
-    (reader.limits.time <= Limits::DEFAULT.time).then_some(rows)
+/// Adapts the usual numbers of rows to the time limit. A limit above the default lifts the budget.
+fn allowance(limits: Limits, rows: &RangeInclusive<u64>) -> Allowance {
+    Allowance {
+        guaranteed: if limits.time < SHORT_TIME_LIMIT { limits.rows as u64 } else { *rows.start() },
+        budget: (limits.time <= Limits::DEFAULT.time).then_some(*rows.end()),
+    }
 }
 
 /// The number of blocked messages, from the first part of the search.
@@ -162,7 +169,9 @@ impl Summary {
 
         let reader = reader.restarted();
         let mut sweep = Sweep::new(&self.unfinished, &stuck);
-        reader.unless_unreadable(sweep.run(reader, indexes, budget(reader, UNSCHEDULED_BUDGET)).await)?;
+        reader.unless_unreadable(
+            sweep.run(reader, indexes, allowance(reader.limits, &UNSCHEDULED_ROWS)).await,
+        )?;
         if sweep.is_finished() {
             self.unfinished.clear();
         }
@@ -183,13 +192,12 @@ impl Summary {
         reader: Reader<'_>,
         indexes: &dyn PendingIndexes,
     ) -> Result<(), Error> {
-        let one_step = reader.limits.rows as u64;
-        let budget = budget(reader, SCHEDULED_BUDGET);
-        let limit = budget.unwrap_or(one_step);
+        let Allowance { guaranteed, budget } = allowance(reader.limits, &SCHEDULED_ROWS);
+        let limit = budget.unwrap_or(guaranteed);
         let found = indexes.census(Entries { unscheduled: 0, due: limit, later: limit }).await?.entries;
 
         let scheduled = found.due + found.later;
-        let is_small = scheduled < one_step;
+        let is_small = scheduled < guaranteed;
         if !is_small && (budget.is_some_and(|budget| scheduled >= budget) || !reader.has_time()) {
             return Ok(());
         }

@@ -11,6 +11,14 @@ use crate::ops::scanner::Reader;
 /// A query examines at least this many rows of each window.
 pub(super) const MIN_WINDOW_ROWS: u32 = 100;
 
+/// How many rows a part of the search reads.
+#[derive(Clone, Copy)]
+pub(super) struct Allowance {
+    /// It reads this many even after the time limit, so that a busy server still gives a complete answer for them.
+    pub(super) guaranteed: u64,
+    pub(super) budget: Option<u64>,
+}
+
 pub(super) struct Sweep {
     /// The unread ranges that follow a stuck message, and then the others. No two overlap.
     stages: [Vec<Window>; 2],
@@ -41,18 +49,17 @@ impl Sweep {
         Self { stages: [behind_stuck, others], counts: Counts::new(), has_gap: false }
     }
 
-    /// Reads until the time limit, or until it has examined `budget` rows. Each stage gets the rows of one step
-    /// regardless of both.
+    /// Reads until the time limit, or until the budget is spent. Each stage gets at least the rows of one step.
     pub(super) async fn run(
         &mut self,
         reader: Reader<'_>,
         indexes: &dyn PendingIndexes,
-        budget: Option<u64>,
+        Allowance { guaranteed, budget }: Allowance,
     ) -> Result<(), Error> {
         let one_step = u32::try_from(reader.limits.rows).unwrap_or(u32::MAX);
         let mut examined = 0;
         for stage in 0..self.stages.len() {
-            let guaranteed = examined + u64::from(one_step);
+            let guaranteed = guaranteed.max(examined + u64::from(one_step));
             let may_continue = |examined| {
                 examined < guaranteed || reader.has_time() && budget.is_none_or(|budget| examined < budget)
             };
