@@ -22,6 +22,13 @@ pub(super) async fn setup(
     if columns.aggregate_id.is_none() && mapping.aggregate_id_column.is_none() {
         warnings.push(missing_key(source, table, columns, session.dialect));
     }
+    if let Some(default) = columns.default_status()
+        && columns.status.as_ref().is_some_and(|status| status.sent.iter().any(|sent| sent == default))
+    {
+        warnings.push(format!(
+            "the default status {default} is a --sent-value, so rows that get it are not published"
+        ));
+    }
     if !sees_triggers(session, source).await? {
         warnings.push(format!(
             "this user cannot see the triggers of {source}, so one that already forwards its rows would be overlooked; \

@@ -120,6 +120,15 @@ pub(super) struct Status {
     pub(super) dead: Vec<String>,
 }
 
+impl Status {
+    /// A status with the sent values from the registry. `None` if the column cannot hold one of them any more.
+    pub(super) fn recorded(column: Column, values: Vec<String>, dialect: Dialect) -> Option<Self> {
+        let sent =
+            values.iter().map(|value| status_literal(&column, value, dialect).ok()).collect::<Option<_>>()?;
+        Some(Self { column, values, sent, dead: Vec::new() })
+    }
+}
+
 /// A mapping whose columns exist.
 #[derive(Default)]
 pub(super) struct Columns {
@@ -303,7 +312,7 @@ fn cannot_hold(column: &Column, value: &str) -> Failure {
 
 /// Converts a status to an SQL literal. Refuses a status that the column cannot hold, because it would fail every
 /// INSERT.
-pub(super) fn status_literal(column: &Column, value: &str, dialect: Dialect) -> Result<String, Failure> {
+fn status_literal(column: &Column, value: &str, dialect: Dialect) -> Result<String, Failure> {
     let refused = || cannot_hold(column, value);
     let is_list = ["ANY (", "enum(", " in ("].iter().any(|list| column.rules.contains(list));
     if column.kind != Kind::Integer {

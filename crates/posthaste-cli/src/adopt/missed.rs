@@ -95,56 +95,73 @@ impl<'a> Rows<'a> {
         self.row.has_custom_status().filter(|_| applies)
     }
 
-    /// As [`maybe_sent`](Self::maybe_sent), but without the rows that would still have a receipt.
+    /// The condition on the rows with a custom status that cannot be told from sent rows. `None` if there can be none.
     pub(super) async fn uncertain(&self, session: &mut Session) -> Result<Option<String>, Fault> {
-        let Some(maybe_sent) = self.maybe_sent() else { return Ok(None) };
+        let Some(is_custom) = self.row.has_custom_status() else { return Ok(None) };
+        if self.maybe_sent().is_none() && !self.may_have_changed_earlier_rows(session).await? {
+            return Ok(None);
+        }
+
         let find = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {backlog} LIMIT 1";
-        if self.number(session, find, &maybe_sent).await?.is_none() {
-            return Ok(Some(maybe_sent));
+        if self.number(session, find, &is_custom).await?.is_none() {
+            return Ok(Some(is_custom));
         }
         if self.has_forgotten_nothing(session).await? {
             return Ok(None);
         }
-        if !self.row.columns.key.is_serial {
-            return Ok(Some(maybe_sent));
-        }
 
-        let Some(first) = self.first_with_receipt(session, "TRUE").await? else {
-            return Ok(Some(maybe_sent));
-        };
-        // An import gives new receipts to old rows.
-        let last_uncertain = first.max(self.adoption.last_id_at_import.unwrap_or(first));
-        Ok(Some(format!("({maybe_sent} AND NOT {})", self.above(last_uncertain))))
+        // A row that follows one with a receipt would have one too. But an import gives new receipts to old rows.
+        let last_import = self.adoption.last_id_at_import.filter(|_| self.row.columns.key.is_serial);
+        let Some(last_import) = last_import else { return Ok(Some(is_custom)) };
+        Ok(Some(match self.first_with_receipt(session, "TRUE").await? {
+            Some(first) => format!("({is_custom} AND NOT {})", self.above(first.max(last_import))),
+            None => is_custom,
+        }))
+    }
+
+    /// Whether the application sets custom statuses, and some rows from before the adoption are no longer marked as sent.
+    async fn may_have_changed_earlier_rows(&self, session: &mut Session) -> Result<bool, Fault> {
+        match self.adoption.sent_rows_at_start {
+            Some(at_start @ 1..) if self.adoption.has_custom_statuses => {
+                Ok(self.count_sent_without_receipt(session).await? < at_start)
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Whether no receipt has expired yet, and the rows from before the adoption are still marked as sent.
     async fn has_forgotten_nothing(&self, session: &mut Session) -> Result<bool, Fault> {
         let Some(at_start) = self.adoption.sent_rows_at_start else { return Ok(false) };
         let first_receipt = "SELECT 1 FROM {keys} WHERE {receipt_column} = {first_receipt}";
-        if session.count(&self.fill(first_receipt, "TRUE")).await? == 0 {
-            return Ok(false);
-        }
-
-        let sent =
-            "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND NOT ({unsent}) AND NOT {has_receipt}";
-        Ok(self.number(session, sent, "TRUE").await?.map(i64::unsigned_abs) == Some(at_start))
+        Ok(session.count(&self.fill(first_receipt, "TRUE")).await? > 0
+            && self.count_sent_without_receipt(session).await? == at_start)
     }
 
-    /// The statuses of the rows in the backlog that meet a condition.
+    async fn count_sent_without_receipt(&self, session: &mut Session) -> Result<u64, Fault> {
+        let sql =
+            "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND NOT ({unsent}) AND NOT {has_receipt}";
+        Ok(self.number(session, sql, "TRUE").await?.unwrap_or_default().unsigned_abs())
+    }
+
+    /// The custom statuses of the rows in the backlog that meet a condition.
     pub(super) async fn statuses_in_backlog(
         &self,
         session: &mut Session,
         condition: &str,
     ) -> Result<StatusCounts, Fault> {
-        self.statuses(session, "{backlog}", condition).await
+        self.custom_statuses_where(session, "{backlog}", condition).await
     }
 
     /// The custom statuses of the rows that have a receipt.
     pub(super) async fn custom_statuses(&self, session: &mut Session) -> Result<StatusCounts, Fault> {
-        match self.row.has_custom_status() {
-            Some(condition) => self.statuses(session, "{has_receipt}", &condition).await,
-            None => Ok(StatusCounts::default()),
-        }
+        self.custom_statuses_where(session, "{has_receipt}", "TRUE").await
+    }
+
+    pub(super) async fn custom_statuses_without_receipt(
+        &self,
+        session: &mut Session,
+    ) -> Result<StatusCounts, Fault> {
+        self.custom_statuses_where(session, "NOT {has_receipt}", "TRUE").await
     }
 
     /// Whether a forwarded row has the default status again.
@@ -264,17 +281,15 @@ impl<'a> Rows<'a> {
         Ok(self.number(session, COUNT_BACKLOG, condition).await?.unwrap_or_default().unsigned_abs())
     }
 
-    /// Groups the rows that meet both conditions by their status. Only `template` can have placeholders.
-    async fn statuses(
+    /// Groups the rows that meet both conditions by their custom status. Only `template` can have placeholders.
+    async fn custom_statuses_where(
         &self,
         session: &mut Session,
         template: &str,
         condition: &str,
     ) -> Result<StatusCounts, Fault> {
-        if self.row.columns.status.is_none() {
-            return Ok(StatusCounts::default());
-        }
-
+        let Some(is_custom) = self.row.has_custom_status() else { return Ok(StatusCounts::default()) };
+        let condition = format!("{condition} AND {is_custom}");
         let sql = format!(
             "SELECT {{status}}, count({{status}}), count(*) FROM {{source}} AS NEW WHERE {{examined}} AND {template} \
              GROUP BY 1 ORDER BY 3 DESC, 1"
@@ -283,7 +298,7 @@ impl<'a> Rows<'a> {
             let is_null = row[1] == "0";
             ((!is_null).then(|| row[0].clone()), row[2].parse().unwrap_or_default())
         };
-        Ok(StatusCounts(self.query(session, &sql, condition).await?.into_iter().map(group).collect()))
+        Ok(StatusCounts(self.query(session, &sql, &condition).await?.into_iter().map(group).collect()))
     }
 
     async fn number(

@@ -123,9 +123,14 @@ impl Plan {
         let is_working = !matches!(state, None | Some(AdoptionHealth::Broken(_)));
 
         let uncertain = self.spare_custom_statuses(session, &expressions, choice).await?;
+        if self.adoption.last_id_at_import.is_none() {
+            self.record_last_id(session, &source.columns).await?;
+        }
         let is_repair = self.compare(session, state, &expressions, choice, uncertain.as_deref()).await?;
         self.survey(session, &source.columns, layout).await?;
-        self.record_import(session, &source.columns).await?;
+        if self.backlog == Backlog::Import && self.unsent > 0 {
+            self.record_last_id(session, &source.columns).await?;
+        }
         self.record_start(session, &source.columns).await?;
 
         if self.unsent > 0 && !is_repair {
@@ -150,27 +155,21 @@ impl Plan {
         row: &Expressions<'_>,
         choice: Option<Backlog>,
     ) -> Result<Option<String>, Failure> {
-        if !self.follows_marking() {
-            return Ok(None);
-        }
+        let Some(earlier) = self.earlier.as_ref().filter(|_| self.follows_marking()) else { return Ok(None) };
 
-        let custom = CustomRows::find(session, &self.adoption, row, self.verdict, choice).await?;
-        self.warnings.extend(custom.warnings());
-        if let Some(uncertain) = &custom.uncertain {
+        let custom = CustomRows::find(session, &self.adoption, earlier, row, self.verdict).await?;
+        self.warnings.extend(custom.warnings(choice));
+        if let Some(uncertain) = custom.uncertain.as_ref().filter(|_| choice.is_none()) {
             self.sql.restrict_import(&format!("NOT {uncertain}"));
         }
         Ok(custom.uncertain)
     }
 
     /// Records up to which key an import disturbs the order of the receipts.
-    async fn record_import(&mut self, session: &mut Session, columns: &Columns) -> Result<(), Failure> {
-        if self.backlog == Backlog::Import
-            && self.unsent > 0
-            && columns.key.is_serial
-            && columns.status.is_some()
-        {
+    async fn record_last_id(&mut self, session: &mut Session, columns: &Columns) -> Result<(), Failure> {
+        if columns.key.is_serial && columns.status.is_some() {
             let last = session.query(&self.sql.fill("SELECT max({key_name}) FROM {source}").concat()).await?;
-            self.adoption.last_id_at_import = last.concat().concat().parse().ok();
+            self.adoption.last_id_at_import = Some(last.concat().concat().parse().unwrap_or_default());
         }
         Ok(())
     }
@@ -178,7 +177,7 @@ impl Plan {
     /// Counts the sent rows at the first adoption of a table whose statuses cannot tell a missed row from an old one.
     async fn record_start(&mut self, session: &mut Session, columns: &Columns) -> Result<(), Failure> {
         let lacks_default = columns.status.is_some() && columns.default_status().is_none();
-        if self.earlier.is_none() && self.adoption.keeps_rows && lacks_default {
+        if self.earlier.is_none() && lacks_default {
             let sent = self.sql.fill("SELECT count(*) FROM {source} AS NEW WHERE {state} = 1").concat();
             self.adoption.sent_rows_at_start = Some(session.count(&sent).await?);
         }
@@ -257,14 +256,20 @@ impl Plan {
             return Ok(false);
         }
         let missed = Rows::all(session, &self.adoption, row).missed(session, uncertain).await?;
-        let Some(missed) = missed.filter(|missed| missed.count > 0) else { return Ok(false) };
-        let problem = format!("{} never reached the outbox", counted(missed.count, "row"));
+        let Some(missed) = missed else { return Ok(false) };
+        let count = missed.count + if choice.is_some() { missed.uncertain } else { 0 };
+        if count == 0 {
+            return Ok(false);
+        }
+
+        let verb = if count > missed.count { "may never have reached" } else { "never reached" };
+        let problem = format!("{} {verb} the outbox", counted(count, "row"));
         match (missed.condition, choice) {
             (_, Some(Backlog::Skip)) => {
                 self.warnings.push(format!("{problem}, and --no-backlog leaves them unpublished"));
                 // This value differs from the earlier record, so the adoption is repeated and counts the skipped rows
                 // again.
-                let rows = missed.count + earlier.skipped.map_or(0, |it| it.rows);
+                let rows = count + earlier.skipped.map_or(0, |it| it.rows);
                 self.adoption.skipped = Some(Skipped { rows, last_id: None });
             }
             (None, _) => self.warnings.push(format!(
@@ -437,7 +442,7 @@ impl Plan {
             };
             statements.extend([self.sql.fill(template), self.sql.revoke("{prune}")].concat());
         }
-        if self.earlier.is_none() && self.adoption.sent_rows_at_start.is_some() {
+        if self.earlier.is_none() && self.adoption.keeps_rows && self.adoption.sent_rows_at_start.is_some() {
             statements.extend(self.sql.fill(sql!(dialect, "first_receipt")));
         }
         statements.push(unfinished.save(session));

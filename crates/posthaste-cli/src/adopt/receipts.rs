@@ -10,6 +10,7 @@ use super::health::has_forwarding_trigger;
 use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
+use super::status_counts::StatusCounts;
 use crate::database::session::{Fault, Session};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,10 +79,13 @@ pub(super) async fn judge(
     }
 
     let has_lost_marks = rows.has_lost_marks(session).await?;
-    let has_custom_statuses = !rows.custom_statuses(session).await?.is_empty();
+    let custom = rows.custom_statuses(session).await?;
     let may_be_new = was_bypassed && may_have_reused_ids(session, &rows, adoption, row).await?;
-    let imports_custom_statuses = choice == Some(Backlog::Import) || rows.maybe_sent().is_none();
-    if may_be_new && (has_lost_marks || imports_custom_statuses) {
+    if may_be_new
+        && (has_lost_marks
+            || choice == Some(Backlog::Import)
+            || may_be_inserted(session, &rows, &custom).await?)
+    {
         // An import that cannot mark a row needs the receipt, or it would import that row in every pass.
         if obstacles.against_mark().is_some() {
             return Ok(Some(Verdict::Unknown));
@@ -100,8 +104,22 @@ pub(super) async fn judge(
         *adoption = rows.with_lost_marks(session).await?;
         verdict = Some(if adoption.reuses_ids { Verdict::ProbablyLostMarks } else { Verdict::LostMarks });
     }
-    adoption.has_custom_statuses |= has_custom_statuses && !adoption.relies_on_receipts();
+    adoption.has_custom_statuses |= !custom.is_empty() && !adoption.relies_on_receipts();
     Ok(verdict)
+}
+
+/// Whether producers may insert rows with one of these custom statuses. The missed rows show what they insert.
+async fn may_be_inserted(
+    session: &mut Session,
+    rows: &Rows<'_>,
+    statuses: &StatusCounts,
+) -> Result<bool, Fault> {
+    if rows.maybe_sent().is_some() {
+        return Ok(false);
+    }
+
+    let missed = rows.custom_statuses_without_receipt(session).await?;
+    Ok(missed.is_empty() || missed.overlaps(statuses))
 }
 
 /// Whether the database reuses ids, or the table may be a new one that counts from the start.

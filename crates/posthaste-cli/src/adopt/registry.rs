@@ -68,8 +68,9 @@ pub(super) struct Adoption {
     /// `None` if the backlog was imported, or was not counted.
     pub(super) skipped: Option<Skipped>,
     /// The table's highest key at the last import, if the keys count up. Receipts up to it may be out of order.
+    /// Releases up to 0.1.7 did not record it.
     pub(super) last_id_at_import: Option<i64>,
-    /// The number of sent rows before the first import. Set only if the adoption has written its first receipt.
+    /// The number of sent rows before the first import. Set only if the status has no default.
     pub(super) sent_rows_at_start: Option<u64>,
     /// Whether an unfinished adoption repeats one that was finished.
     pub(super) is_repeated: bool,

@@ -4,7 +4,7 @@ use posthaste::Finding;
 
 use super::catalog::{Column, Kind, Table};
 use super::expressions::Expressions;
-use super::mapping::{Columns, Status, TRACE_CONTEXT, status_literal};
+use super::mapping::{Columns, Status, TRACE_CONTEXT};
 use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
@@ -186,9 +186,7 @@ fn recorded_columns(adoption: &Adoption, table: &Table, dialect: Dialect, code: 
     if values.is_empty() {
         columns.sent_at = Some(column);
     } else {
-        let sent =
-            values.iter().map(|value| status_literal(&column, value, dialect).ok()).collect::<Option<_>>()?;
-        columns.status = Some(Status { column, values, sent, dead: Vec::new() });
+        columns.status = Some(Status::recorded(column, values, dialect)?);
     }
     Some(columns)
 }

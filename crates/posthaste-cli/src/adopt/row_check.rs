@@ -67,7 +67,7 @@ impl RowCheck<'_> {
             let message =
                 format!("forwarded rows of {source} have a status that is not a --sent-value ({custom})");
             let fix = format!(
-                "{again}; {ADD_SENT_VALUE}; adopt neither changes these rows nor publishes them again"
+                "{ADD_SENT_VALUE}; otherwise {again} once, which neither overwrites these statuses nor publishes the rows"
             );
             self.findings.push(Finding::warning(CHECK, message, fix));
         }

@@ -17,6 +17,11 @@ impl StatusCounts {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// Whether both have a status in common.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.0.iter().any(|(status, _)| other.0.iter().any(|(known, _)| known == status))
+    }
 }
 
 impl fmt::Display for StatusCounts {

@@ -5,6 +5,7 @@
 
 use super::draft::Backlog;
 use super::expressions::Expressions;
+use super::mapping::{Columns, Status};
 use super::missed::Rows;
 use super::receipts::Verdict;
 use super::registry::Adoption;
@@ -14,46 +15,46 @@ use crate::database::session::{Fault, Session};
 use crate::output::counted;
 
 /// The advice for a custom status. A wrong `--sent-value` would keep new rows from being published.
-pub(super) const ADD_SENT_VALUE: &str =
-    "if the application gives such a status only to rows that were sent, add a --sent-value for it";
+pub(super) const ADD_SENT_VALUE: &str = "if only sent rows get such a status, and no INSERT does, repeat the adoption with a further --sent-value for it";
 
-/// The rows with a custom status that a repeated adoption leaves alone.
+/// The rows with a custom status, as a repeated adoption finds them.
 #[derive(Default)]
 pub(super) struct CustomRows {
     /// The condition on the rows that need `--backlog`, because they may have been sent.
     pub(super) uncertain: Option<String>,
-    not_imported: StatusCounts,
+    maybe_published: StatusCounts,
     forwarded: StatusCounts,
+    /// The missed rows that a further sent value would hide.
+    hidden: StatusCounts,
 }
 
 impl CustomRows {
     pub(super) async fn find(
         session: &mut Session,
         adoption: &Adoption,
+        earlier: &Adoption,
         row: &Expressions<'_>,
         verdict: Option<Verdict>,
-        choice: Option<Backlog>,
     ) -> Result<Self, Fault> {
         let rows = Rows::all(session, adoption, row);
         let mut found = Self::default();
         if adoption.expects_unmarked_rows() {
             found.forwarded = rows.custom_statuses(session).await?;
         }
-        if choice.is_some() {
-            return Ok(found);
-        }
 
         // The receipts of reused ids say nothing about the order of the rows.
         let has_reused_ids = verdict == Some(Verdict::ReusedIds);
         found.uncertain = if has_reused_ids { rows.maybe_sent() } else { rows.uncertain(session).await? };
         if let Some(uncertain) = &found.uncertain {
-            found.not_imported = rows.statuses_in_backlog(session, uncertain).await?;
+            found.maybe_published = rows.statuses_in_backlog(session, uncertain).await?;
         }
+
+        found.hidden = hidden_by_new_values(session, earlier, row).await?;
         Ok(found)
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let Self { forwarded, not_imported, .. } = self;
+    pub(super) fn warnings(&self, choice: Option<Backlog>) -> Vec<String> {
+        let Self { forwarded, maybe_published, hidden, .. } = self;
         let mut warnings = Vec::new();
         if !forwarded.is_empty() {
             warnings.push(format!(
@@ -61,15 +62,62 @@ impl CustomRows {
                  {ADD_SENT_VALUE}"
             ));
         }
-        if !not_imported.is_empty() {
+
+        if !maybe_published.is_empty() && choice != Some(Backlog::Skip) {
+            let effect = match choice {
+                Some(_) => "--backlog publishes such rows, and overwrites their status",
+                None => "such rows are imported only with --backlog",
+            };
+            let rows = counted(maybe_published.rows(), "unsent row");
             warnings.push(format!(
-                "{} may have been published ({not_imported}); such rows are imported only with --backlog; \
-                 {ADD_SENT_VALUE}",
-                counted(not_imported.rows(), "unsent row")
+                "{rows} may have been published ({maybe_published}); {effect}; {ADD_SENT_VALUE}"
+            ));
+        }
+
+        if !hidden.is_empty() {
+            warnings.push(format!(
+                "the new --sent-value hides {} that never reached the outbox ({hidden}); to publish such rows, run \
+                 the command without that value",
+                counted(hidden.rows(), "row")
             ));
         }
         warnings
     }
+}
+
+/// The rows that the earlier adoption has missed, and that count as sent with the values in `row`.
+async fn hidden_by_new_values(
+    session: &mut Session,
+    earlier: &Adoption,
+    row: &Expressions<'_>,
+) -> Result<StatusCounts, Fault> {
+    let Some((columns, is_sent)) = with_earlier_values(earlier, row).zip(row.is_sent("NEW.")) else {
+        return Ok(StatusCounts::default());
+    };
+    let earlier_row = Expressions { dialect: row.dialect, columns: &columns };
+    let mut earlier = earlier.clone();
+    earlier.has_custom_statuses = true;
+
+    let rows = Rows::all(session, &earlier, &earlier_row);
+    let uncertain = rows.uncertain(session).await?;
+    let missed = rows.missed(session, uncertain.as_deref()).await?;
+    let Some(missed) = missed.filter(|it| it.count > 0) else { return Ok(StatusCounts::default()) };
+
+    let is_certain = uncertain.map_or("TRUE".to_owned(), |uncertain| format!("NOT {uncertain}"));
+    rows.statuses_in_backlog(session, &missed.and(&format!("{is_certain} AND {is_sent}"))).await
+}
+
+/// The key and the status as the earlier adoption had them. `None` unless sent values were added since.
+fn with_earlier_values(earlier: &Adoption, row: &Expressions<'_>) -> Option<Columns> {
+    let key = Some(&row.columns.key).filter(|key| earlier.columns.last() == Some(&key.name))?;
+    let status = row.columns.status.as_ref().filter(|it| it.column.name == earlier.sent_column)?;
+    let values = &earlier.sent_values;
+    if values.is_empty() || status.values.iter().all(|value| values.contains(value)) {
+        return None;
+    }
+
+    let status = Status::recorded(status.column.clone(), values.clone(), row.dialect)?;
+    Some(Columns { key: key.clone(), status: Some(status), ..Columns::default() })
 }
 
 /// The name of the adoption's trigger that replaces a custom status, if it has one. Releases up to 0.1.7 installed

@@ -110,6 +110,20 @@ fn adopting_again_replaces_the_trigger_that_overwrites_a_status(engine: Engine) 
     assert_eq!(db.value("SELECT state FROM events WHERE topic = 'forwarded'"), "archived");
 }
 
+#[matrix(sqlite, postgres, slow(mysql, mariadb))]
+fn the_receipts_of_a_released_import_make_no_archived_row_look_missed(engine: Engine) {
+    let db = restore(engine, engine.key(), "0.1.7");
+    let receipt = db.pick("idempotency_key", "key", "idempotency_key");
+    db.execute(&format!("DELETE FROM outbox_key WHERE {receipt} LIKE '%:4'"));
+    // This row lies between imported ones, as if it had been sent before the adoption.
+    db.bypass_triggers("INSERT INTO events (id, topic, state) VALUES (4, 'earlier', 'archived')");
+
+    for _ in 0..2 {
+        assert_eq!(adoption_severity(&db), "warning");
+        assert_eq!(db.adopt(EVENTS)["imported"], 0);
+    }
+}
+
 #[test]
 fn adopting_again_replaces_the_sqlite_trigger_that_reverts_updates() {
     let db = restore(Engine::Sqlite, "sqlite", "0.1.7");

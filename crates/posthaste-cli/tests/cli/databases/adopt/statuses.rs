@@ -215,8 +215,8 @@ fn the_receipt_of_an_imported_row_makes_no_later_row_look_missed(db: &Fixture) {
 
 #[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn restoring_the_trigger_repeats_no_archived_row(db: &Fixture) {
-    for (status, has_serial_ids) in shapes() {
-        let table = Table::adopted(db, status, has_serial_ids, "--keep-rows");
+    for ((status, has_serial_ids), options) in shapes().flat_map(|it| [(it, "--keep-rows"), (it, "")]) {
+        let table = Table::adopted(db, status, has_serial_ids, options);
         table.insert(1);
         table.archive();
         table.drop_forwarding_triggers();
@@ -346,6 +346,35 @@ fn dropping_the_default_repeats_no_archived_row(db: &Fixture) {
     assert!(table.db.findings().contains("default of its status has changed"), "{}", table.db.findings());
     assert_eq!(table.adopt("")["imported"], 0);
     assert!(!table.db.findings().contains("has changed"), "{}", table.db.findings());
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn rows_from_before_the_adoption_are_not_published_when_they_are_archived(db: &Fixture) {
+    for (status, has_serial_ids) in shapes() {
+        let table = Table::create(db, status, has_serial_ids, "");
+        table.db.execute(&table.statement(1, "sent"));
+        table.adopt("");
+        table.insert(2);
+        table.archive();
+
+        table.expect_only_a_warning_about("archived");
+        assert_eq!(table.adopt("")["marked"], 0);
+        assert_eq!(table.published(), "2");
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn a_sent_value_that_would_hide_rows_gets_a_warning(db: &Fixture) {
+    let table = Table::adopted(db, WITH_DEFAULT, true, "--keep-rows");
+    let warnings =
+        |options: &str| table.db.run_line(&format!("adopt --dry-run {} {options}", table.options)).stderr;
+    assert!(warnings("--sent-value new").contains("the default status 'new' is a --sent-value"));
+
+    table.insert(1);
+    table.archive();
+    assert!(!warnings("--sent-value archived").contains("hides"));
+    table.db.bypass_triggers(&table.statement(2, "archived"));
+    assert!(warnings("--sent-value archived").contains("hides 1 row that never reached the outbox"));
 }
 
 #[matrix(sqlite)]
