@@ -4,15 +4,19 @@ Other tasks run only while a call waits. A column that changes at any other time
 """
 
 import copy
+import pickle
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from datetime import date, datetime
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from .._updates import UpdatedValue, application_columns
 
 # A large batch can have a statement for each object. Comparing all columns around each would take quadratic time.
 _MAX_COMPARISONS = 100_000
-_SCALARS = frozenset({str, int, float, bool, bytes, type(None)})
+_IMMUTABLE = frozenset({str, int, float, bool, bytes, type(None), date, datetime, Decimal, UUID})
 
 
 class OtherTasks:
@@ -95,16 +99,12 @@ def _differs(value: Any, earlier: Any) -> bool:
 
 
 def _copy(value: Any) -> Any:
-    """`deepcopy` takes several times as long for a JSON document."""
-    kind = type(value)
-    if kind in _SCALARS:
+    if type(value) in _IMMUTABLE:
         return value
-    if kind is dict:
-        return {key: _copy(item) for key, item in value.items()}
-    if kind is list:
-        return [_copy(item) for item in value]
 
-    try:
+    # For a JSON document, this takes a fraction of the time of `deepcopy`.
+    with suppress(pickle.PickleError, AttributeError, TypeError):
+        return pickle.loads(pickle.dumps(value))
+    with suppress(copy.Error, TypeError):
         return copy.deepcopy(value)
-    except (TypeError, copy.Error):
-        return value
+    return value
