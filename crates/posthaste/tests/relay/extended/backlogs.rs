@@ -3,12 +3,15 @@
 //! The relays have the settings of `init`. `POSTHASTE_SEEDS` sets the number of seeds, and `--no-capture` shows the figures.
 
 mod case;
+mod live;
+mod population;
+mod refusals;
 mod retries;
 mod server;
 
 use posthaste::Message;
 
-use self::case::{Case, Incident, Types};
+use self::case::{Case, Incident, Types, seeds, simulate};
 use self::server::Layout;
 use crate::support::*;
 
@@ -67,6 +70,17 @@ fn the_limit_follows_a_receiver_whose_speed_changes() {
     assert_responsive("faster", &with(Incident::Slowdown(0.15), Case::new(4, 1_680, 2_000)), 160.0);
     assert_responsive("fewer workers", &with(Incident::Workers(4), Case::new(32, 4_000, 500)), 220.0);
     assert_as_fast("more workers", &with(Incident::Workers(300), Case::new(4, 20_000, 2_000)), 206.0);
+}
+
+#[test]
+fn a_small_receiver_with_events_of_many_kinds_stays_responsive() {
+    let case = Case::varying(4, 1_000, |_, random| [20, 100, 300, 1_500][random.usize(..4)]);
+    let runs: Vec<_> = seeds(20).map(|seed| simulate(case.run(seed))).collect();
+    println!("{runs:.2?}");
+
+    let responsive = runs.iter().filter(|figures| figures.wait < 2.0).count();
+    assert!(responsive * 20 >= runs.len() * 19, "{runs:.2?}");
+    assert!(runs.iter().all(|figures| figures.seconds <= 120.0 / 0.75), "{runs:.2?}");
 }
 
 #[test]

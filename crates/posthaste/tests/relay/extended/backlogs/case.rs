@@ -1,5 +1,6 @@
 //! Drains a backlog into a [`Server`] in simulated time, and measures the effects.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,13 +95,10 @@ impl Case {
     /// Runs the case with several seeds, and prints the figures. A smaller backlog gets more seeds.
     pub(super) fn measure(&self, name: &str) -> Figures {
         let usual = (4_000 / (self.messages + self.fast_backlog) as u64).clamp(1, 40);
-        let seeds = std::env::var("POSTHASTE_SEEDS").map_or(usual, |count| count.parse().expect("a number"));
 
         let mut worst = Figures::default();
-        for seed in 0..seeds {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-            let figures = runtime.expect("a runtime").block_on(self.run(seed));
+        for seed in seeds(usual) {
+            let figures = simulate(self.run(seed));
             worst.seconds = worst.seconds.max(figures.seconds);
             worst.requests_per_message = worst.requests_per_message.max(figures.requests_per_message);
             worst.wait = worst.wait.max(figures.wait);
@@ -109,10 +107,10 @@ impl Case {
         worst
     }
 
-    async fn run(&self, seed: u64) -> Figures {
+    pub(super) async fn run(&self, seed: u64) -> Figures {
         let server = Server::new(self.layout, self.timeout, seed);
         let stores: Vec<_> = (0..self.outboxes).map(|_| database(6)).collect();
-        let _relays = self.start_relays(&stores, &server, seed);
+        let _relays = start_relays(self.relays, &stores, &server, seed);
         // The relays divide the lanes.
         pass(secs(10)).await;
 
@@ -129,22 +127,6 @@ impl Case {
             enqueue(store, part);
         }
         self.watch(&stores[0], &server).await
-    }
-
-    fn start_relays(&self, stores: &[TestStore], server: &Server, seed: u64) -> Vec<Running> {
-        let mut relays = Vec::new();
-        for _ in 0..self.relays {
-            let group = RelayGroup::new();
-            for store in stores {
-                // As in the command line, the relay's timeout only backs up the publisher's.
-                let relay = Relay::recommended(Arc::new(store.other_view()))
-                    .publisher(server.clone())
-                    .publish_timeout(self.timeout * 2)
-                    .seed(seed * 100 + relays.len() as u64);
-                relays.push(start(if stores.len() > 1 { relay.group(&group) } else { relay }));
-            }
-        }
-        relays
     }
 
     fn backlog(&self, seed: u64) -> Vec<Message> {
@@ -187,4 +169,32 @@ impl Case {
             wait: waits[waits.len() / 2].as_secs_f64(),
         }
     }
+}
+
+/// Runs a future in simulated time, and then ends the tasks that it has started.
+pub(super) fn simulate<T>(run: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("a runtime").block_on(run)
+}
+
+/// The seeds of a test. `POSTHASTE_SEEDS` overrides their number.
+pub(super) fn seeds(usual: u64) -> Range<u64> {
+    0..std::env::var("POSTHASTE_SEEDS").map_or(usual, |count| count.parse().expect("a number"))
+}
+
+/// Starts this many processes, each of which serves all outboxes.
+pub(super) fn start_relays(count: usize, stores: &[TestStore], server: &Server, seed: u64) -> Vec<Running> {
+    let mut relays = Vec::new();
+    for _ in 0..count {
+        let group = RelayGroup::new();
+        for store in stores {
+            // As in the command line, the relay's timeout only backs up the publisher's.
+            let relay = Relay::recommended(Arc::new(store.other_view()))
+                .publisher(server.clone())
+                .publish_timeout(server.timeout() * 2)
+                .seed(seed * 100 + relays.len() as u64);
+            relays.push(start(if stores.len() > 1 { relay.group(&group) } else { relay }));
+        }
+    }
+    relays
 }

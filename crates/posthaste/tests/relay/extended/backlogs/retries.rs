@@ -1,7 +1,8 @@
 //! The protection of a receiver does not hold up a healthy retry beside messages that hang.
 
+use std::collections::HashSet;
 use std::convert::identity;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use posthaste::{Message, Record, Relay, RetryPolicy};
@@ -33,9 +34,11 @@ impl Scene {
     /// Messages of the kind `flaky` time out for this long.
     async fn new(layout: WithLayout, flaky_for: Duration) -> Self {
         let recovery = Instant::now() + WARM_UP + flaky_for;
+        let seen = Mutex::new(HashSet::new());
         let receiver = layout(Receiver::new(move |it: &Record| match it.aggregate.aggregate_type() {
             "hangs" => Reply::Slow(60),
             "flaky" if Instant::now() < recovery => Reply::Slow(60),
+            "once" if seen.lock().expect("no test has panicked").insert(it.id) => Reply::Slow(60),
             "late" => Reply::Slow(7),
             "usual" => Reply::Slow(1),
             _ => OK,
@@ -109,6 +112,25 @@ async fn a_later_retry_goes_ahead_of_hanging_messages_that_look_like_a_queue() {
 
             scene.enqueue(3, &["flaky"]);
             scene.assert_delivered(secs(60)).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_time_out_once_do_not_wait_for_those_of_their_job_that_hang() {
+    for layout in LAYOUTS {
+        for hanging in [10, 40, 150] {
+            for before in [hanging, hanging / 2, 0] {
+                let mut scene = Scene::new(layout, Duration::ZERO).await;
+                scene.enqueue(before, &["hangs"]);
+                scene.enqueue(3 * usize::from(before < hanging), &["once"]);
+                scene.enqueue(hanging - before, &["hangs"]);
+                scene.enqueue(1, &["late", "late", "late", "fast"]);
+                scene.enqueue(3 * usize::from(before == hanging), &["once"]);
+
+                println!("{hanging} hang, {before} of them before");
+                scene.assert_delivered(secs(40)).await;
+            }
         }
     }
 }
