@@ -389,6 +389,7 @@ impl Engine {
         }
 
         for (dest, share) in self.destinations().zip(&leases.shares) {
+            self.dispatcher.set_lanes(dest, *share, leases.total);
             if *share > 0 {
                 self.dispatcher.health_mut(dest).granted_share();
             }

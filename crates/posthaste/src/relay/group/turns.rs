@@ -38,6 +38,8 @@ pub(crate) struct Place {
     max_in_flight: usize,
     has_rate_limit: bool,
     in_flight: usize,
+    /// The requests that the other relays had in flight at its latest change.
+    others: usize,
     pub(crate) failing: FailingPlace,
     /// Set while it waits.
     rank: Option<Rank>,
@@ -60,6 +62,7 @@ impl Place {
             max_in_flight,
             has_rate_limit,
             in_flight: 0,
+            others: 0,
             failing,
             rank: None,
             starts_at: None,
@@ -107,6 +110,13 @@ impl Place {
         }
     }
 
+    /// This relay's part of the group's requests in flight.
+    #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
+    pub(crate) fn share(&self) -> f64 {
+        let own = self.in_flight.max(1);
+        own as f64 / (own + self.others) as f64
+    }
+
     fn set(&mut self, queue: &mut Queue, in_flight: usize, waits: bool) {
         queue.in_flight = queue.in_flight - self.in_flight + in_flight;
         queue.tickets += 1;
@@ -118,6 +128,7 @@ impl Place {
         }
 
         self.in_flight = in_flight;
+        self.others = queue.in_flight - in_flight;
         if waits {
             let load = if self.has_rate_limit { 0 } else { in_flight };
             let rank = (load, ticket);

@@ -143,6 +143,8 @@ struct Share {
     held: BTreeMap<Group, Held>,
     /// The number of requests in flight.
     in_flight: usize,
+    /// The part of those requests whose records have failed before.
+    repeats: usize,
     /// The number of records in those requests, without the first of each.
     batched: usize,
     in_flight_by_target: HashMap<Scope, usize>,
@@ -163,6 +165,7 @@ impl Share {
             }
             Stage::InFlight => {
                 self.in_flight -= 1;
+                self.repeats -= usize::from(group.is_repeat);
                 let count = self.in_flight_by_target.entry(group.scope);
                 count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
             }
@@ -191,6 +194,7 @@ impl Buffer {
             ready: VecDeque::new(),
             held: BTreeMap::new(),
             in_flight: 0,
+            repeats: 0,
             batched: 0,
             in_flight_by_target: HashMap::new(),
         };
@@ -280,6 +284,10 @@ impl Buffer {
     /// The number of requests in flight.
     pub(super) fn in_flight_to(&self, dest: usize) -> usize {
         self.shares[dest].in_flight
+    }
+
+    pub(super) fn repeats_in_flight(&self, dest: usize) -> usize {
+        self.shares[dest].repeats
     }
 
     /// The targets that have requests in flight, with their number.
@@ -569,6 +577,7 @@ impl Buffer {
             }
             Stage::InFlight => {
                 share.in_flight += 1;
+                share.repeats += usize::from(group.is_repeat);
                 if group.scope.is_target() {
                     *share.in_flight_by_target.entry(group.scope).or_default() += 1;
                 }

@@ -9,6 +9,8 @@ use crate::relay::group::Claim;
 
 /// A full share that drains more slowly than one record in this time is congested.
 const SLOW_RECORD: Duration = Duration::from_micros(200);
+/// It is slow if a record takes this many times as long. Reading records twice then costs no throughput.
+const SLOW_FACTOR: u32 = 2;
 const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
 /// The size of a record that has left counts for this long. Otherwise one that was evicted would be read again at once.
 const SIZE_MEMORY: Duration = Duration::from_millis(500);
@@ -33,6 +35,7 @@ pub(crate) struct Quota {
     keys: usize,
     full_since: Option<Instant>,
     congested_until: Option<Instant>,
+    is_slow: bool,
     /// Whether records were admitted since long queues were last trimmed.
     has_grown: bool,
 }
@@ -55,6 +58,7 @@ impl Quota {
             keys: 0,
             full_since: None,
             congested_until: None,
+            is_slow: false,
             has_grown: false,
         }
     }
@@ -164,6 +168,11 @@ impl Quota {
         self.congested_until.is_some()
     }
 
+    /// Whether the current congestion is severe.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.is_slow
+    }
+
     /// The maximum number of buffered records of one key.
     ///
     /// Under congestion the keys that can be in flight get half of the share, which leaves space for new keys. Otherwise
@@ -195,12 +204,16 @@ impl Quota {
         }
 
         self.full_since = self.is_full().then(|| self.full_since.unwrap_or(now));
-        if self.timeout().is_some_and(|at| now >= at) {
+        if let Some((since, at)) = self.full_since.zip(self.timeout())
+            && now >= at
+        {
+            self.is_slow |= now >= since + (at - since) * SLOW_FACTOR;
             self.congested_until = Some(now + CONGESTION_PERIOD);
             return std::mem::take(&mut self.has_grown);
         }
 
         self.congested_until.take_if(|until| now >= *until);
+        self.is_slow &= self.is_congested();
         false
     }
 

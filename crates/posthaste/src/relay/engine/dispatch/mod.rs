@@ -27,6 +27,8 @@ struct Gate {
     /// Whether an operator paused it. `None` until the store has reported that.
     paused: Option<bool>,
     health: HealthTracker,
+    /// This relay's part of the lanes.
+    lane_share: f64,
     cursors: TargetCursors,
     limiter: RateLimiter,
     /// Until when the next batch waits to fill.
@@ -59,6 +61,7 @@ impl Dispatcher {
         let gates = destinations.clone().enumerate().map(|(dest, destination)| Gate {
             paused: None,
             health: HealthTracker::new(dest, &config, now),
+            lane_share: 1.0,
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
             lingers_until: None,
@@ -85,6 +88,11 @@ impl Dispatcher {
         &mut self.gates[dest].health
     }
 
+    #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
+    pub(super) fn set_lanes(&mut self, dest: usize, own: usize, total: usize) {
+        self.gates[dest].lane_share = own.max(1) as f64 / total.max(1) as f64;
+    }
+
     pub(super) fn tick(&mut self, buffer: &mut Buffer, now: Instant) {
         self.recovery.expire(buffer, now);
     }
@@ -107,7 +115,7 @@ impl Dispatcher {
 
         let gate = &mut self.gates[dest];
         let attempt = buffer.start(batch.first, &batch.followers, gate.health.next_start(now))?;
-        gate.health.started(&attempt, buffer);
+        gate.health.started(&attempt, buffer, gate.lane_share * self.places[dest].share());
         gate.limiter = batch.limiter;
         self.recovery.started(&attempt);
         Some(attempt)
@@ -241,7 +249,7 @@ impl Dispatcher {
             && let Some(pick) = health.permit(Group::default(), buffer, now)
         {
             while let Some((id, group)) = buffer.next_ready(dest, pick) {
-                if !health.yields(group) && health.permit(group, buffer, now) == Some(pick) {
+                if !health.yields(group, buffer) && health.permit(group, buffer, now) == Some(pick) {
                     ready = Some(id);
                     break;
                 }
@@ -252,8 +260,9 @@ impl Dispatcher {
             }
         }
 
+        let buffer = &*buffer;
         let held = |yields: bool| {
-            let groups = buffer.held(dest).filter(move |(group, _)| health.yields(*group) == yields);
+            let groups = buffer.held(dest).filter(move |(group, _)| health.yields(*group, buffer) == yields);
             groups.filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
                 Pick::Oldest => queue.front().copied(),
                 Pick::Newest => queue.iter().copied().max_by_key(|id| buffer.position(*id)),
@@ -267,7 +276,7 @@ impl Dispatcher {
             }
         };
         let next = held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))?;
-        Some(health.preferred_repeat(next, buffer, now).unwrap_or(next))
+        Some(health.preferred_to_repeat(next, buffer, now).unwrap_or(next))
     }
 
     /// Records a request that succeeded. Returns whether rows that wait for a sweep can now be delivered.

@@ -154,6 +154,11 @@ impl Breaker {
         self.blocks == Blocks::All || self.pauses >= PAUSES_TO_CONFIRM
     }
 
+    /// Whether several probes have failed. A few failures in a row can be chance, or come from a busy receiver.
+    pub(super) fn has_persisted(&self) -> bool {
+        self.pauses > PAUSES_TO_CONFIRM
+    }
+
     /// Whether the records keep failing with errors that schedule a retry, which a drain does not wait for.
     pub(super) fn is_refusing(&self) -> bool {
         self.class == FailureClass::Failed && (self.pauses >= PAUSES_TO_END_DRAIN || self.is_requested)

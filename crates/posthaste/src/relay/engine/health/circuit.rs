@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::breaker::{Basis, Breaker};
-use super::concurrency::{Bounds, Controller};
+use super::concurrency::{Bounds, Controller, Role};
 use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::protocol::{Attempt, Ticket};
 use crate::relay::scope::Scope;
@@ -75,8 +75,8 @@ impl Circuit {
         }
     }
 
-    pub(super) fn started(&mut self, attempt: &Attempt, is_repeat: bool, in_flight: usize, owns_queue: bool) {
-        self.concurrency.on_start(attempt.start, in_flight, owns_queue);
+    pub(super) fn started(&mut self, attempt: &Attempt, is_repeat: bool, in_flight: usize, role: Role) {
+        self.concurrency.on_start(attempt.start, in_flight, role);
         if let Some(breaker) = &mut self.breaker {
             breaker.started(attempt.ticket, is_repeat);
         }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::breaker::{Basis, Blocks, Breaker, Trip};
 use super::circuit::Circuit;
-use super::concurrency::{Bounds, Congestion};
-use super::decision::{Decision, FAILURES_FOR_OUTAGE, Impact};
+use super::concurrency::{Bounds, Congestion, Role};
+use super::decision::{Decision, FAILURES_FOR_OUTAGE, Impact, congestion_of};
 use super::failure::Incident;
 use super::shedding::{Hint, Shedding};
 use super::targets::Targets;
@@ -165,21 +165,21 @@ impl Circuits {
 
     // Requests
 
-    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, has_one_endpoint: bool) {
+    /// `share` is this relay's part of the destination's load.
+    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, has_one_endpoint: bool, share: f64) {
         let Group { scope, is_repeat } = attempt.group;
         let in_flight = |scope| buffer.in_flight_at(attempt.dest, scope);
+        let (own, total) = (in_flight(scope), in_flight(Scope::Destination));
 
         let is_separate = scope.is_target() && !has_one_endpoint;
         if is_separate {
             self.whole.concurrency.on_separate_endpoint();
         }
 
-        // A queue that one endpoint has filled must not lower the limit for the others.
-        let total = in_flight(Scope::Destination);
-        let owns_queue = is_separate && in_flight(scope) * 4 > total * 3;
-        self.whole.started(attempt, is_repeat && !scope.is_target(), total, !owns_queue);
+        let [of_whole, of_target] = roles(is_separate.then_some(own), total, share);
+        self.whole.started(attempt, is_repeat && !scope.is_target(), total, of_whole);
         if scope.is_target() {
-            self.entry(scope, attempt.start.at).started(attempt, is_repeat, in_flight(scope), owns_queue);
+            self.entry(scope, attempt.start.at).started(attempt, is_repeat, own, of_target);
             self.targets.prune(|target| in_flight(Scope::Target(target)) > 0);
         }
     }
@@ -251,10 +251,10 @@ impl Circuits {
     }
 
     /// Adapts the destination's concurrency to overload that no single target shows.
-    pub(super) fn shed_load(&mut self, Incident { attempt, now, .. }: Incident<'_>) {
+    pub(super) fn shed_load(&mut self, Incident { attempt, error, now, .. }: Incident<'_>) {
         let concurrency = &mut self.whole.concurrency;
         match self.shedding.throttled(attempt) {
-            Hint::Busy => concurrency.on_congestion(attempt, Congestion::Refusal, now),
+            Hint::Busy => concurrency.on_refusal(attempt.start, congestion_of(error), now),
             Hint::NotBusy if attempt.group.scope.is_target() => concurrency.on_spurious_congestion(),
             _ => {}
         }
@@ -272,19 +272,19 @@ impl Circuits {
         let part = incident.part();
         let is_timeout =
             decision.class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
-        self.entry(part, now).concurrency.on_failure(attempt, is_timeout, now);
-        if part.is_target() {
-            self.whole.concurrency.on_failure(attempt, is_timeout, now);
+
+        // Throttling does not reduce the concurrency during an outage, because the breaker handles it.
+        let is_blocked = self.blocker(attempt.group).is_some();
+        let congestion = decision.congestion.filter(|it| !is_blocked || *it != Congestion::Throttling);
+        self.entry(part, now).concurrency.on_failure(attempt, is_timeout, congestion, now);
+
+        if let Some(parent) = self.entry(part, now).parent {
+            self.entry(parent, now).concurrency.forget(attempt.start);
         }
 
-        // A failed probe does not reduce the concurrency, because its outage is known already.
-        let Some(congestion) = decision.congestion.filter(|_| self.blocker(attempt.group).is_none()) else {
-            return;
-        };
-        self.entry(part, now).concurrency.on_congestion(attempt, congestion, now);
         // Targets usually share a server, whose queue delays them all.
-        if part.is_target() && congestion != Congestion::Refusal {
-            self.whole.concurrency.on_congestion(attempt, congestion, now);
+        if part.is_target() {
+            self.whole.concurrency.on_failure(attempt, is_timeout, congestion.filter(|_| is_timeout), now);
         }
     }
 
@@ -528,4 +528,15 @@ impl Circuits {
             ..DestinationReport::default()
         }
     }
+}
+
+/// The roles of the destination's and the target's controller. `own` counts the requests of a target with its own endpoint.
+#[expect(clippy::cast_precision_loss, reason = "the counts are small")]
+fn roles(own: Option<usize>, total: usize, share: f64) -> [Role; 2] {
+    let Some(own) = own else { return [Role::Searches { share }, Role::Follows] };
+
+    // A queue that one endpoint has filled must not lower the limit for the others.
+    let is_dominant = own > 1 && own * 4 > total * 3;
+    let of_whole = if is_dominant { Role::Delegates { slots: own * 2 } } else { Role::Searches { share } };
+    [of_whole, Role::Searches { share: share * own as f64 / total as f64 }]
 }

@@ -113,6 +113,12 @@ pub(super) fn may_be_busy(error: &PublishError, policy: Policy<'_>) -> bool {
     policy.is_adaptive && is_throttled && error.scope().is_some() && error.retry_after().is_none()
 }
 
+/// What an error says about the load. Unless it names the target or a delay, it can come from a faulty gateway.
+pub(super) fn congestion_of(error: &PublishError) -> Congestion {
+    let is_vague = error.scope() == Some(FailureScope::Unknown) && error.retry_after().is_none();
+    if is_vague { Congestion::Failure } else { Congestion::Throttling }
+}
+
 /// An error, with its hint applied.
 struct Symptom {
     class: FailureClass,
@@ -191,8 +197,8 @@ pub(super) fn decide(
     let could_count = symptom.counts_if_blamed(policy.retry);
     let delay = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
     let may_be_load = policy.is_adaptive && is_outage && !symptom.is_denied;
-    let is_timeout = class == FailureClass::Unavailable && symptom.scope == Some(FailureScope::Unknown);
-    let congestion = (may_be_load && is_timeout).then_some(Congestion::BlamedTimeout);
+    let congestion =
+        (may_be_load && congestion_of(error) == Congestion::Failure).then_some(Congestion::BlamedFailure);
     let free = Decision { impact: Impact::Key, cost: 0, delay, charge: Charge::Message, class, congestion };
 
     if symptom.is_blamed(message, target) {
@@ -256,8 +262,7 @@ pub(super) fn decide(
         class,
         congestion: match scope {
             FailureScope::Unknown if !may_be_load || is_selective => congestion,
-            _ if is_timeout => Some(Congestion::Timeout),
-            _ => Some(Congestion::Refusal),
+            _ => Some(congestion_of(error)),
         },
     }
 }

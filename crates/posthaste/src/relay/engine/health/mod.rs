@@ -41,6 +41,7 @@ use self::repeats::RepeatOrder;
 use self::slots::SharedSlots;
 use self::standby::Standby;
 use super::buffer::{Buffer, Pick};
+use super::dispatch::TARGET_CURSORS;
 use super::protocol::{Attempt, Group, Notice, Start};
 use crate::health::{DestinationReport, Reach};
 use crate::id::MessageId;
@@ -147,9 +148,21 @@ impl HealthTracker {
         fails_as_one && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
     }
 
-    /// Whether a group starts only if no healthy record can.
-    pub(super) fn yields(&self, group: Group) -> bool {
-        self.slots.as_ref().is_some_and(SharedSlots::prefers_healthy) && self.keeps_failing(group)
+    /// Whether a group starts only if no other record can.
+    pub(super) fn yields(&self, group: Group, buffer: &Buffer) -> bool {
+        match &self.slots {
+            Some(slots) => slots.prefers_healthy() && self.keeps_failing(group),
+            None => self.is_flooding(group.scope, buffer),
+        }
+    }
+
+    /// Whether a target's backlog would make the other targets wait for long. Its records are then held, so that those
+    /// beyond its allowance return to the table. Each such target can have a cursor to read them again.
+    fn is_flooding(&self, scope: Scope, buffer: &Buffer) -> bool {
+        let dest = self.dest;
+        let has_large_part =
+            || buffer.in_flight_at(dest, scope) * TARGET_CURSORS >= buffer.in_flight_to(dest).max(1);
+        scope.is_target() && buffer.quota(dest).is_slow() && has_large_part()
     }
 
     fn keeps_failing(&self, Group { scope, is_repeat }: Group) -> bool {
@@ -253,8 +266,8 @@ impl HealthTracker {
         if is_repeat && is_extra { None } else { Some(own.max(whole)) }
     }
 
-    /// The repeat that takes the turn of `next`, if that is a repeat and requests are timing out.
-    pub(super) fn preferred_repeat(
+    /// The record that takes the turn of `next`, if that is a repeat which may hang.
+    pub(super) fn preferred_to_repeat(
         &self,
         next: MessageId,
         buffer: &Buffer,
@@ -262,22 +275,29 @@ impl HealthTracker {
     ) -> Option<MessageId> {
         let group = buffer.waiting(next).filter(|it| it.group.is_repeat && !it.is_suspect)?.group;
         let compete = |scope| self.circuits.get(scope).is_some_and(|it| it.concurrency.repeats_compete());
-        if !compete(group.scope) && !compete(Scope::Destination) {
+        let take_turns = compete(group.scope) || compete(Scope::Destination);
+        let have_their_share = buffer.repeats_in_flight(self.dest) * 2 > buffer.in_flight_to(self.dest);
+        if !take_turns && !have_their_share {
             return None;
         }
 
         let queues = |is_repeat: bool| {
             let of_kind = buffer.held(self.dest).filter(move |(other, _)| other.is_repeat == is_repeat);
             of_kind
-                .filter(|(other, _)| self.yields(*other) == self.yields(group))
+                .filter(|(other, _)| self.yields(*other, buffer) == self.yields(group, buffer))
                 .filter(|(other, _)| self.permit(*other, buffer, now).is_some())
                 .map(|(_, ids)| ids)
         };
 
-        // No further repeat gets ahead of a record that has not failed.
-        let ready = buffer.next_ready(self.dest, Pick::Oldest).filter(|(_, other)| !other.is_repeat);
+        let may_start = |other: Group| !other.is_repeat && self.permit(other, buffer, now).is_some();
+        let ready = buffer.next_ready(self.dest, Pick::Oldest).filter(|(_, other)| may_start(*other));
         let first_tries = queues(false).filter_map(|ids| ids.front().copied()).chain(ready.map(|(id, _)| id));
         let first_try = first_tries.reduce(|first, second| buffer.earlier(first, second));
+        if !take_turns || (have_their_share && first_try.is_some()) {
+            return first_try;
+        }
+
+        // No further repeat gets ahead of a record that has not failed.
         let is_ahead = |id: &MessageId| first_try.is_none_or(|other| buffer.earlier(*id, other) == *id);
         let repeats = queues(true).flatten().copied().filter(is_ahead);
 
@@ -300,7 +320,8 @@ impl HealthTracker {
         Start { number: self.ledger.next_event(), at: now }
     }
 
-    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer) {
+    /// `share` is this relay's part of the destination's load.
+    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, share: f64) {
         let is_failing = self.slots.is_some() && self.keeps_failing(attempt.group);
         if let Some(slots) = &mut self.slots {
             slots.started(is_failing);
@@ -308,7 +329,7 @@ impl HealthTracker {
         if attempt.group.is_repeat {
             self.repeats.started();
         }
-        self.circuits.started(attempt, buffer, self.shared_endpoint().is_some());
+        self.circuits.started(attempt, buffer, self.shared_endpoint().is_some(), share);
     }
 
     pub(super) fn timeouts(&self, buffer: &Buffer) -> impl Iterator<Item = Instant> {

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use posthaste::Message;
+use posthaste::{Message, MessageId};
 use tokio::time::{Instant, sleep_until};
 
 use super::case::{seeds, simulate, start_relays};
 use super::server::{Fate, Layout, Server, event, log_normal};
 use crate::support::*;
+
+/// When each message was enqueued.
+type Sent = Vec<(MessageId, Instant)>;
 
 /// A relay, and a server with the given number of workers.
 struct Scene {
@@ -34,7 +37,12 @@ impl Scene {
         event(event_type, self.keys, cost)
     }
 
-    /// Enqueues messages at a rate per second. Returns when each was enqueued.
+    fn flood(&mut self, count: usize, event_type: impl Fn(usize) -> String, cost: u64) {
+        let backlog: Vec<_> = (0..count).map(|index| self.message(&event_type(index), cost)).collect();
+        enqueue(&self.store, &backlog);
+    }
+
+    /// Enqueues messages at a rate per second.
     async fn produce(&mut self, rate: u32, seconds: u32, cost: u64) -> Sent {
         let began = Instant::now();
         let mut sent = Vec::new();
@@ -49,14 +57,13 @@ impl Scene {
     /// The time within which this percentage of the messages has arrived.
     async fn lag(&self, sent: &Sent, percent: usize) -> Duration {
         pass(secs(60)).await;
-        let lag = |(id, at): &(_, Instant)| self.server.delivered_at(*id).map_or(Duration::MAX, |it| it - *at);
+        let lag =
+            |(id, at): &(_, Instant)| self.server.delivered_at(*id).map_or(Duration::MAX, |it| it - *at);
         let mut lags: Vec<_> = sent.iter().map(lag).collect();
         lags.sort();
         lags[lags.len() * percent / 100]
     }
 }
-
-type Sent = Vec<(posthaste::MessageId, Instant)>;
 
 const FAILURES: [(Fate, f64); 5] = [
     (Fate::Refused(502), 0.001),
@@ -92,8 +99,7 @@ fn rare_failures_hardly_slow_a_backlog() {
         simulate(async {
             let mut scene = Scene::new(Layout::IsolatedTypes, 300, 0).await;
             fail_at_random(&scene.server, fate, share);
-            let backlog: Vec<_> = (0..15_000).map(|_| scene.message("bulk", 500)).collect();
-            enqueue(&scene.store, &backlog);
+            scene.flood(15_000, |_| "bulk".to_owned(), 500);
 
             let began = Instant::now();
             while scene.server.delivered() < 14_500 {
@@ -107,7 +113,7 @@ fn rare_failures_hardly_slow_a_backlog() {
     for (fate, share) in FAILURES {
         let ratio = drain(fate, share).div_duration_f64(undisturbed);
         println!("{fate:?}, {share}: {ratio:.2} times {undisturbed:?}");
-        assert!(ratio < 1.3, "{fate:?}, {share}: {ratio}");
+        assert!(ratio < 1.15 + share * 8.0, "{fate:?}, {share}: {ratio}");
     }
 }
 
@@ -131,13 +137,16 @@ fn the_relay_catches_up_with_a_large_receiver_that_has_become_slow() {
 
 #[test]
 fn the_flood_of_a_tenant_does_not_delay_one_with_another_url() {
-    for (workers, cost, floods) in [(8, 20, 1), (4, 100, 1), (300, 400, 1), (8, 20, 3)] {
+    // After an earlier backlog, the flood uses up the destination's limit and not its own.
+    let cases = [(8, 20, 1, 0), (4, 100, 1, 0), (8, 20, 3, 0), (300, 400, 1, 0), (300, 400, 1, 2_000)];
+    for (workers, cost, floods, earlier) in cases {
         let lag = simulate(async {
             let mut scene = Scene::new(Layout::UrlPerType, workers, 0).await;
-            let message = |index: usize| scene.message(&format!("tenant {}", index % floods), cost);
-            let backlog: Vec<_> = (0..15_000).map(message).collect();
-            enqueue(&scene.store, &backlog);
+            let event_type = |index: usize| format!("tenant {}", index % floods);
+            scene.flood(earlier, event_type, cost);
+            pass(secs(10)).await;
 
+            scene.flood(15_000, event_type, cost);
             let sent = scene.produce(1, 20, cost).await;
             scene.lag(&sent, 50).await
         });

@@ -19,6 +19,15 @@ enum Policy {
     Quota,
 }
 
+const POLICIES: [Policy; 6] = [
+    Policy::Busy,
+    Policy::Quota,
+    Policy::SomeWhenBusy(0.3),
+    Policy::SomeWhenBusy(0.05),
+    Policy::Rising(0.2),
+    Policy::Rising(0.03),
+];
+
 /// The mean share of the capacity that is used, and the mean share of the requests that are refused.
 fn measure(policy: Policy, status: u16) -> (f64, f64) {
     let run = |seed| async move {
@@ -29,9 +38,9 @@ fn measure(policy: Policy, status: u16) -> (f64, f64) {
         // The receiver has more workers than it wants to use, so the latency shows no queue.
         profile.workers = capacity * 4;
 
-        let began = Instant::now();
         let quota = capacity as f64 / profile.mean;
-        let (mut tokens, mut refilled) = (quota, began);
+        let mut tokens = quota;
+        let mut refilled = Instant::now();
         let server = profile.server(seed);
         server.set_gateway(move |load, chance| {
             let is_refused = match policy {
@@ -59,23 +68,24 @@ fn measure(policy: Policy, status: u16) -> (f64, f64) {
     (used, refused)
 }
 
+/// Asserts that the relay uses about as much capacity as release 0.1.7, and gets at most a few more refusals.
+#[track_caller]
+fn assert_like_release(status: u16, released: [(f64, f64); 6]) {
+    for (policy, (released_use, released_refusals)) in POLICIES.into_iter().zip(released) {
+        let (used, refused) = measure(policy, status);
+        assert!((0.9..1.2).contains(&(used / released_use)), "{policy:?}: {used} of the capacity");
+        assert!(refused <= released_refusals + 0.02, "{policy:?}: {refused} are refused");
+    }
+}
+
 #[test]
-fn refusals_that_follow_the_load_lower_it() {
-    let policies = [
-        Policy::Busy,
-        Policy::Quota,
-        Policy::SomeWhenBusy(0.3),
-        Policy::SomeWhenBusy(0.05),
-        Policy::Rising(0.2),
-        Policy::Rising(0.03),
-    ];
-    let mut all = Vec::new();
-    for status in [429, 502] {
-        for policy in policies {
-            all.push((policy, status, measure(policy, status)));
-        }
-    }
-    for (policy, status, (used, refused)) in all {
-        assert!((0.65..2.5).contains(&used) && refused < 0.08, "{policy:?}, {status}: {used}, {refused}");
-    }
+fn a_429_lowers_the_load_at_any_share() {
+    let released = [(0.74, 0.06), (0.83, 0.09), (0.79, 0.04), (1.07, 0.02), (1.10, 0.03), (1.45, 0.02)];
+    assert_like_release(429, released);
+}
+
+#[test]
+fn a_502_lowers_the_load_if_it_follows_the_load() {
+    let released = [(0.74, 0.16), (0.88, 0.26), (0.80, 0.04), (1.07, 0.02), (1.09, 0.03), (1.45, 0.02)];
+    assert_like_release(502, released);
 }

@@ -33,6 +33,10 @@ struct Scene {
 impl Scene {
     /// Messages of the kind `flaky` time out for this long.
     async fn new(layout: WithLayout, flaky_for: Duration) -> Self {
+        Self::with_lanes(6, layout, flaky_for).await
+    }
+
+    async fn with_lanes(lanes: u16, layout: WithLayout, flaky_for: Duration) -> Self {
         let recovery = Instant::now() + WARM_UP + flaky_for;
         let seen = Mutex::new(HashSet::new());
         let receiver = layout(Receiver::new(move |it: &Record| match it.aggregate.aggregate_type() {
@@ -43,7 +47,7 @@ impl Scene {
             "usual" => Reply::Slow(1),
             _ => OK,
         }));
-        let store = database(6);
+        let store = database(lanes);
         let relay = Relay::recommended(Arc::new(store.clone())).publisher(receiver.clone());
         let running = start(relay.publish_timeout(secs(10)).seed(1));
 
@@ -121,7 +125,8 @@ async fn messages_that_time_out_once_do_not_wait_for_those_of_their_job_that_han
     for layout in LAYOUTS {
         for hanging in [10, 40, 150] {
             for before in [hanging, hanging / 2, 0] {
-                let mut scene = Scene::new(layout, Duration::ZERO).await;
+                // With one lane, the requests start in this order.
+                let mut scene = Scene::with_lanes(1, layout, Duration::ZERO).await;
                 scene.enqueue(before, &["hangs"]);
                 scene.enqueue(3 * usize::from(before < hanging), &["once"]);
                 scene.enqueue(hanging - before, &["hangs"]);

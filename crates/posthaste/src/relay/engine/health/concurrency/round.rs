@@ -2,21 +2,41 @@
 //!
 //! The next few that *end* would be the fast ones, and would have been sent under an earlier limit.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::relay::engine::protocol::Start;
 
-const MIN_REQUESTS: usize = 8;
-const MAX_REQUESTS: usize = 32;
+/// A response that takes less than this part of the mean may have bypassed the workers.
+const BYPASS_LATENCY: f64 = 0.25;
 
-/// The result of a round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The result of a round. Times are in seconds.
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Sample {
-    /// The fastest response to its own requests. If none has failed, later ones that have overtaken them count too.
-    pub(super) fastest: Duration,
-    pub(super) median: Duration,
-    /// The median number of requests in flight when its own were sent.
-    pub(super) load: usize,
+    /// The mean number of requests in flight when its own were sent.
+    pub(super) load: f64,
+    pub(super) latency: f64,
+    /// The standard deviation of the latency, relative to its mean.
+    pub(super) spread: f64,
+    /// The standard error of the latency, relative to its mean.
+    pub(super) error: f64,
+    /// The share of the requests that have timed out.
+    pub(super) timed_out: f64,
+    /// The most requests that one response has overtaken, plus one. A queue allows no more than it has workers.
+    pub(super) parallelism: f64,
+}
+
+#[derive(Debug)]
+struct Member {
+    start: Start,
+    load: usize,
+    /// The number of requests that had ended when it started.
+    ended: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Outcome {
+    latency: f64,
+    parallelism: usize,
 }
 
 #[derive(Debug, Default)]
@@ -24,79 +44,83 @@ pub(super) struct Round {
     size: usize,
     /// The requests to ignore before it begins.
     skipped: usize,
-    /// The number of its first attempt.
-    first: u64,
-    fastest: Option<Duration>,
-    /// The load at the start of each request.
-    loads: Vec<usize>,
-    /// The requests without a result, in order.
-    awaited: Vec<Start>,
-    latencies: Vec<Duration>,
+    /// In the order of their starts.
+    members: Vec<Member>,
+    /// Those of the members, from the fastest.
+    results: Vec<Outcome>,
+    timeouts: usize,
+    /// The number of requests that have ended, including those that are not members.
+    ended: usize,
+    /// Whether the limit has been used up.
+    pub(super) is_saturated: bool,
 }
 
 impl Round {
-    /// Begins only after this many requests.
-    pub(super) fn skip(&mut self, requests: usize) {
-        self.skipped = requests;
+    pub(super) fn new(size: usize, skipped: usize) -> Self {
+        Self { size, skipped, ..Self::default() }
     }
 
-    pub(super) fn started(&mut self, start: Start, load: usize, limit: usize) {
+    pub(super) fn started(&mut self, start: Start, load: usize) {
         if self.skipped > 0 {
             self.skipped -= 1;
-            return;
-        }
-
-        if self.loads.is_empty() {
-            self.first = start.number;
-            self.fastest = None;
-            self.size = limit.clamp(MIN_REQUESTS, MAX_REQUESTS);
-        }
-        if self.loads.len() < self.size {
-            self.loads.push(load);
-            self.awaited.push(start);
+        } else if self.members.len() < self.size {
+            self.members.push(Member { start, load, ended: self.ended });
         }
     }
 
-    /// When the oldest request without a result started.
-    pub(super) fn awaits_since(&self) -> Option<Instant> {
-        self.awaited.first().map(|start| start.at)
+    /// When its last member started, once it has all of them.
+    pub(super) fn filled_at(&self) -> Option<Instant> {
+        self.members.get(self.size.checked_sub(1)?).map(|member| member.start.at)
     }
 
-    /// Records a result, with its latency if it is a success. Once three quarters have a result, the next round begins.
-    pub(super) fn ended(&mut self, start: Start, latency: Option<Duration>) -> Option<Sample> {
-        if start.number >= self.first {
-            self.fastest = self.fastest.into_iter().chain(latency).min();
-        }
-
-        let index = self.awaited.binary_search_by_key(&start.number, |it| it.number).ok()?;
-        self.awaited.remove(index);
-        self.latencies.extend(latency);
-        if (self.loads.len() - self.awaited.len()) * 4 < self.size * 3 {
-            return None;
-        }
-
-        let sample = self.sample();
-        self.restart();
-        sample
+    fn index(&self, start: Start) -> Option<usize> {
+        self.members.binary_search_by_key(&start.number, |member| member.start.number).ok()
     }
 
-    fn sample(&mut self) -> Option<Sample> {
-        self.latencies.sort_unstable();
-        self.loads.sort_unstable();
+    /// Records a success or a timeout. Returns whether the request is a member.
+    pub(super) fn ended(&mut self, start: Start, is_timeout: bool, now: Instant) -> bool {
+        self.ended += 1;
+        let Some(index) = self.index(start) else { return false };
 
-        // A request that bypasses the workers must not hide a queue in which others time out.
-        let has_failures = self.latencies.len() + self.awaited.len() < self.loads.len();
+        let member = &self.members[index];
+        let latency = (now - start.at).as_secs_f64();
+        let parallelism = (member.load + 1).saturating_sub(self.ended - member.ended);
+
+        let rank = self.results.partition_point(|other| other.latency < latency);
+        self.results.insert(rank, Outcome { latency, parallelism });
+        self.timeouts += usize::from(is_timeout);
+        true
+    }
+
+    /// Leaves out a request whose failure says nothing about the latency. A later one takes its place.
+    pub(super) fn forget(&mut self, start: Start) {
+        if let Some(index) = self.index(start) {
+            self.members.remove(index);
+        }
+    }
+
+    /// The sample, once this many eighths of the members have a result. The others count as the slowest of those.
+    #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
+    pub(super) fn sample(&self, eighths: usize) -> Option<Sample> {
+        self.filled_at()?;
+        let results = self.results.get(..(self.size * eighths).div_ceil(8))?;
+        let slowest = std::iter::repeat(results.last()?);
+        let latencies = results.iter().chain(slowest).take(self.size).map(|result| result.latency);
+
+        // A publisher can answer within one tick of the clock.
+        let size = self.size as f64;
+        let latency = (latencies.clone().sum::<f64>() / size).max(f64::EPSILON);
+        let variance = latencies.map(|other| (other - latency).powi(2)).sum::<f64>() / size;
+        let spread = variance.sqrt() / latency;
+
+        let queued = self.results.iter().filter(|result| result.latency >= latency * BYPASS_LATENCY);
         Some(Sample {
-            fastest: if has_failures { *self.latencies.first()? } else { self.fastest? },
-            median: self.latencies[self.latencies.len().checked_sub(1)? / 2],
-            load: self.loads[self.loads.len() / 2],
+            load: self.members.iter().map(|member| member.load).sum::<usize>() as f64 / size,
+            latency,
+            spread,
+            error: spread / size.sqrt(),
+            timed_out: self.timeouts as f64 / size,
+            parallelism: queued.map(|result| result.parallelism).max().unwrap_or(0) as f64,
         })
-    }
-
-    pub(super) fn restart(&mut self) {
-        self.skipped = 0;
-        self.loads.clear();
-        self.awaited.clear();
-        self.latencies.clear();
     }
 }

@@ -8,6 +8,8 @@ use crate::relay::engine::protocol::Start;
 /// After this long without a response, one more publish may start, and another whenever the silence has doubled.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 const MAX_EXTRAS: u32 = 8;
+/// The fastest response is forgotten within about this many slower ones.
+const FASTEST_MEMORY: u32 = 8;
 
 #[derive(Debug)]
 pub(super) struct Silence {
@@ -24,10 +26,6 @@ pub(super) struct Silence {
 impl Silence {
     pub(super) fn new(now: Instant) -> Self {
         Self { since: now, fastest: None, extras: 0, latest_extra: 0, may_start_extra: false }
-    }
-
-    pub(super) fn since(&self) -> Instant {
-        self.since
     }
 
     fn normal(&self) -> Duration {
@@ -65,15 +63,19 @@ impl Silence {
         }
     }
 
-    pub(super) fn accepted(&mut self, latency: Duration, is_prompt_extra: bool, now: Instant) {
-        self.fastest = Some(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
+    /// Records a success. Returns whether it is a prompt one of the latest attempt beyond the limit.
+    pub(super) fn accepted(&mut self, start: Start, timeout: Option<Duration>, now: Instant) -> bool {
+        let latency = now - start.at;
+        let drifted = |fastest: Duration| fastest + latency.saturating_sub(fastest) / FASTEST_MEMORY;
+        let fastest = self.fastest.map_or(latency, drifted).min(latency);
+        self.fastest = Some(fastest);
+
+        let is_prompt =
+            timeout.is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4);
+        let is_prompt_extra = is_prompt && self.is_extra(start);
         self.may_start_extra |= is_prompt_extra;
         self.end(now);
-    }
-
-    /// Replaces the fastest response with that of the latest round.
-    pub(super) fn expect(&mut self, fastest: Duration) {
-        self.fastest = Some(fastest);
+        is_prompt_extra
     }
 
     pub(super) fn end(&mut self, now: Instant) {

@@ -129,13 +129,16 @@ fn a_request_that_was_overtaken_before_an_outage_is_not_charged_for_that_outage(
 }
 
 #[test]
-fn overload_is_congestion_and_so_is_a_blamed_timeout() {
-    use Congestion::{BlamedTimeout, Refusal, Timeout};
+fn overload_is_congestion_and_so_is_a_blamed_failure() {
+    use Congestion::{BlamedFailure, Failure, Throttling};
     let congestion = |case: Case| {
         [timeout(), throttled(Unknown), throttled(Target), unclear()].map(|it| case.decide(&it).congestion)
     };
-    assert_eq!(congestion(Case::default()), [Some(Timeout), Some(Refusal), Some(Refusal), None]);
-    assert_eq!(congestion(Case::overtaken()), [Some(BlamedTimeout), None, Some(Refusal), None]);
+    assert_eq!(congestion(Case::default()), [Some(Failure), Some(Failure), Some(Throttling), None]);
+    assert_eq!(
+        congestion(Case::overtaken()),
+        [Some(BlamedFailure), Some(BlamedFailure), Some(Throttling), None]
+    );
 }
 
 #[test]
