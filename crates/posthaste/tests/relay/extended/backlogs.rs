@@ -119,8 +119,20 @@ fn a_relay_recovers_although_a_burst_has_reached_the_queue_out_of_order() {
         for (name, case) in layouts(&burst).chain([by_key]) {
             let name = format!("{name}, {connecting} connect, overtaken after {after} s");
             let figures = case.measure(&name);
-            assert!(figures.requests_per_message <= 3.0 && figures.seconds <= 225.0, "{name}: {figures:?}");
+            assert!(figures.requests_per_message <= 3.0 && figures.seconds <= 180.0, "{name}: {figures:?}");
         }
+    }
+}
+
+#[test]
+fn bursts_in_any_order_do_not_hide_a_queue() {
+    for workers in [1, 2, 4] {
+        let case = Case { shuffles: true, ..Case::new(workers, workers * 250, 300) };
+        assert_responsive(&format!("{workers} workers"), &case, 75.0);
+
+        let burst = Case { shuffles: true, fast_backlog: 1_000, ..Case::new(workers, workers * 25, 2_200) };
+        let figures = burst.measure(&format!("{workers} workers, after a fast backlog"));
+        assert!(figures.requests_per_message <= 2.5, "{workers} workers: {figures:?}");
     }
 }
 

@@ -39,7 +39,11 @@ impl Circuit {
         is_in_flight: impl Fn(Ticket) -> bool,
         now: Instant,
     ) -> Option<Pick> {
-        let Some(breaker) = self.blocker(is_repeat) else {
+        // The last requests of a burst cannot be overtaken. If they hang, a probe at a time would hardly find a healthy retry.
+        let applies = |it: &&Breaker| {
+            it.basis() != Basis::Inferred || it.is_requested() || !self.concurrency.awaits_retries()
+        };
+        let Some(breaker) = self.blocker(is_repeat).filter(applies) else {
             return self.concurrency.permit(in_flight, now);
         };
         if !breaker.blocks(false) && in_flight >= self.concurrency.limit() {

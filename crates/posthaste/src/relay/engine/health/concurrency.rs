@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use self::refusals::Refusals;
 use self::search::Search;
 use self::silence::Silence;
-use self::timeouts::{SEVERAL_TIMEOUTS, Timeouts};
+use self::timeouts::{Pace, SEVERAL_TIMEOUTS, Timeouts};
 use self::window::Window;
 use super::breaker::{Basis, Breaker};
 use crate::relay::engine::buffer::Pick;
@@ -147,6 +147,11 @@ impl Controller {
         self.is_timing_out() || self.timeouts.suspect_overload()
     }
 
+    /// Whether the latest timeouts are mostly those of single messages, each of which is to get one retry.
+    pub(super) fn awaits_retries(&self) -> bool {
+        self.timeouts.await_retries()
+    }
+
     /// Whether the limit can be lower than when an attempt started.
     pub(super) fn can_reduce(&self, start: Start) -> bool {
         start.number <= self.handled || self.limit() > 1
@@ -185,7 +190,7 @@ impl Controller {
 
         self.in_flight = self.in_flight.saturating_sub(1);
         self.refusals.accepted();
-        self.timeouts.accepted(attempt, self.is_late(start, now));
+        self.timeouts.accepted(attempt, self.pace(start, now), self.latest);
         self.search.iter_mut().for_each(|search| search.ended(start, false, now));
 
         let is_suspected = self.timeouts.suspect_overload();
@@ -214,7 +219,9 @@ impl Controller {
 
         match congestion {
             // Whatever its error, a request that fails late may have waited in a queue.
-            Some(Congestion::Failure | Congestion::BlamedFailure) if self.is_late(attempt.start, now) => {
+            Some(Congestion::Failure | Congestion::BlamedFailure)
+                if self.pace(attempt.start, now) == Pace::Late =>
+            {
                 return self.timed_out(attempt, now);
             }
             Some(congestion) => self.on_refusal(attempt.start, congestion, now),
@@ -268,8 +275,12 @@ impl Controller {
         }
     }
 
-    fn is_late(&self, start: Start, now: Instant) -> bool {
-        self.bounds.timeout.is_some_and(|timeout| now - start.at > timeout / 2)
+    fn pace(&self, start: Start, now: Instant) -> Pace {
+        match self.bounds.timeout {
+            Some(timeout) if now - start.at > timeout / 2 => Pace::Late,
+            Some(timeout) if now - start.at > timeout / 4 => Pace::Slow,
+            _ => Pace::Prompt,
+        }
     }
 
     // The limit

@@ -43,6 +43,8 @@ pub(super) struct Case {
     pub(super) contention: Duration,
     /// This many requests at the start of the backlog need a new connection, so that later ones overtake them.
     pub(super) connecting: usize,
+    /// Whether the requests of a burst arrive in any order, as they do if each needs a connection.
+    pub(super) shuffles: bool,
     pub(super) types: Types,
     pub(super) keys: usize,
     pub(super) layout: Layout,
@@ -80,6 +82,7 @@ impl Case {
             cost: Rc::new(cost),
             contention: Duration::ZERO,
             connecting: 0,
+            shuffles: false,
             types: Types::Rotating(1),
             keys: usize::MAX,
             layout: Layout::IsolatedTypes,
@@ -122,6 +125,7 @@ impl Case {
         }
 
         server.set_connecting(self.connecting);
+        server.set_shuffling(self.shuffles);
         let backlog = self.backlog(seed);
         for (store, part) in stores.iter().zip(backlog.chunks(self.messages.div_ceil(self.outboxes))) {
             enqueue(store, part);

@@ -81,6 +81,7 @@ impl Profile {
         let (_, shape) = SHAPES.into_iter().find(|(name, _)| *name == self.shape).expect("a known shape");
         server.set_shape(shape, secs(8));
         server.scale(self.workers, Duration::ZERO);
+        server.set_shuffling(true);
         server.set_gateway(move |_, chance| match chance {
             _ if chance < self.errors => Fate::Refused(502),
             _ if chance < self.errors + self.lost => Fate::Lost,

@@ -123,19 +123,18 @@ async fn a_later_retry_goes_ahead_of_hanging_messages_that_look_like_a_queue() {
 #[tokio::test(start_paused = true)]
 async fn messages_that_time_out_once_do_not_wait_for_those_of_their_job_that_hang() {
     for layout in LAYOUTS {
-        for hanging in [10, 40, 150] {
-            for before in [hanging, hanging / 2, 0] {
-                // With one lane, the requests start in this order.
-                let mut scene = Scene::with_lanes(1, layout, Duration::ZERO).await;
-                scene.enqueue(before, &["hangs"]);
-                scene.enqueue(3 * usize::from(before < hanging), &["once"]);
-                scene.enqueue(hanging - before, &["hangs"]);
-                scene.enqueue(1, &["late", "late", "late", "fast"]);
-                scene.enqueue(3 * usize::from(before == hanging), &["once"]);
-
-                println!("{hanging} hang, {before} of them before");
-                scene.assert_delivered(secs(40)).await;
+        for (hanging, seed) in [(10, 0), (40, 0), (150, 0), (40, 1), (40, 2), (40, 3), (40, 4), (150, 5)] {
+            let mut kinds = vec!["hangs"; hanging];
+            kinds.extend(["late", "late", "late", "fast", "once", "once", "once"]);
+            if seed > 0 {
+                fastrand::Rng::with_seed(seed).shuffle(&mut kinds);
             }
+
+            // With one lane, the requests start in this order.
+            let mut scene = Scene::with_lanes(1, layout, Duration::ZERO).await;
+            scene.enqueue(1, &kinds);
+            println!("{hanging} hang, seed {seed}");
+            scene.assert_delivered(secs(40)).await;
         }
     }
 }

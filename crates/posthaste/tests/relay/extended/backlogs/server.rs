@@ -84,6 +84,8 @@ struct State {
     contention: Duration,
     /// This many further requests need a new connection.
     connecting: usize,
+    /// Whether the requests of a burst arrive in any order.
+    shuffles: bool,
     received: usize,
     delivered: HashMap<MessageId, Instant>,
 }
@@ -111,6 +113,7 @@ impl Server {
             slowdown: 1.0,
             contention: Duration::ZERO,
             connecting: 0,
+            shuffles: false,
             received: 0,
             delivered: HashMap::new(),
         };
@@ -146,6 +149,10 @@ impl Server {
 
     pub(super) fn set_contention(&self, contention: Duration) {
         self.state().contention = contention;
+    }
+
+    pub(super) fn set_shuffling(&self, shuffles: bool) {
+        self.state().shuffles = shuffles;
     }
 
     pub(super) fn set_connecting(&self, requests: usize) {
@@ -209,6 +216,10 @@ impl Server {
         if self.state().connecting > 0 {
             self.state().connecting -= 1;
             sleep(CONNECTING_TIME).await;
+        }
+        if self.state().shuffles {
+            let delay = self.state().chance.u64(..4);
+            sleep(millis(delay)).await;
         }
 
         match self.receive(records) {

@@ -2,12 +2,16 @@
 //!
 //! The next few that *end* would be the fast ones, and would have been sent under an earlier limit.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::relay::engine::protocol::Start;
 
 /// A response that takes less than this part of the mean may have bypassed the workers.
 const BYPASS_LATENCY: f64 = 0.25;
+/// Requests that start within this time can reach a queue in any order. One that jumps a queue takes less than this part
+/// of the mean.
+const BURST: Duration = Duration::from_millis(50);
+const JUMPED_LATENCY: f64 = 0.8;
 
 /// The result of a round. Times are in seconds.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -29,6 +33,8 @@ pub(super) struct Sample {
 struct Member {
     start: Start,
     load: usize,
+    /// The requests of its burst that started before it.
+    peers: usize,
     /// The number of requests that had ended when it started.
     ended: usize,
 }
@@ -37,6 +43,25 @@ struct Member {
 struct Outcome {
     latency: f64,
     parallelism: usize,
+    peers: usize,
+}
+
+/// Counts the requests that have started at about the same time.
+#[derive(Debug, Default)]
+pub(super) struct Burst {
+    began: Option<Instant>,
+    requests: usize,
+}
+
+impl Burst {
+    /// Returns how many have started before this one.
+    pub(super) fn add(&mut self, start: Start) -> usize {
+        if self.began.is_none_or(|began| start.at > began + BURST) {
+            *self = Self { began: Some(start.at), requests: 0 };
+        }
+        self.requests += 1;
+        self.requests - 1
+    }
 }
 
 #[derive(Debug, Default)]
@@ -60,11 +85,11 @@ impl Round {
         Self { size, skipped, ..Self::default() }
     }
 
-    pub(super) fn started(&mut self, start: Start, load: usize) {
+    pub(super) fn started(&mut self, start: Start, load: usize, peers: usize) {
         if self.skipped > 0 {
             self.skipped -= 1;
         } else if self.members.len() < self.size {
-            self.members.push(Member { start, load, ended: self.ended });
+            self.members.push(Member { start, load, peers, ended: self.ended });
         }
     }
 
@@ -87,7 +112,7 @@ impl Round {
         let parallelism = (member.load + 1).saturating_sub(self.ended - member.ended);
 
         let rank = self.results.partition_point(|other| other.latency < latency);
-        self.results.insert(rank, Outcome { latency, parallelism });
+        self.results.insert(rank, Outcome { latency, parallelism, peers: member.peers });
         self.timeouts += usize::from(is_timeout);
         true
     }
@@ -113,14 +138,18 @@ impl Round {
         let variance = latencies.map(|other| (other - latency).powi(2)).sum::<f64>() / size;
         let spread = variance.sqrt() / latency;
 
-        let queued = self.results.iter().filter(|result| result.latency >= latency * BYPASS_LATENCY);
+        let parallelism = |result: &Outcome| match result.latency / latency {
+            JUMPED_LATENCY.. => result.parallelism,
+            BYPASS_LATENCY.. => result.parallelism.saturating_sub(result.peers),
+            _ => 0,
+        };
         Some(Sample {
             load: self.members.iter().map(|member| member.load).sum::<usize>() as f64 / size,
             latency,
             spread,
             error: spread / size.sqrt(),
             timed_out: self.timeouts as f64 / size,
-            parallelism: queued.map(|result| result.parallelism).max().unwrap_or(0) as f64,
+            parallelism: self.results.iter().map(parallelism).max().unwrap_or(0) as f64,
         })
     }
 }

@@ -12,7 +12,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::round::{Round, Sample};
+use super::round::{Burst, Round, Sample};
 use super::verdict::{Receiver, Verdict, is_parallel};
 use crate::relay::engine::protocol::Start;
 
@@ -81,6 +81,7 @@ pub(super) struct Search {
     limit: usize,
     round: Round,
     previous: Round,
+    burst: Burst,
     unconfirmed: Option<Trial>,
     up: Rest,
     down: Rest,
@@ -104,6 +105,7 @@ impl Search {
             limit: base,
             round: Round::new(MIN_ROUND, 0),
             previous: Round::default(),
+            burst: Burst::default(),
             unconfirmed: None,
             up: Rest::NONE,
             down: Rest::SHORT,
@@ -133,7 +135,7 @@ impl Search {
         }
         self.receiver.share = share;
         self.round.is_saturated |= load >= self.limit;
-        self.round.started(start, load);
+        self.round.started(start, load, self.burst.add(start));
     }
 
     /// Records a success or a timeout.
