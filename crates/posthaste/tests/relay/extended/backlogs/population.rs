@@ -97,7 +97,7 @@ impl Profile {
         pass(secs(10)).await;
 
         let began = Instant::now();
-        let cost = Duration::from_secs_f64(self.mean).as_millis() as u64;
+        let cost = u64::try_from(Duration::from_secs_f64(self.mean).as_millis()).expect("a short time");
         let capacity = self.workers.min(MAX_IN_FLIGHT * relays);
         let mut enqueued = 0;
         let mut waits = Vec::new();

@@ -200,7 +200,8 @@ impl Server {
 
         let state = &mut *self.state();
         let now = Instant::now();
-        let contention = state.contention * state.unfinished.len().min(state.workers.len()) as u32;
+        let busy = state.unfinished.len().min(state.workers.len());
+        let contention = state.contention.mul_f64(busy as f64);
         let factor = state.slowdown * (state.shape)(&mut state.random);
         let work = (millis(cost) + contention).mul_f64(factor).min(state.longest);
 

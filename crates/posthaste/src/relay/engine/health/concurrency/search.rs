@@ -268,7 +268,7 @@ impl Search {
             Verdict::Queue | Verdict::Room => self.reject(trial.limit),
             // A receiver without a queue is not worth another trial of a lower limit.
             Verdict::Unclear if !is_higher && is_parallel(self.parallelism, base.load) => {
-                self.reject(trial.limit)
+                self.reject(trial.limit);
             }
             Verdict::Unclear => self.begin_round(self.base),
         }
