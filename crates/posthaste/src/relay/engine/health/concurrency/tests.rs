@@ -70,7 +70,7 @@ impl Scene {
 #[test]
 fn the_limit_doubles_while_it_is_used() {
     let adaptive = || Scene::new(Some(TIMEOUT));
-    assert_eq!(adaptive().waves(1_000, &[10]), 16);
+    assert_eq!(adaptive().waves(1_000, &[10; 2]), 16);
     assert_eq!(adaptive().waves(1_000, &[10; 8]), 100);
     assert_eq!(adaptive().waves(20, &[10; 8]), 32);
 }
@@ -123,6 +123,18 @@ fn timeouts_in_order_cut_the_limit_and_overtaken_ones_do_not() {
     scene.accept(&attempts[10..11], 10);
     assert_eq!(scene.fail(&attempts[..10], Congestion::BlamedFailure, TIMEOUT), 100);
     assert_eq!(scene.fail(&attempts[11..], Congestion::Failure, TIMEOUT), 3);
+}
+
+#[test]
+fn an_early_retry_does_not_make_the_last_timeouts_of_a_burst_look_like_a_queue() {
+    let mut scene = Scene::with_limit(100);
+    let attempts = scene.start(47);
+    scene.accept(&attempts[40..41], 10);
+    scene.fail(&attempts[..40], Congestion::BlamedFailure, TIMEOUT);
+
+    scene.start_repeats(1);
+    assert_eq!(scene.fail(&attempts[41..], Congestion::Failure, TIMEOUT), 100);
+    assert!(scene.controller.awaits_retries());
 }
 
 #[test]

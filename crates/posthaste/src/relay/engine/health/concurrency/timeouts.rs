@@ -40,6 +40,8 @@ pub(super) struct Timeouts {
     in_order: usize,
     /// The latest start when the first of them timed out. It is `None` once their retries have failed too, or they show a queue.
     row_began: Option<u64>,
+    /// The load at that time. The first retries can start before the last of the row has timed out.
+    load: usize,
     /// The latest first attempts by their start, and whether each has timed out.
     recent: VecDeque<(u64, bool)>,
     /// The last start of the wave that has raised the suspicion of an overload.
@@ -82,10 +84,11 @@ impl Timeouts {
 
         if self.in_a_row == 0 {
             self.row_began = Some(latest);
+            self.load = load;
         }
 
         // A message that has failed before may just hang.
-        let is_queued = !attempt.group.is_repeat && self.shows_queue(number, load);
+        let is_queued = !attempt.group.is_repeat && self.shows_queue(number);
         if is_queued {
             self.recent.retain(|(_, has_timed_out)| *has_timed_out);
         }
@@ -103,15 +106,15 @@ impl Timeouts {
     }
 
     /// Counts the timeout of a first attempt.
-    fn shows_queue(&mut self, number: u64, load: usize) -> bool {
+    fn shows_queue(&mut self, number: u64) -> bool {
         let is_in_order = number > self.newest_accepted;
         self.in_a_row += 1;
         self.in_order += usize::from(is_in_order);
 
         // A burst can reach a queue in any order. Its responses then still get slow, and then late.
         let has_risen = self.late > 0 && number <= self.started_before_slow;
-        (is_in_order && self.in_order >= SEVERAL_TIMEOUTS.max(load / IN_ORDER_DIVISOR))
-            || (has_risen && self.in_a_row >= SEVERAL_TIMEOUTS.max(load / IN_A_ROW_DIVISOR))
+        (is_in_order && self.in_order >= SEVERAL_TIMEOUTS.max(self.load / IN_ORDER_DIVISOR))
+            || (has_risen && self.in_a_row >= SEVERAL_TIMEOUTS.max(self.load / IN_A_ROW_DIVISOR))
     }
 
     fn recent_timeouts(&self) -> usize {
