@@ -11,6 +11,9 @@ use crate::record::{Lane, Record};
 use crate::relay::scope::Scope;
 use crate::store::{Hold, Leases, RecordRef, SettleReport, Settlement};
 
+/// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
+pub(crate) const TARGET_CURSORS: usize = 4;
+
 /// When a run ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Goal {

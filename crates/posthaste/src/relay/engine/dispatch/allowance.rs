@@ -5,11 +5,9 @@ use std::time::{Duration, Instant};
 use crate::relay::capacity::Capacity;
 use crate::relay::engine::buffer::{Allowance, Buffer};
 use crate::relay::engine::health::HealthTracker;
-use crate::relay::engine::protocol::Group;
+use crate::relay::engine::protocol::{Group, TARGET_CURSORS};
 use crate::relay::scope::Scope;
 
-/// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
-pub(crate) const TARGET_CURSORS: usize = 4;
 /// A target that has accepted nothing for this long loses its cursor to one that needs it.
 const CURSOR_IDLE: Duration = Duration::from_secs(30);
 

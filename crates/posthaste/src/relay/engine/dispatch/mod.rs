@@ -7,13 +7,12 @@ mod recovery;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub(super) use self::allowance::TARGET_CURSORS;
 use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
 use self::recovery::Recovery;
 use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
 use super::health::HealthTracker;
-use super::protocol::{Attempt, DestinationStatus, Group};
+use super::protocol::{Attempt, DestinationStatus, Group, TARGET_CURSORS};
 use crate::id::MessageId;
 use crate::record::Record;
 use crate::relay::config::Config;

@@ -19,14 +19,11 @@ use self::refusals::Refusals;
 use self::search::Search;
 use self::silence::Silence;
 use self::timeouts::{Pace, SEVERAL_TIMEOUTS, Timeouts};
-use self::window::Window;
+use self::window::{INITIAL_LIMIT, Window};
 use super::breaker::{Basis, Breaker};
 use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::{Attempt, Start};
-
-/// The first limit of an adaptive target.
-const INITIAL_LIMIT: usize = 8;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::INITIAL_LIMIT;
 use crate::relay::engine::protocol::Start;
 
+/// The first limit of an adaptive target. A smaller window grows even if it is not used.
+pub(super) const INITIAL_LIMIT: usize = 8;
 /// Slow growth takes at least this many accepted requests for a slot, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// For this long, growth is slow after throttling, and slots stay free after requests have hung.
