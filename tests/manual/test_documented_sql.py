@@ -1,11 +1,12 @@
 """Executes the SQL of the README, docs/sql-contract.md, docs/consuming.md, `enqueue --help` and the producer's grants."""
 
 import re
+from datetime import UTC, datetime, timedelta
 from textwrap import dedent
 
 import pytest
 from conftest import ROOT, SERVERS, on, payload_of
-from sqlalchemy import MetaData, Table, insert
+from sqlalchemy import MetaData, Table, insert, text
 from sqlalchemy.exc import DBAPIError
 
 DIALECTS = {"PostgreSQL": "postgres", "MySQL": "mysql", "SQLite": "sqlite"}
@@ -46,8 +47,12 @@ def test_readme_and_help(shop):
 
 @on(*SERVERS, "sqlite")
 def test_sql_contract(shop):
-    # When everything runs twice, review.requested is enqueued once, and cart.abandoned (not on SQLite) twice.
-    with shop.delaying_by_an_hour(1 if shop.dialect == "sqlite" else 3):
+    if shop.dialect == "postgres":
+        shop.sql("ALTER TABLE orders ADD pay_by timestamptz DEFAULT now() + interval '1 hour'")
+
+    # When everything runs twice, review.requested is enqueued once. cart.abandoned (not on SQLite) and payment.reminder
+    # (only on PostgreSQL) are enqueued twice.
+    with shop.delaying_by_an_hour({"postgres": 5, "mysql": 3, "sqlite": 1}[shop.dialect]):
         shop.sql(*statements(shop, sql_blocks("docs/sql-contract.md")) * 2)
     published = list(shop.drain().values())
     expected = ["order.paid", "order.exported"] if shop.dialect == "postgres" else ["order.paid"]
@@ -55,6 +60,45 @@ def test_sql_contract(shop):
     paid = published[0]
     assert payload_of(paid) == (b'{"id": 7}' if shop.dialect == "mysql" else rb'{"path": "C:\\new"}')
     assert (paid["aggregate_id"], paid["headers"], paid["content_type"]) == ("7", {"tenant": "acme"}, "application/json")
+
+
+def zones_that_change_soon():
+    """POSIX rules with Berlin's offsets. In five days, the first enters summer time and the second leaves it."""
+    soon, later = ((datetime.now(UTC) + timedelta(days)).timetuple().tm_yday % 365 + 1 for days in (5, 180))
+    return [f"CET-1CEST,J{soon},J{later}", f"CET-1CEST,J{later},J{soon}"]
+
+
+@on("postgres")
+def test_an_exact_instant_across_a_clock_change(shop):
+    [block] = [block for block in sql_blocks("docs/sql-contract.md") if "pay_by" in block]
+    [exact] = statements(shop, [block])
+    with_days = "SELECT outbox_enqueue('e', delay => pay_by - clock_timestamp()) FROM orders"
+    shop.sql("ALTER TABLE orders ADD pay_by timestamptz")
+
+    def hours_late(connection, call):
+        message_id = connection.scalar(text(call))
+        late = connection.scalar(text("SELECT next_attempt_at - pay_by FROM outbox o, orders WHERE o.id = :id"), {"id": message_id})
+        return round(late / timedelta(hours=1), 2)
+
+    # Berlin's offset can differ from today's in only one direction. The other zones provide both on any date.
+    errors_with_days = set()
+    with shop.engine.begin() as connection:
+        for zone in ["Europe/Berlin", *zones_that_change_soon()]:
+            connection.execute(text("SELECT set_config('timezone', :zone, true)"), {"zone": zone})
+            # These due times lie on both sides of the next two clock changes.
+            for days in range(10, 400, 30):
+                connection.execute(text("UPDATE orders SET pay_by = :due"), {"due": datetime.now(UTC) + timedelta(days, hours=6)})
+                assert hours_late(connection, exact) == 0, (zone, days)
+                errors_with_days.add(hours_late(connection, with_days))
+    assert errors_with_days == {-1, 0, 1}
+
+
+@on("mysql", "mariadb")
+def test_an_exact_instant_in_seconds(shop):
+    [delay] = re.findall(r"`(TIMESTAMPDIFF\(.*?)`", (ROOT / "docs/sql-contract.md").read_text("utf-8"))
+    pay_by = f"'{datetime.now(UTC) + timedelta(hours=1):%Y-%m-%d %H:%M:%S}'"
+    with shop.delaying_by_an_hour(1):
+        shop.sql(f"CALL outbox_enqueue('e', NULL, NULL, NULL, NULL, NULL, NULL, {delay.replace('pay_by', pay_by)})")
 
 
 @on(*SERVERS, "sqlite")
