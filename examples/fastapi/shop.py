@@ -10,7 +10,7 @@ from posthaste_client import DuplicateKey, Event, Inbox, InvalidWebhook, Outbox,
 from sqlalchemy import String, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
 
-SECRET = os.environ["WEBHOOK_SECRET"]
+SECRET = os.environ["WEBHOOK_SECRET"].strip()
 engine = create_engine(os.environ["DATABASE_URL"])
 Session = sessionmaker(engine)
 outbox = Outbox()

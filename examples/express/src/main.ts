@@ -10,4 +10,5 @@ const pool = new pg.Pool({ connectionString: DATABASE_URL });
 pool.on("error", (error) => console.error(`an idle connection failed: ${error.message}`));
 await createTables(pool);
 
-createShop(pool, WEBHOOK_SECRET).listen(Number(PORT), "127.0.0.1", () => console.log(`listening on port ${PORT}`));
+const shop = createShop(pool, WEBHOOK_SECRET.trim());
+shop.listen(Number(PORT), "127.0.0.1", () => console.log(`listening on port ${PORT}`));
