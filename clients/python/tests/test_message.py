@@ -3,6 +3,7 @@
 import dataclasses
 import enum
 import pickle
+import re
 import sqlite3
 import sys
 from contextlib import closing
@@ -16,7 +17,8 @@ import psycopg
 import pydantic
 import pytest
 from django.utils.datastructures import MultiValueDict
-from opentelemetry import trace
+from opentelemetry import baggage, trace
+from opentelemetry.context import attach, detach
 from support import ROOT, on, run
 
 from posthaste_client import DuplicateKey, InvalidMessage, Message, Outbox, PayloadTooLarge
@@ -127,6 +129,21 @@ def test_the_current_trace_is_added_unless_the_message_has_one(connection):
     assert traced.headers == {"tenant": "acme", "traceparent": f"00-{1:032}-{2:016}-01", "tracestate": "a=b"}
     assert explicit.headers == {"Traceparent": "own"}
     assert stored(connection, "e", headers=headers).headers == {"tenant": "acme"}
+
+
+def test_baggage_is_sent_only_with_the_code_of_the_manual(connection):
+    [code] = re.findall(r"```python\n(.*?)```", (ROOT / "docs/traces.md").read_text("utf-8"), re.DOTALL)
+    span = trace.NonRecordingSpan(trace.SpanContext(1, 2, False))
+    token = attach(baggage.set_baggage("tenant", "acme", trace.set_span_in_context(span)))
+    try:
+        outbox.enqueue(connection, "e")
+        exec(code, {"outbox": outbox, "session": connection})
+    finally:
+        detach(token)
+
+    default, documented = outbox.enqueued(connection)
+    assert list(default.headers) == ["traceparent"]
+    assert documented.headers == {**default.headers, "baggage": "tenant=acme"}
 
 
 def test_an_error_can_cross_a_process_boundary():
