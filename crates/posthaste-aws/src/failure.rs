@@ -126,6 +126,7 @@ impl Refusal {
         };
         let reason = |cause: &str| format!("{subject}: {cause} ({answer})");
         let outage = |cause| PublishError::unavailable(reason(cause));
+        let refused = |cause| PublishError::failed(reason(cause)).with_scope(FailureScope::Unknown);
         let too_large = || PublishError::rejected(reason("the message is too large"));
         // Other entries of the batch may have been accepted.
         let scope = if self.status.is_some() { FailureScope::Target } else { FailureScope::Unknown };
@@ -148,9 +149,8 @@ impl Refusal {
             name if NOT_ACCEPTED.contains(&name) => {
                 outage("the credentials or the signature are not accepted")
             }
-            "InvalidMessageContents" => {
-                PublishError::rejected(reason("the message has forbidden characters"))
-            }
+            // Forbidden characters are encoded before sending, so the service may object to what every message gets.
+            "InvalidMessageContents" => refused("the message has forbidden characters"),
             "BatchRequestTooLong" => too_large(),
             _ if self.status == Some(413) => too_large(),
             // These codes cover both the message and the configuration, and only the text tells which.
@@ -170,7 +170,7 @@ impl Refusal {
                 } else if self.mentions(&["must be shorter", "too long"]) {
                     too_large()
                 } else {
-                    PublishError::failed(reason("a parameter is refused")).with_scope(FailureScope::Unknown)
+                    refused("a parameter is refused")
                 }
             }
             _ if self.status.is_some() => outage("the request failed"),

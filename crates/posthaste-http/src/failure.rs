@@ -43,7 +43,7 @@ pub(crate) fn check_status(
         _ if unavailable.contains(&code) => PublishError::unavailable(reason).with_scope(Unknown),
         401 => denied(reason).with_source(Unauthorized::default()),
         403..=405 | 410 | 501 => denied(reason),
-        413 | 414 | 431 if delay.is_none() => PublishError::rejected(reason),
+        413 if delay.is_none() => PublishError::rejected(reason),
         // These statuses concern the message. A bad deployment, a proxy or a revoked token can cause any other status.
         400 | 409 | 412 | 422 => PublishError::failed(reason),
         300..=399 => denied(format!("{reason}; redirects are not followed")),

@@ -37,6 +37,7 @@ impl Response {
         let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         let reason = |cause: &str| format!("Pub/Sub topic {topic}: {cause} (HTTP {})", self.status);
         let outage = |cause| PublishError::unavailable(reason(cause));
+        let refused = |cause| PublishError::failed(reason(cause)).with_scope(FailureScope::Unknown);
         let too_large = || PublishError::rejected(reason("the message is too large"));
         match self.status {
             429 => PublishError::throttled(None, reason("throttled")).with_scope(FailureScope::Target),
@@ -49,15 +50,13 @@ impl Response {
             ),
             // INVALID_ARGUMENT covers both the message and the configuration, and only the text tells which.
             400 if mentions(&["schema validation", "invalid data in message"]) => {
-                PublishError::rejected(reason("the message does not match its schema"))
+                refused("the message does not match its schema")
             }
             400 if mentions(&["resource name", "[topics] name", "topic name"]) => {
                 outage("its name is refused")
             }
             400 if mentions(&["too large", "size exceeds"]) => too_large(),
-            400 if error.is_object() => {
-                PublishError::failed(reason("an argument is refused")).with_scope(FailureScope::Unknown)
-            }
+            400 if error.is_object() => refused("an argument is refused"),
             500.. => outage("the service failed"),
             _ => outage("unexpected response; check the endpoint"),
         }

@@ -234,7 +234,7 @@ impl ChannelTask {
 
     fn fail_culprit(&self, culprit: &mut Publish, code: u16, cause: lapin::Error) {
         self.link.suspects.remove(culprit.id);
-        let (class, reason) = classify_close(code);
+        let (class, reason) = classify_close(code, &cause);
         if class == FailureClass::Failed {
             // Its retry could close the channel again, and fail other publishes.
             self.link.suspects.add_all([culprit.id]);

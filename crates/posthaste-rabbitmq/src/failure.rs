@@ -86,15 +86,23 @@ impl Fault {
     }
 }
 
-/// The failure class and reason for a message that made the broker close a channel or connection.
-pub(crate) fn classify_close(code: u16) -> (FailureClass, &'static str) {
+/// The failure class and reason for a message that made the broker close a channel or connection. Only a size is certain to
+/// be the message's fault. The broker's version, a plugin or a proxy can cause the other refusals for every message.
+pub(crate) fn classify_close(code: u16, cause: &lapin::Error) -> (FailureClass, &'static str) {
+    const PRECONDITION_FAILED: &str = "refused by the broker: precondition failed (406)";
     match code {
-        406 => (FailureClass::Rejected, "refused by the broker: precondition failed (406)"),
+        406 if concerns_size(cause) => (FailureClass::Rejected, PRECONDITION_FAILED),
+        406 => (FailureClass::Failed, PRECONDITION_FAILED),
         403 => (FailureClass::Failed, "refused by the broker: access refused (403)"),
-        501 | 502 => (FailureClass::Rejected, "refused by the broker: frame or syntax error"),
+        501 | 502 => (FailureClass::Failed, "refused by the broker: frame or syntax error"),
         541 => (FailureClass::Failed, "refused by the broker: internal error (541)"),
         _ => (FailureClass::Failed, "refused by the broker"),
     }
+}
+
+/// Whether the message exceeds `max_message_size`, which has no code of its own.
+fn concerns_size(error: &lapin::Error) -> bool {
+    matches!(error.kind(), ErrorKind::ProtocolError(error) if error.get_message().as_str().contains("message size"))
 }
 
 /// The reply code with which the broker closed a channel or connection.

@@ -51,7 +51,7 @@ async fn errors_are_classified_without_a_retry_or_their_text() {
         (QUEUE, 400, "InvalidParameterValue", "The queue should have ContentBasedDeduplication", Unavailable),
         (QUEUE, 400, "RequestThrottled", "", THROTTLED),
         (QUEUE, 400, "KmsThrottled", "", THROTTLED),
-        (QUEUE, 400, "InvalidMessageContents", "", Rejected),
+        (QUEUE, 400, "InvalidMessageContents", "", Failed),
         (QUEUE, 400, "BatchRequestTooLong", "", Rejected),
         (QUEUE, 400, "InvalidParameterValue", "Message must be shorter than 1024 bytes.", Rejected),
         (QUEUE, 400, "InvalidParameterValue", "", Failed),
@@ -102,7 +102,7 @@ async fn each_entry_has_its_own_result() {
         let results = publish_batch(&publisher, &["0", "1", "2", "3", "4", "unanswered"].map(record)).await;
         assert_eq!(
             results,
-            [Ok(()), Err(Unavailable), Err(THROTTLED), Ok(()), Err(Rejected), Err(Unavailable)]
+            [Ok(()), Err(Unavailable), Err(THROTTLED), Ok(()), Err(Failed), Err(Unavailable)]
         );
     }
 }

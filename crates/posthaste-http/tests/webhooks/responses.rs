@@ -47,8 +47,8 @@ async fn the_status_decides_the_failure_class() {
         ("/", "200 201 202 204 299", None),
         ("/", "429 502 503 504 507", Some(Throttled { retry_after: None })),
         ("/", "410 403", Some(Unavailable)),
-        ("/", "413 414 431", Some(Rejected)),
-        ("/", "304 400 401 404 422 500 599", Some(Failed)),
+        ("/", "413", Some(Rejected)),
+        ("/", "304 400 401 404 414 422 431 500 599", Some(Failed)),
         ("/{event_type}", "410", Some(Failed)),
     ] {
         for status in statuses.split(' ') {
@@ -67,7 +67,7 @@ async fn the_status_and_retry_after_decide_the_scope() {
     for (statuses, retry_after, scope) in [
         (&[429][..], None, Some(Target)),
         (&[429, 502, 503, 504, 507], Some(20), Some(Target)),
-        (&[502, 503, 504, 507, 410, 302, 401, 403, 404, 405, 408, 415, 500], None, Some(Unknown)),
+        (&[502, 503, 504, 507, 410, 302, 401, 403, 404, 405, 408, 414, 415, 431, 500], None, Some(Unknown)),
         (&[403, 410, 413, 414, 431, 500], Some(20), Some(Unknown)),
         (&[400, 409, 422, 413], None, None),
         (&[400, 409, 422], Some(20), None),

@@ -25,7 +25,8 @@ async fn errors_are_classified_without_a_retry_or_their_text() {
         (400, "INVALID_ARGUMENT", "Invalid resource name given", Unavailable),
         (429, "RESOURCE_EXHAUSTED", "", Throttled { retry_after: None }),
         (400, "INVALID_ARGUMENT", "Request payload size exceeds the limit", Rejected),
-        (400, "INVALID_ARGUMENT", "Message failed schema validation", Rejected),
+        (400, "INVALID_ARGUMENT", "Message failed schema validation", Failed),
+        (400, "INVALID_ARGUMENT", "Invalid data in message: the value is too large", Failed),
         (400, "INVALID_ARGUMENT", "", Failed),
     ] {
         let body = json!({ "error": { "status": name, "message": format!("{text} s3cret") } });

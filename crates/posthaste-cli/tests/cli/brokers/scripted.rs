@@ -17,6 +17,8 @@ use crate::support::{Fixture, HttpRelay, until_matches, until_some};
 enum Response {
     /// Closes the connection with this code.
     Close(u16),
+    /// Closes the channel with `PRECONDITION_FAILED` and this text.
+    Precondition(&'static str),
     /// Never confirms the message.
     Silence,
 }
@@ -110,7 +112,10 @@ impl Session {
             // Start-ok is answered with tune: channel limit, frame size and heartbeat.
             (10, 11) => self.send(0, 10, 30, &[0x07, 0xFF, 0, 2, 0, 0, 0, 60])?,
             (10, 40) => self.send(0, 10, 41, &[0])?,
-            (20, 10) => self.send(channel, 20, 11, &[0; 4])?,
+            (20, 10) => {
+                self.incoming.remove(&channel);
+                self.send(channel, 20, 11, &[0; 4])?;
+            }
             (20, 40) => self.send(channel, 20, 41, &[])?,
             (40, 10) => self.send(channel, 40, 11, &[])?,
             (85, 10) => self.send(channel, 85, 11, &[])?,
@@ -136,8 +141,13 @@ impl Session {
             Response::Close(code) if body == "bad" => {
                 self.send(0, 10, 50, &[&code.to_be_bytes()[..], &[4], b"said", &[0, 60, 0, 40]].concat())
             }
+            Response::Precondition(text) if body == "bad" => {
+                let length = u8::try_from(text.len()).unwrap();
+                let close = [&406_u16.to_be_bytes()[..], &[length], text.as_bytes(), &[0, 60, 0, 40]];
+                self.send(channel, 20, 40, &close.concat())
+            }
             Response::Silence if body == "bad" => Ok(()),
-            Response::Close(_) | Response::Silence => {
+            _ => {
                 // Record the payload before the relay can see the confirm.
                 self.confirmed.lock().unwrap().insert(body);
                 self.send(channel, 60, 80, &[&tag.to_be_bytes()[..], &[0]].concat())
@@ -206,6 +216,23 @@ fn a_connection_closed_because_of_a_message_affects_only_that_message() {
     for code in [501, 502] {
         let dead = publish_with_bad_message(Response::Close(code));
         assert_eq!(dead["last_error"], "refused by the broker: frame or syntax error", "{dead}");
+    }
+}
+
+#[test]
+fn a_refusal_of_every_message_uses_no_attempts_unless_they_are_too_large() {
+    for (response, state) in [
+        (Response::Close(501), "failed"),
+        (Response::Close(502), "failed"),
+        (Response::Precondition("PRECONDITION_FAILED - fast reply consumer does not exist"), "failed"),
+        (Response::Precondition("PRECONDITION_FAILED - message size 3 is larger than max size 2"), "dead"),
+    ] {
+        let (broker, fixture) = (Broker::start(response), Fixture::new());
+        fixture.enqueue(&(0..3).map(|key| line("bad", key)).collect::<String>());
+        let _relay = HttpRelay::start(&fixture, &["--to", &broker.url(), "--retry-base", "10ms"]);
+
+        let all = until_matches(state, || fixture.list(&["--state", state]), |found| found.len() == 3);
+        assert!(state == "dead" || all.iter().all(|message| message["attempts"] == 0), "{all:?}");
     }
 }
 

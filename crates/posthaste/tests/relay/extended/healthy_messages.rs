@@ -121,3 +121,21 @@ async fn a_rotation_counts_no_attempts_until_it_is_overdue_or_disproved() {
         assert!(expected.contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     }
 }
+
+fn unclear() -> PublishError {
+    PublishError::failed("refused").with_scope(FailureScope::Unknown)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_refused_message_holds_its_key_until_another_message_succeeds() {
+    let store = database(4);
+    let _relay = refusing(&store, unclear, RetryPolicy::default());
+    let bad = enqueue_one(&store, message("bad", 0));
+    enqueue_one(&store, Message::new("good").aggregate("key", "bad 0"));
+    pass(Duration::from_hours(1)).await;
+    assert_eq!((attempts(&store, bad), count(&store, State::Processed)), (0, 0));
+
+    enqueue_one(&store, message("good", 1));
+    within(secs(60), store.until(|store| count(store, State::Processed) == 2)).await;
+    assert_eq!(count(&store, State::Dead), 1);
+}
