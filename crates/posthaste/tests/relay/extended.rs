@@ -6,6 +6,7 @@ mod group_crashes;
 mod healthy_messages;
 mod partial_failures;
 mod peers;
+mod quotas;
 mod random_faults;
 mod starvation;
 mod unavailable_destinations;

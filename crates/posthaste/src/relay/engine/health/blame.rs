@@ -152,13 +152,18 @@ impl Judge {
             .ledger
             .with_evidence(scope, now, |evidence| (evidence.unexplained(), evidence.failing_since(now)));
         let opened = circuits.opened_at(part).unwrap_or(now);
-        let has_grace = matches!(error.hint(), Some(FailureHint::GracePeriod(_)));
+        let refused = match error.hint() {
+            Some(FailureHint::GracePeriod(_)) => self.messages.refused(part, now),
+            // The targets of a destination share its quota.
+            Some(FailureHint::Quota(_)) => self.messages.refused(Scope::Destination, now),
+            _ => Duration::ZERO,
+        };
 
         TargetFacts {
             unexplained: if part == scope { unexplained } else { 1 },
             poison: self.messages.poison(now),
             outage: now - since.map_or(opened, |since| since.min(opened)),
-            refused: if has_grace { self.messages.refused(part, now) } else { Duration::ZERO },
+            refused,
             is_unreachable: circuits.is_unreachable(),
             is_of_key: part != scope,
             can_shed: circuits.can_shed(attempt),

@@ -61,7 +61,7 @@ pub(super) struct TargetFacts {
     pub(super) poison: usize,
     /// How long it has accepted nothing.
     pub(super) outage: Duration,
-    /// How long it has failed with errors for which the publisher sets a grace period.
+    /// How long it has failed with errors for which the publisher sets a period without attempts.
     pub(super) refused: Duration,
     /// A connection to the destination has failed, and it has not answered since.
     pub(super) is_unreachable: bool,
@@ -89,6 +89,8 @@ pub(super) enum RetryDelay {
     /// The delay of the retry policy. With this and the following delays, the message waits in the table.
     Policy,
     Fixed(Duration),
+    /// A fixed delay that a drain waits for.
+    Awaited(Duration),
     /// A delay that grows with its failures.
     Backoff {
         is_awaited: bool,
@@ -125,14 +127,16 @@ struct Symptom {
     scope: Option<FailureScope>,
     is_denied: bool,
     /// The delay of an error that never counts.
-    exempt: Option<Duration>,
+    exempt: Option<RetryDelay>,
 }
 
 impl Symptom {
     fn of(error: &PublishError, message: MessageFacts, target: TargetFacts, retry: &RetryPolicy) -> Self {
         let class = error.class();
         let scope = error.scope().filter(|_| class != FailureClass::Rejected);
-        let plain = Self { class, scope, is_denied: false, exempt: error.uncounted_retry(retry) };
+        let exempt = error.uncounted_retry(retry).map(RetryDelay::Fixed);
+        let plain = Self { class, scope, is_denied: false, exempt };
+        let grace_delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
 
         let is_blamed_again = message.blame > Blame::None && message.previous == Charge::Message;
         let is_guilty = message.blame == Blame::Proven || is_blamed_again;
@@ -146,8 +150,11 @@ impl Symptom {
             },
             Some(FailureHint::GracePeriod(period)) if !retry.has_explicit_limit() => {
                 let applies = plain.exempt.is_some() || target.refused < period;
-                let delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
-                Self { scope: scope.filter(|_| applies), exempt: applies.then_some(delay), ..plain }
+                let exempt = applies.then_some(RetryDelay::Fixed(grace_delay));
+                Self { scope: scope.filter(|_| applies), exempt, ..plain }
+            }
+            Some(FailureHint::Quota(period)) if !retry.has_explicit_limit() && target.refused < period => {
+                Self { exempt: Some(RetryDelay::Awaited(grace_delay)), ..plain }
             }
             _ => plain,
         }
@@ -195,7 +202,7 @@ pub(super) fn decide(
     let is_outage = symptom.is_outage();
     let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
-    let delay = symptom.exempt.map_or(RetryDelay::Policy, RetryDelay::Fixed);
+    let delay = symptom.exempt.unwrap_or(RetryDelay::Policy);
     let may_be_load = policy.is_adaptive && is_outage && !symptom.is_denied;
     let congestion =
         (may_be_load && congestion_of(error) == Congestion::Failure).then_some(Congestion::BlamedFailure);

@@ -62,6 +62,7 @@ impl Incident<'_> {
         let (after, is_awaited) = match decision.delay {
             RetryDelay::Outage => return Verdict::Requeue,
             RetryDelay::Fixed(after) => (after, false),
+            RetryDelay::Awaited(after) => (after, true),
             // Only a delay that the destination asked for is worth a write for each key of a batch.
             _ if self.is_batch() && requested.is_none() => return Verdict::Requeue,
             RetryDelay::Backoff { is_awaited } => {

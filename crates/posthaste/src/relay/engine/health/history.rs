@@ -66,6 +66,7 @@ impl Histories {
             self.poison = None;
             // Only a message that had failed ends the period, because a target may accept some and never others.
             self.refusals.remove(&history.scope);
+            self.refusals.remove(&Scope::Destination);
         }
     }
 

@@ -187,3 +187,15 @@ fn a_grace_period_of_the_publisher_replaces_that_of_the_relay() {
         (hint(young), over, (inferred(Repeats), 0, RetryDelay::Fixed(GRACE_DELAYS.1))),
     ]);
 }
+
+#[test]
+fn an_error_that_may_mean_a_quota_is_judged_as_usual_after_its_period() {
+    let quota = || unclear().with_hint(FailureHint::Quota(MINUTES));
+    let is_over = |_: &mut MessageFacts, target: &mut TargetFacts| target.refused = MINUTES;
+    check([
+        (quota(), Case::overtaken(), (Key, 0, RetryDelay::Awaited(GRACE_DELAYS.0))),
+        (quota(), Case::overtaken().limited(), (Key, 1, RetryDelay::Policy)),
+        (quota(), Case::overtaken().with(is_over), (Key, 1, RetryDelay::Policy)),
+        (quota(), Case::outage(MINUTES).with(is_over), (inferred(Repeats), 0, RetryDelay::Policy)),
+    ]);
+}
