@@ -15,6 +15,7 @@
 //! ```
 
 mod bearer;
+mod check;
 mod kind;
 mod login;
 mod message;

@@ -10,6 +10,8 @@ use rdkafka::{ClientConfig, ClientContext, Message};
 use tokio::sync::oneshot;
 
 const TOKEN_START_CHARS: usize = 12;
+const NEEDS_IDEMPOTENT_WRITE: &str = "no permission to write idempotently (CLUSTER_AUTHORIZATION_FAILED); grant \
+    IdempotentWrite on the cluster, or kafka-cluster:WriteDataIdempotently on Amazon MSK";
 
 pub(crate) type Producer = ThreadedProducer<Context>;
 
@@ -21,6 +23,8 @@ pub(crate) struct Context(Arc<Mutex<State>>);
 struct State {
     last_error: Option<ConnectionError>,
     was_login_refused: bool,
+    /// Whether the statistics have shown a producer id.
+    has_producer_id: bool,
     /// The start of the OAUTHBEARER token.
     token_start: Option<String>,
 }
@@ -36,6 +40,11 @@ impl Context {
     /// The last error since the last delivery.
     pub(crate) fn last_error(&self) -> Option<ConnectionError> {
         self.lock().last_error.clone()
+    }
+
+    /// Whether a broker has given the producer its id. This needs `statistics.interval.ms`.
+    pub(crate) fn has_producer_id(&self) -> bool {
+        self.lock().has_producer_id
     }
 
     /// Whether a broker has refused a login since the last call.
@@ -65,6 +74,11 @@ impl ClientContext for Context {
         tracing::debug!(facility, "librdkafka: {}", self.without_token(message));
     }
 
+    fn stats_raw(&self, json: &[u8]) {
+        let statistics: serde_json::Value = serde_json::from_slice(json).unwrap_or_default();
+        self.lock().has_producer_id = statistics["eos"]["idemp_state"] == "Assigned";
+    }
+
     fn error(&self, error: KafkaError, reason: &str) {
         let is_security = match code(&error) {
             // This error follows the one that names the cause, and must not replace it.
@@ -74,7 +88,10 @@ impl ClientContext for Context {
 
         // The timing at the end would make each occurrence a different reason.
         let without_timing = reason.rsplit_once(" (after ").map_or(reason, |(text, _)| text);
-        let text = self.without_token(without_timing);
+        let text = match code(&error) {
+            RDKafkaErrorCode::ClusterAuthorizationFailed => NEEDS_IDEMPOTENT_WRITE.to_owned(),
+            _ => self.without_token(without_timing),
+        };
         let mut state = self.lock();
         state.last_error = Some(ConnectionError { text, is_security });
         state.was_login_refused |= code(&error) == RDKafkaErrorCode::Authentication;
@@ -111,6 +128,14 @@ pub(crate) fn create(config: &ClientConfig, context: Context) -> Result<Producer
 /// librdkafka recovers from everything but a fatal error.
 pub(crate) fn is_usable(producer: &Producer) -> bool {
     producer.client().fatal_error().is_none()
+}
+
+/// The error that has made a producer unusable, if any.
+pub(crate) fn fatal_error(producer: &Producer) -> Option<String> {
+    producer.client().fatal_error().map(|(code, text)| match code {
+        RDKafkaErrorCode::ClusterAuthorizationFailed => NEEDS_IDEMPOTENT_WRITE.to_owned(),
+        _ => text,
+    })
 }
 
 /// Has librdkafka check a configuration and load its files. Without brokers, it makes no connection.

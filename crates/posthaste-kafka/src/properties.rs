@@ -11,7 +11,7 @@ use rdkafka::ClientConfig;
 
 use crate::bearer::NEEDS_SOURCE;
 
-const DEFAULTS: [(&str, &str); 7] = [
+const DEFAULTS: [(&str, &str); 8] = [
     ("acks", "all"),
     ("enable.idempotence", "true"),
     ("client.id", "posthaste"),
@@ -22,6 +22,8 @@ const DEFAULTS: [(&str, &str); 7] = [
     ("reconnect.backoff.max.ms", "1000"),
     // With unlimited retries, an error such as NOT_ENOUGH_REPLICAS is reported late, and only as a timeout.
     ("retries", "3"),
+    // A load balancer can drop an idle connection without telling the client.
+    ("socket.keepalive.enable", "true"),
 ];
 
 /// Properties are applied in no fixed order, so each must have one name.
@@ -274,6 +276,15 @@ impl Properties {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keepalive_is_on_unless_the_user_disables_it() {
+        let name = "socket.keepalive.enable";
+        let mut properties = Properties::default();
+        assert_eq!(properties.client_config(Duration::MAX).get(name), Some("true"));
+        properties.pass_through(name, "false".into()).unwrap();
+        assert_eq!(properties.client_config(Duration::MAX).get(name), Some("false"));
+    }
 
     #[test]
     fn logins_are_paced_unless_the_user_sets_a_backoff() {

@@ -5,35 +5,39 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::FailureScope::Unknown;
-use posthaste::{PublishError, Publisher, Record, TraceAddress, async_trait};
+use posthaste::{FailureHint, Finding, PublishError, Publisher, Record, TraceAddress, async_trait};
 use posthaste_connect::{Host, LazyConnection, UnroutablePolicy};
+use rdkafka::ClientConfig;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::producer::{BaseRecord, Producer as _};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::KafkaOptions;
 use crate::login::Login;
 use crate::options::DEFAULT_PORT;
 use crate::producer::{self, ConnectionError, Context, Producer};
 use crate::route::Route;
 use crate::topics::Topics;
+use crate::{KafkaOptions, check};
 
 const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a topic is looked up while it works, to notice added partitions.
 const METADATA_MAX_AGE: Duration = Duration::from_mins(1);
 /// How often it is looked up while a record for it is delayed or its partition is offline.
 const METADATA_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a policy violation may mean an exceeded quota, as it does on Azure Event Hubs.
+const QUOTA_PERIOD: Duration = Duration::from_mins(2);
 
 const NO_LEADER: &str = "no leader (the partition is offline)";
 
 /// Errors with which a broker refuses a whole batch because of one record in it, or because of its total size.
-const BATCH_ERRORS: [Code; 5] = [
+const BATCH_ERRORS: [Code; 6] = [
     Code::MessageSizeTooLarge,
     Code::MessageBatchTooLarge,
     Code::InvalidMessage,
     Code::InvalidRecord,
     Code::InvalidDifferentRecord,
+    Code::PolicyViolation,
 ];
 
 /// Publishes records to Kafka with an idempotent producer. A record is published once all in-sync replicas have it
@@ -61,6 +65,13 @@ enum Batching {
 }
 
 impl Shared {
+    fn client_config(&self) -> ClientConfig {
+        let mut config = self.options.properties.client_config(self.options.publish_timeout);
+        let brokers: Vec<_> = self.options.brokers.iter().map(|host| host.address(DEFAULT_PORT)).collect();
+        config.set("bootstrap.servers", brokers.join(","));
+        config
+    }
+
     fn slot(&self, batching: Batching) -> &LazyConnection<Arc<Producer>> {
         if batching == Batching::On { &self.batched } else { &self.unbatched }
     }
@@ -112,11 +123,9 @@ impl KafkaPublisher {
     }
 
     async fn producer(&self, batching: Batching) -> Result<Arc<Producer>, PublishError> {
-        let Shared { options, context, login, .. } = &*self.0;
+        let Shared { context, login, .. } = &*self.0;
         let create = || async move {
-            let mut config = options.properties.client_config(options.publish_timeout);
-            let brokers: Vec<_> = options.brokers.iter().map(|host| host.address(DEFAULT_PORT)).collect();
-            config.set("bootstrap.servers", brokers.join(","));
+            let mut config = self.0.client_config();
             if batching == Batching::Off {
                 config.set("batch.num.messages", "1");
             }
@@ -206,18 +215,17 @@ impl KafkaPublisher {
     fn classify(&self, code: Code, record: &Record, route: &Route) -> PublishError {
         let topic = &route.name;
         let unroutable = |reason| self.0.unroutable.error(record, topic, reason);
-        let refusal = || format!("topic {topic:?} refused the message: {code}");
+        // The topic's settings, such as compaction or a schema, can cause these refusals for every message.
+        let refused = || {
+            PublishError::failed(format!("topic {topic:?} refused the message: {code}")).with_scope(Unknown)
+        };
         match code {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => {
                 PublishError::rejected(format!("message too large for topic {topic:?}"))
             }
-            Code::InvalidRecord => PublishError::rejected(refusal()),
-            Code::InvalidTopic if self.0.options.mapping.topic.as_literal().is_none() => {
-                PublishError::rejected(refusal())
-            }
-            Code::InvalidMessage | Code::PolicyViolation => {
-                PublishError::failed(refusal()).with_scope(Unknown)
-            }
+            Code::InvalidRecord | Code::InvalidMessage => refused(),
+            Code::InvalidTopic if self.0.options.mapping.topic.as_literal().is_none() => refused(),
+            Code::PolicyViolation => refused().with_hint(FailureHint::Quota(QUOTA_PERIOD)),
             Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
                 unroutable(format!("topic {topic:?} does not exist"))
             }
@@ -289,7 +297,15 @@ impl Publisher for KafkaPublisher {
     }
 
     async fn probe(&self) -> Result<(), PublishError> {
-        self.connected().await
+        self.diagnose().await.map(drop)
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.connected().await?;
+
+        let Shared { options, login, .. } = &*self.0;
+        let deadline = Instant::now() + options.publish_timeout;
+        check::run(self.0.client_config(), login.clone(), options.mapping.topic.as_literal(), deadline).await
     }
 
     async fn close(&self) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use krafka::error::ErrorCode;
 use krafka::testing::{ApiKey, Control};
 use posthaste::FailureClass::{Failed, Rejected, Unavailable};
-use posthaste::Publisher;
+use posthaste::{FailureHint, FailureScope, Publisher};
 use posthaste_testkit::broker::{
     Broker, BrokerFixture, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually, with_event_type,
     with_header, with_size,
@@ -111,16 +111,39 @@ async fn the_producer_is_replaced_after_a_fatal_error() {
     // Not just once: the first producer may already have been replaced when the record is published.
     server.broker.on(ApiKey::InitProducerId, |_| Control::Error(ErrorCode::ClusterAuthorizationFailed));
     let publisher = publisher(&server.url("topic=events"));
-    assert_fails(&publisher, record("r"), Unavailable, "Kafka").await;
+    eventually(|| async {
+        let error = assert_fails(&publisher, record("r"), Unavailable, "Kafka").await;
+        error.reason().contains("IdempotentWrite").then_some(()).ok_or(error)
+    })
+    .await;
     server.broker.clear_hooks();
     assert_recovers(&publisher, record("r")).await;
 }
 
 #[tokio::test]
+async fn a_refusal_that_the_topic_can_cause_is_judged_by_the_other_messages() {
+    for (code, may_be_quota) in [
+        (ErrorCode::InvalidRecord, false),
+        (ErrorCode::InvalidTopic, false),
+        (ErrorCode::PolicyViolation, true),
+    ] {
+        let server = Server::start().await;
+        server.broker.on(ApiKey::Produce, move |_| Control::Error(code));
+        let publisher = publisher(&server.url("topic={event_type}"));
+
+        let error = assert_fails(&publisher, with_event_type("events"), Failed, "refused the message").await;
+        assert_eq!(error.scope(), Some(FailureScope::Unknown), "{code:?}");
+        assert_eq!(matches!(error.hint(), Some(FailureHint::Quota(_))), may_be_quota, "{code:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_records_of_a_refused_batch_are_retried_singly() {
-    for (code, text) in
-        [(ErrorCode::MessageTooLarge, "too large"), (ErrorCode::InvalidRecord, "InvalidRecord")]
-    {
+    for (code, class, text) in [
+        (ErrorCode::MessageTooLarge, Rejected, "too large"),
+        (ErrorCode::InvalidRecord, Failed, "InvalidRecord"),
+        (ErrorCode::PolicyViolation, Failed, "PolicyViolation"),
+    ] {
         let server = Server::start().await;
         // The broker refuses the batch of five, and then one record.
         server.broker.on_times(ApiKey::Produce, 2, move |_| Control::Error(code));
@@ -132,7 +155,7 @@ async fn the_records_of_a_refused_batch_are_retried_singly() {
         }
         let errors: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
         assert!(
-            matches!(&errors[..], [error] if error.class() == Rejected && error.reason().contains(text)),
+            matches!(&errors[..], [error] if error.class() == class && error.reason().contains(text)),
             "{errors:?}"
         );
         assert_eq!(server.arrived().await.len(), 4);

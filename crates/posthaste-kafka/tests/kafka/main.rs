@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
 mod bearer;
+mod check;
 mod cluster;
 mod failures;
 mod partitions;
