@@ -13,6 +13,7 @@
 //! # }
 //! ```
 
+mod check;
 mod connection;
 mod credentials;
 mod kind;

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use crate::NatsOptions;
 use crate::connection::{Connection, NoReply};
 
+pub(crate) const STREAM_NAMES: &str = "STREAM.NAMES";
 /// Every account may ask this about itself, unless the user's permissions forbid it.
 const ACCOUNT_STATISTICS: &str = "$SYS.REQ.ACCOUNT.PING.STATZ";
 
@@ -36,7 +37,8 @@ pub(crate) enum Blocker {
 
 pub(crate) struct Lookup {
     domain: Option<String>,
-    subject: String,
+    /// The prefix of the JetStream API's subjects.
+    api: String,
     statistics_timeout: Duration,
     /// Whether the server was ever seen to be part of a leaf node topology.
     has_seen_leaf_nodes: AtomicBool,
@@ -44,16 +46,21 @@ pub(crate) struct Lookup {
 
 impl Lookup {
     pub(crate) fn new(options: &NatsOptions) -> Self {
-        let prefix = match &options.domain {
-            Some(domain) => format!("$JS.{domain}"),
-            None => "$JS".to_owned(),
+        let api = match &options.domain {
+            Some(domain) => format!("$JS.{domain}.API"),
+            None => "$JS.API".to_owned(),
         };
         Self {
             domain: options.domain.clone(),
-            subject: format!("{prefix}.API.STREAM.NAMES"),
+            api,
             statistics_timeout: options.publish_timeout / 4,
             has_seen_leaf_nodes: AtomicBool::new(false),
         }
+    }
+
+    /// The subject of a request to the JetStream API.
+    pub(crate) fn api_subject(&self, request: &str) -> String {
+        format!("{}.{request}", self.api)
     }
 
     /// Notes the domain of an acknowledgement. Only leaf node topologies have domains.
@@ -66,9 +73,10 @@ impl Lookup {
     /// What keeps the lookup from finding a stream, and what to do about it.
     pub(crate) fn explain(&self, blocker: Blocker) -> (&'static str, String) {
         match blocker {
-            Blocker::Permission => {
-                ("the user may not list streams", format!("allow it to publish to {}", self.subject))
-            }
+            Blocker::Permission => (
+                "the user may not list streams",
+                format!("allow it to publish to {}", self.api_subject(STREAM_NAMES)),
+            ),
             Blocker::LeafNode => (
                 "the stream may be behind a leaf node connection",
                 "set domain to the stream's JetStream domain, if it has one".into(),
@@ -90,7 +98,7 @@ impl Lookup {
             [ErrorCode::JETSTREAM_NOT_ENABLED, ErrorCode::JETSTREAM_NOT_ENABLED_FOR_ACCOUNT];
 
         let query = Request::new().payload(serde_json::json!({ "subject": subject }).to_string().into());
-        let local = match connection.request(&self.subject, query).await {
+        let local = match connection.request(&self.api_subject(STREAM_NAMES), query).await {
             Ok(Response::Ok(Names { total: 0 })) => Ok(Stream::Missing),
             Ok(Response::Ok(_)) => return Ok(Stream::Found),
             Ok(Response::Err { error }) => {

@@ -13,9 +13,11 @@ use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, TraceAdd
 use posthaste_connect::{Host, LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::check::StreamCheck;
 use crate::connection::{Connection, NoReply};
 use crate::lookup::{Lookup, Stream};
 use crate::options::DEFAULT_PORT;
+use crate::subject::pattern_of;
 use crate::{NatsOptions, message};
 
 const BACKPRESSURE_DELAY: Duration = Duration::from_secs(1);
@@ -55,7 +57,29 @@ impl NatsPublisher {
     /// # Errors
     /// A check fails, or takes longer than the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        self.diagnose().await.map(drop)
+        self.find_stream().await.map(drop)
+    }
+
+    /// Fails if no stream can acknowledge a message. Returns a finding if that is unknown.
+    async fn find_stream(&self) -> Result<Vec<Finding>, PublishError> {
+        let Shared { options, lookup, .. } = &*self.0;
+        let check = async {
+            let connection = self.connection().await?;
+            let stream = lookup.stream(&connection, &options.subject.sample()).await?;
+            match (stream, options.subject.as_literal()) {
+                (Stream::Missing, Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
+                (Stream::Disconnected, Some(subject)) => {
+                    Err(PublishError::unavailable(disconnected(subject)))
+                }
+                (Stream::Unknown(blocker), _) => {
+                    let (cause, fix) = lookup.explain(blocker);
+                    let message = format!("cannot verify that a stream captures the subject: {cause}");
+                    Ok(vec![Finding::info("destination", message, fix)])
+                }
+                _ => Ok(Vec::new()),
+            }
+        };
+        timeout(self.0.options.publish_timeout, check).await.map_err(|_| self.timeout_error())?
     }
 
     async fn connection(&self) -> Result<Arc<Connection>, PublishError> {
@@ -158,24 +182,16 @@ impl Publisher for NatsPublisher {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        let mut findings = self.find_stream().await?;
+
         let Shared { options, lookup, .. } = &*self.0;
         let check = async {
-            let connection = self.connection().await?;
-            let stream = lookup.stream(&connection, &options.subject.sample()).await?;
-            match (stream, options.subject.as_literal()) {
-                (Stream::Missing, Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
-                (Stream::Disconnected, Some(subject)) => {
-                    Err(PublishError::unavailable(disconnected(subject)))
-                }
-                (Stream::Unknown(blocker), _) => {
-                    let (cause, fix) = lookup.explain(blocker);
-                    let message = format!("cannot verify that a stream captures the subject: {cause}");
-                    Ok(vec![Finding::info("destination", message, fix)])
-                }
-                _ => Ok(Vec::new()),
-            }
+            let connection = self.connection().await.ok()?;
+            let pattern = &pattern_of(&options.subject);
+            Some(StreamCheck { connection: &connection, lookup, pattern }.findings().await)
         };
-        timeout(self.0.options.publish_timeout, check).await.map_err(|_| self.timeout_error())?
+        findings.extend(timeout(options.publish_timeout / 2, check).await.ok().flatten().unwrap_or_default());
+        Ok(findings)
     }
 
     async fn close(&self) {

@@ -60,6 +60,22 @@ async fn a_full_stream_throttles_and_the_retry_is_stored() {
 }
 
 #[tokio::test]
+async fn a_message_beyond_max_bytes_empties_a_stream_that_discards_old_messages() {
+    let server = Server::start().await;
+    let limited = |discard| Config { max_bytes: 10_000, discard, ..Config::default() };
+    server.create_stream("refusing", limited(DiscardPolicy::New)).await;
+    let refusing = publisher(&server.url("subject=refusing"));
+    assert_fails(&refusing, with_size(20_000), Throttled { retry_after: None }, "maximum bytes").await;
+
+    let mut stream = server.create_stream("discarding", limited(DiscardPolicy::Old)).await;
+    let discarding = publisher(&server.url("subject=discarding"));
+    for record in [record("small"), with_size(20_000)] {
+        discarding.publish(record.into()).await.unwrap();
+    }
+    assert_eq!(stream.info().await.unwrap().state.messages, 0);
+}
+
+#[tokio::test]
 async fn full_storage_throttles_and_the_retry_is_not_confirmed() {
     let server = Server::start().await;
     server.configure("jetstream { store_dir: data, max_file_store: 100000 }").await;

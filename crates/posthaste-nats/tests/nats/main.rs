@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
 mod acknowledgements;
+mod check;
 mod failures;
 mod security;
 mod server;

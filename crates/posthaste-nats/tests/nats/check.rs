@@ -1,0 +1,79 @@
+//! What `doctor` finds in the settings of a stream.
+
+use async_nats::jetstream::consumer::pull;
+use async_nats::jetstream::stream::{Config, RetentionPolicy};
+use posthaste::{Publisher, Severity};
+use posthaste_testkit::broker::Broker;
+
+use crate::server::{Server, publisher};
+
+fn interest() -> Config {
+    Config { retention: RetentionPolicy::Interest, ..Config::default() }
+}
+
+async fn warnings(server: &Server, subject: &str) -> Vec<String> {
+    let findings = publisher(&server.url(&format!("subject={subject}"))).diagnose().await.unwrap();
+    assert!(findings.iter().all(|finding| finding.severity == Severity::Warning), "{findings:?}");
+    findings.into_iter().map(|finding| finding.message).collect()
+}
+
+#[tokio::test]
+async fn a_stream_that_keeps_messages_only_for_its_consumers_needs_one_for_the_subject() {
+    let server = Server::start().await;
+    let stream = server.create_stream("shop", interest()).await;
+    server.create_stream("work", Config { retention: RetentionPolicy::WorkQueue, ..Config::default() }).await;
+    let subjects = ["shop.paid", "shop.{event_type}", "shop.of-{aggregate_type}.new", "{event_type}"];
+    for subject in subjects {
+        let found = warnings(&server, subject).await;
+        assert!(
+            matches!(&found[..], [only] if only.contains("\"shop\" has interest retention")),
+            "{found:?}"
+        );
+    }
+    for subject in ["events.{event_type}", "work"] {
+        assert_eq!(warnings(&server, subject).await, [""; 0], "{subject}");
+    }
+
+    let consumer = |name: &str, filter: &str| pull::Config {
+        durable_name: Some(name.into()),
+        filter_subject: filter.into(),
+        ..pull::Config::default()
+    };
+    stream.create_consumer(consumer("refunds", "shop.refund.*")).await.unwrap();
+    for (subject, count) in [("shop.paid", 1), ("shop.refund", 1), ("shop.refund.due", 0), (subjects[1], 0)] {
+        assert_eq!(warnings(&server, subject).await.len(), count, "{subject}");
+    }
+
+    stream.create_consumer(consumer("all", "")).await.unwrap();
+    for subject in subjects {
+        assert_eq!(warnings(&server, subject).await, [""; 0], "{subject}");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_that_confirms_nothing_is_reported() {
+    let server = Server::start().await;
+    server.create_stream("silent", Config { no_ack: true, ..Config::default() }).await;
+    let open = server.create_stream("closed", Config::default()).await;
+    let sealed = Config { sealed: true, ..open.cached_info().config.clone() };
+    server.jetstream().await.update_stream(sealed).await.unwrap();
+
+    for (subject, cause) in [("silent", "no_ack"), ("closed", "sealed")] {
+        let found = warnings(&server, subject).await;
+        assert!(matches!(&found[..], [only] if only.contains(cause)), "{found:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_user_who_may_not_read_the_settings_passes_the_check() {
+    let server = Server::start().await;
+    server.create_stream("shop", interest()).await;
+    let permissions = r#"publish: ["shop", "$JS.API.STREAM.NAMES"], subscribe: "_INBOX.>""#;
+    let user = format!("user: relay, password: p, permissions: {{ {permissions} }}");
+    server.configure(&format!("authorization {{ timeout: 100, users: [{{ {user} }}] }}")).await;
+
+    let findings = publisher(&server.url("subject=shop&user=relay&password=p")).diagnose().await.unwrap();
+    let [finding] = &findings[..] else { panic!("{findings:?}") };
+    assert_eq!(finding.severity, Severity::Info);
+    assert!(format!("{finding:?}").contains("$JS.API.STREAM.INFO.shop"), "{finding:?}");
+}
