@@ -67,7 +67,7 @@ impl CloudEvents {
             attributes.extend(aggregate_key(record).map(|key| ("partitionkey", key.into())));
         }
         for name in ["traceparent", "tracestate"] {
-            attributes.extend(record.headers.get(name).map(|value| (name, value.as_str().into())));
+            attributes.extend(trace_header(record, name).map(|value| (name, value.into())));
         }
         attributes
     }
@@ -98,12 +98,45 @@ impl CloudEvents {
     }
 }
 
+/// The value of a trace header, whose name may be in any letter case.
+///
+/// A message that sets the attribute itself keeps it. Brokers' publishers would otherwise reject its header as reserved.
+fn trace_header<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
+    let is_attribute = |header: &String| {
+        let Some((prefix, attribute)) = header.split_once(['-', '_']) else { return false };
+        prefix.eq_ignore_ascii_case("ce") && attribute.eq_ignore_ascii_case(name)
+    };
+    let in_other_case = || {
+        let (_, value) = record.headers.iter().find(|(header, _)| header.eq_ignore_ascii_case(name))?;
+        (!record.headers.keys().any(is_attribute)).then_some(value)
+    };
+    record.headers.get(name).or_else(in_other_case).map(String::as_str)
+}
+
 #[cfg(test)]
 mod tests {
     use posthaste::Key;
     use posthaste_testkit::broker::with_header;
 
     use super::*;
+
+    #[test]
+    fn trace_headers_match_in_any_letter_case() {
+        let events = CloudEvents::new("/s").unwrap();
+        for (headers, expected) in [
+            (&[("Traceparent", "a"), ("TRACESTATE", "b")][..], "traceparent=a tracestate=b"),
+            (&[("Traceparent", "a"), ("traceparent", "b")], "traceparent=b"),
+            (&[("Traceparent", "a"), ("ce_traceparent", "b")], ""),
+            (&[("Traceparent", "a"), ("CE-Traceparent", "b"), ("Tracestate", "c")], "tracestate=c"),
+        ] {
+            let headers = headers.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+            let record = Record { headers, ..posthaste_testkit::record("r") };
+            let attributes = events.attributes(&record);
+            let of_trace = attributes.iter().filter(|(name, _)| name.starts_with("trace"));
+            let found: Vec<_> = of_trace.map(|(name, value)| format!("{name}={value}")).collect();
+            assert_eq!(found.join(" "), expected);
+        }
+    }
 
     #[test]
     fn no_attribute_has_a_forbidden_character() {
