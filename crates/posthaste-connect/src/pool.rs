@@ -84,6 +84,10 @@ pub enum Purpose {
     Outcomes,
 }
 
+/// What follows "the database did not answer in time" if that happened while connecting.
+pub const SLOW_CONNECT_ADVICE: &str =
+    "if it is running but slow to accept connections, raise connect_timeout in its URL";
+
 /// Opens the connections of a [`Pool`].
 pub trait Connector: Send + Sync {
     type Connection: Send;

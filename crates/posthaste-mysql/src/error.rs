@@ -4,6 +4,7 @@ use mysql_async::{DriverError, Error as Driver, IoError};
 use posthaste::dialect::{mysql_breaks_connection, mysql_error};
 use posthaste::driver::DriverError as Reported;
 use posthaste::{Error, ErrorKind};
+use posthaste_connect::pool::SLOW_CONNECT_ADVICE;
 
 /// A failed database call, before it is mapped to the public error type.
 #[derive(Debug)]
@@ -12,6 +13,8 @@ pub(crate) enum Failure {
     Driver(Driver),
     /// The time limit expired.
     TimedOut,
+    /// A new connection was not ready within `connect_timeout`.
+    ConnectTimedOut,
     /// An error that needs no mapping.
     Mapped(Error),
 }
@@ -38,6 +41,10 @@ impl Failure {
                 let text = format!("{operation}: the database did not answer in time");
                 Error::new(ErrorKind::Unavailable, text)
             }
+            Self::ConnectTimedOut => {
+                let text = format!("{operation}: the database did not answer in time; {SLOW_CONNECT_ADVICE}");
+                Error::new(ErrorKind::Unavailable, text)
+            }
             Self::Mapped(error) => error,
         }
     }
@@ -49,7 +56,7 @@ impl Failure {
             Self::Driver(Driver::Server(error)) => {
                 mysql_breaks_connection(error.code) || error.code == STATEMENT_BINLOG
             }
-            Self::TimedOut | Self::Driver(_) => true,
+            Self::TimedOut | Self::ConnectTimedOut | Self::Driver(_) => true,
         }
     }
 

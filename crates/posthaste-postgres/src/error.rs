@@ -4,6 +4,7 @@ use posthaste::dialect::postgres_trigger_error;
 use posthaste::dialect::{PostgresTable, postgres_error};
 use posthaste::driver::DriverError;
 use posthaste::{Error, ErrorKind};
+use posthaste_connect::pool::SLOW_CONNECT_ADVICE;
 use tokio_postgres::error::SqlState;
 
 /// An error that does not yet name the operation that failed.
@@ -13,6 +14,8 @@ pub(crate) enum Failure {
     Driver(tokio_postgres::Error),
     /// A client-side time limit expired.
     TimedOut,
+    /// A new connection was not ready within `connect_timeout`.
+    ConnectTimedOut,
     /// An error that is already in its public form.
     Mapped(Error),
 }
@@ -44,6 +47,10 @@ impl Failure {
             }
             Self::TimedOut => {
                 let text = format!("{operation}: the database did not answer in time");
+                Error::new(ErrorKind::Unavailable, text)
+            }
+            Self::ConnectTimedOut => {
+                let text = format!("{operation}: the database did not answer in time; {SLOW_CONNECT_ADVICE}");
                 Error::new(ErrorKind::Unavailable, text)
             }
             Self::Mapped(error) => error,
@@ -108,7 +115,7 @@ impl Failure {
     /// Whether the connection must be closed.
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
-            Self::TimedOut => true,
+            Self::TimedOut | Self::ConnectTimedOut => true,
             Self::Mapped(_) => false,
             Self::Driver(error) => error.code().is_none_or(breaks_connection),
         }

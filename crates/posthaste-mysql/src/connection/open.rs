@@ -49,7 +49,7 @@ pub(super) async fn open(
             return open_any_address(&target, &opts, limit).await;
         }
         let negotiation = Box::pin(negotiate(&target, &opts));
-        let conn = tokio::time::timeout(limit, negotiation).await.unwrap_or(Err(Failure::TimedOut))?;
+        let conn = tokio::time::timeout(limit, negotiation).await.unwrap_or(Err(Failure::ConnectTimedOut))?;
         Ok(Opened { conn, address: None })
     };
     source.connect(attempt).await
@@ -74,7 +74,7 @@ async fn open_any_address(target: &Target, opts: &Opts, limit: Duration) -> Resu
     AddressOrder::of_databases().connect(&hosts, Limit::PerAddress(limit), open).await.map_err(|error| {
         match error {
             ConnectError::Unreachable(error) => Driver::from(error).into(),
-            ConnectError::TimedOut => Failure::TimedOut,
+            ConnectError::TimedOut => Failure::ConnectTimedOut,
             ConnectError::Handshake(failure) => failure,
         }
     })

@@ -119,7 +119,7 @@ impl Connector for PostgresConnector {
             }
             Ok::<_, tokio_postgres::Error>(connection)
         });
-        let result = setup.await.map_err(|_elapsed| Failure::TimedOut)?;
+        let result = setup.await.map_err(|_elapsed| Failure::ConnectTimedOut)?;
 
         result.map_err(Failure::from).map_err(|failure| match self.other_engine.get() {
             Some(Some(engine)) => engine.explain(failure.into_error("connecting", "CONNECT")).into(),

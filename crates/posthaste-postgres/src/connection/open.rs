@@ -111,7 +111,7 @@ async fn open_target(
                 let is_match = is_suitable(&mut connected, target.session_attrs.query).await?;
                 Ok((is_match, (connected, address)))
             });
-            match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
+            match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::ConnectTimedOut)) {
                 Ok((true, connected)) => return Ok(connected),
                 Ok((false, connected)) if target.session_attrs.is_preference => {
                     second_choice.get_or_insert(Box::new(connected));
@@ -124,7 +124,7 @@ async fn open_target(
         }
     }
 
-    let failure = failures.into_iter().max_by_key(progress).unwrap_or(Failure::TimedOut);
+    let failure = failures.into_iter().max_by_key(progress).unwrap_or(Failure::ConnectTimedOut);
     second_choice.map(|connected| *connected).ok_or(failure)
 }
 
@@ -152,7 +152,7 @@ async fn resolve(target: &Target, server: &Server) -> Result<Vec<Option<IpAddr>>
     }
 
     let lookup = lookup(&server.host, server.port);
-    let found = timeout(target.connect_timeout, lookup).await.map_err(|_elapsed| Failure::TimedOut)?;
+    let found = timeout(target.connect_timeout, lookup).await.map_err(|_elapsed| Failure::ConnectTimedOut)?;
     let mut addresses =
         found.map_err(|error| unavailable(&format!("the server cannot be reached ({error})")))?;
     if target.shuffle {

@@ -18,6 +18,7 @@ mod rewriting_proxy;
 mod search_path;
 mod shards;
 mod side_tables;
+mod slow_start;
 pub(super) mod twin_servers;
 mod typed_keys;
 mod velmie;
