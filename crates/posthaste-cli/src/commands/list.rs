@@ -11,7 +11,7 @@ use self::paging::{After, Merged};
 use super::CommandFuture;
 use super::failures::suggest_settings;
 use super::filter::{self, FilterArgs, Timeout};
-use super::message::{self, InfoJson};
+use super::message::{self, ListedJson};
 use crate::config::Configuration;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
@@ -54,7 +54,7 @@ The oldest messages come first. If there are more, the last line on stderr ends 
 for --after.
 
 With --json, each line has: id, state, event_type, aggregate_type, aggregate_id, attempts, \
-enqueued_at, next_attempt_at, settled_at, last_error. Absent values are null. A group has: error, \
+enqueued_at, next_attempt_at, settled_at, last_error, idempotency_key. Absent values are null. A group has: error, \
 count, first_at, last_at, example_id. With fan-out, a message is listed for each destination, and has `destination`.
 
 --group-by also separates failed messages by event type. With --json, it lists them only if --state selects pending \
@@ -98,7 +98,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
 fn print_page(page: &Merged<'_>, json: bool) -> Result<(), Failure> {
     let mut output = Output::new();
     if json {
-        page.messages.iter().try_for_each(|(outbox, entry)| output.json_of(*outbox, &InfoJson::of(entry)))?;
+        page.messages
+            .iter()
+            .try_for_each(|(outbox, entry)| output.json_of(*outbox, &ListedJson::of(entry)))?;
     } else if !page.messages.is_empty() {
         output.table(&message::table(&page.messages))?;
     } else if !page.timed_out {

@@ -47,6 +47,20 @@ impl<'a> InfoJson<'a> {
     }
 }
 
+/// A line of `list --json`.
+#[derive(Serialize)]
+pub(super) struct ListedJson<'a> {
+    #[serde(flatten)]
+    info: InfoJson<'a>,
+    idempotency_key: Option<&'a str>,
+}
+
+impl<'a> ListedJson<'a> {
+    pub(super) fn of(entry: &'a Entry) -> Self {
+        Self { info: InfoJson::of(entry), idempotency_key: entry.idempotency_key.as_deref() }
+    }
+}
+
 /// Formats messages as a table. With many outboxes, each entry comes with the name of its outbox.
 pub(super) fn table(entries: &[(Option<&str>, &Entry)]) -> Table {
     let mut table = Table::with_headings(&["id", "state", "event type", "key", "attempts", "enqueued", ""]);

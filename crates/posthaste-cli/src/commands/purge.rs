@@ -45,9 +45,13 @@ const EXAMPLES: &str = "\
 A running relay purges published messages automatically (see `posthaste relay --retain`). Pending \
 messages are never purged. A purged message cannot be replayed.
 
+Deleting a dead letter lets its parked key continue. To erase a key without sending anything, cancel its \
+pending messages first, as in the last two examples.
+
 Examples:
   posthaste purge --older-than 7d --dry-run
   posthaste purge --older-than 90d --include-dead --limit 1000000
+  posthaste cancel --aggregate customer/7
   posthaste purge --aggregate customer/7 --include-dead";
 
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {

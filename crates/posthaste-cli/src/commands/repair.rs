@@ -136,7 +136,7 @@ async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) 
         && !options.needs_count()
     {
         let purge = Purge { older_than, include_dead: repair.include_dead, limit };
-        let work = Box::new(ByAge::new(database.admin.clone(), purge));
+        let work = Box::new(ByAge::new(database.admin.clone(), purge).await);
         return Ok(Job { report: Report::new(repair), work, admin: database.admin, failure: None });
     }
     let plan = select(&database, repair).await?;

@@ -49,9 +49,10 @@ The filter must match exactly one message. With many outboxes it searches all of
 If no message has the exact --idempotency-key, the key is tried without its percent-encoding.
 
 With --json, the object has the fields of `posthaste list --json`, and: lane, content_type, \
-headers, idempotency_key, blocked_by (the earlier message of its key that it waits for), and \
+headers, blocked_by (the earlier message of its key that it waits for), and \
 the payload as `payload` (its text) or `payload_base64` (where it is not UTF-8). A tombstone \
-has neither. With fan-out, destinations[] has the fields of `list --json` for each destination. The other fields describe one \
+has neither. With fan-out, destinations[] has the fields of `list --json` for each destination, except \
+idempotency_key. The other fields describe one \
 copy, chosen by its state in this order: dead, waiting, ready, published.
 
 If the addition `history` is installed, up to ten failed attempts and repairs are listed, the oldest first. With \

@@ -1,13 +1,17 @@
 //! A repair's fixed list of messages, applied in batches.
 
 mod confirmation;
+mod omissions;
 mod overtaken;
+mod parked;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::ops::Range;
+use std::time::SystemTime;
 
 use self::overtaken::Overtaken;
+use self::parked::Parked;
 use super::filter::Filter;
 use super::repair::Repair;
 use super::scanner::{Limits, Reader};
@@ -57,8 +61,12 @@ pub struct Plan {
     retries_if_due: bool,
     /// For each table, the keys that a redrive would publish out of order.
     overtaken: Vec<Overtaken>,
-    /// The tables that the repair leaves out although they have matching messages.
-    omitted: Vec<Table>,
+    /// For each table, the parked keys whose dead letters a purge deletes.
+    parked: Vec<Parked>,
+    /// When the oldest selected message was enqueued.
+    oldest: Option<SystemTime>,
+    /// Warnings about the messages that are not selected.
+    of_others: Vec<String>,
     suggested_index: Option<&'static str>,
     /// For a cancellation or a retry that awaits confirmation, the revision of each lane of each table.
     revisions: Vec<i64>,
@@ -99,15 +107,46 @@ impl Plan {
             Box::pin(overtaken.search(table, &plan.tables, limits)).await;
         }
 
+        plan.of_others = Box::pin(Self::omitted_tables(&others, limits, repair)).await?;
+        let effects = Box::pin(plan.effects_on_others(&others, limits, repair)).await;
+        plan.of_others.extend(effects);
+        Ok(plan)
+    }
+
+    /// Warnings about the tables that the repair leaves out although they have matching messages.
+    async fn omitted_tables(others: &[Table], limits: Limits, repair: &Repair) -> Result<Vec<String>, Error> {
         let filter = Filter { destination: None, ..repair.filter.clone() };
         let any = Repair { filter, limit: Some(1), ..repair.clone() };
+
+        let mut warnings = Vec::new();
         for table in others {
             let is_expected = table.destination().is_none() || repair.filter.covers(table.destination());
             if is_expected && Self::select(vec![table.clone()], limits, &any, |_| ()).await?.total() > 0 {
-                plan.omitted.push(table);
+                warnings.push(match table.destination() {
+                    None => "matching messages that are in no branch are left out, because they belong to no single destination".to_owned(),
+                    Some(name) => format!("matching messages in the branch of {name} are left out, because {UNUSED}"),
+                });
             }
         }
-        Ok(plan)
+        Ok(warnings)
+    }
+
+    /// Warnings about the messages that a purge keeps or frees, or that a replay for one destination cannot reach.
+    async fn effects_on_others(&self, others: &[Table], limits: Limits, repair: &Repair) -> Vec<String> {
+        match (self.action, self.tables.as_slice()) {
+            (Action::Purge, tables) => {
+                let mut warnings = omissions::kept_by_purge(tables, limits, repair).await;
+                let outbox = tables.iter().chain(others).find(|table| table.destination().is_none());
+                for (parked, table) in self.parked.iter().zip(tables) {
+                    warnings.extend(parked.warning(table, outbox.unwrap_or(table), limits).await);
+                }
+                warnings
+            }
+            (Action::Replay, [own]) if repair.filter.destination.is_some() => Vec::from_iter(
+                omissions::only_in_other_branches(own, others, limits, repair, self.oldest).await,
+            ),
+            _ => Vec::new(),
+        }
     }
 
     async fn select(
@@ -131,7 +170,9 @@ impl Plan {
             retries_if_due: repair.retries_if_due(),
             is_by_id: !repair.filter.ids.is_empty(),
             overtaken: tables.iter().map(|_| Overtaken::default()).collect(),
-            omitted: Vec::new(),
+            parked: tables.iter().map(|_| Parked::default()).collect(),
+            oldest: None,
+            of_others: Vec::new(),
             suggested_index: None,
             revisions: Vec::new(),
             skips_changed: false,
@@ -150,8 +191,10 @@ impl Plan {
                 while !scanner.is_finished && *left > 0 {
                     let entries = scanner.step_for(repair, *left).await?;
                     *left -= entries.len();
-                    if plan.action == Action::Redrive {
-                        entries.iter().for_each(|entry| plan.overtaken[index].add(entry));
+                    match plan.action {
+                        Action::Redrive => entries.iter().for_each(|entry| plan.overtaken[index].add(entry)),
+                        Action::Purge => entries.iter().for_each(|entry| plan.parked[index].add(entry)),
+                        _ => {}
                     }
                     entries.into_iter().try_for_each(|entry| plan.add(entry, &mut blocked))?;
                     progress(plan.total());
@@ -182,6 +225,7 @@ impl Plan {
             return Err(Error::invalid_input(text));
         }
         self.targets.push(Selected::new(self.action, &entry));
+        self.oldest = self.oldest.into_iter().chain([entry.info.enqueued_at]).min();
         self.dead += usize::from(entry.info.state == State::Dead);
         self.in_flight += u64::from(self.action == Action::Cancel && entry.info.state == State::Ready);
         self.scheduled += u64::from(self.action == Action::Retry && !entry.has_failed());
@@ -290,10 +334,7 @@ impl Plan {
         }
         warnings
             .extend(self.overtaken.iter().zip(&self.tables).filter_map(|(keys, table)| keys.warning(table)));
-        warnings.extend(self.omitted.iter().map(|table| match table.destination() {
-            None => "matching messages that are in no branch are left out, because they belong to no single destination".to_owned(),
-            Some(name) => format!("matching messages in the branch of {name} are left out, because {UNUSED}"),
-        }));
+        warnings.extend_from_slice(&self.of_others);
         let fans_out = self.tables.iter().skip(1).any(Table::is_in_use);
         let in_outbox = self.segments.iter().filter(|(index, _)| self.tables[*index].destination().is_none());
         let in_outbox = in_outbox.map(|(_, range)| range.len() as u64).sum::<u64>();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use posthaste::fan_out::{Table, Tables};
-use posthaste::ops::purge_shares;
+use posthaste::ops::{Action, Filter, Operations, Repair, StateFilter, purge_shares};
 use posthaste::{Admin, Error, Purge, PurgeReport};
 
 use super::report::{Batches, Report};
@@ -23,11 +23,14 @@ pub(super) struct ByAge {
     shares: Vec<(Table, usize)>,
     /// The skipped rows, by the destination of their table.
     locked: BTreeMap<Option<String>, u64>,
+    /// What the operator learns once a dead letter is deleted.
+    warnings: Vec<String>,
 }
 
 impl ByAge {
-    pub(super) fn new(admin: Arc<dyn Admin>, purge: Purge) -> Self {
-        Self { tables: Tables::new(admin), purge, shares: Vec::new(), locked: BTreeMap::new() }
+    pub(super) async fn new(admin: Arc<dyn Admin>, purge: Purge) -> Self {
+        let warnings = if purge.include_dead { freed_keys(admin.clone(), &purge).await } else { Vec::new() };
+        Self { tables: Tables::new(admin), purge, shares: Vec::new(), locked: BTreeMap::new(), warnings }
     }
 
     fn left_in_round(&self) -> usize {
@@ -42,6 +45,18 @@ impl ByAge {
         self.purge.limit = if is_last { 0 } else { self.purge.limit - limit };
         Ok(())
     }
+}
+
+/// Warnings about the parked keys that continue once the expired dead letters are gone. An error gives none.
+async fn freed_keys(admin: Arc<dyn Admin>, purge: &Purge) -> Vec<String> {
+    let mut dead = Filter::default();
+    dead.state = Some(StateFilter::Dead);
+    let mut repair = Repair::new(Action::Purge, dead);
+    repair.older_than = Some(purge.older_than);
+    repair.include_dead = true;
+    repair.limit = Some(purge.limit.min(MAX_ROUND));
+
+    Operations::new(admin).plan(&repair, |_| ()).await.map(|plan| plan.warnings()).unwrap_or_default()
 }
 
 #[async_trait(?Send)]
@@ -61,6 +76,9 @@ impl Batches for ByAge {
         let PurgeReport { purged, locked, .. } = table.named(batch)?;
         let deleted = purged.processed + purged.dead;
         report.add(deleted, purged.dead);
+        if purged.dead > 0 {
+            self.warnings.drain(..).for_each(|warning| report.warn(warning));
+        }
 
         // The count of each batch includes the rows that earlier batches skipped.
         self.locked.insert(table.destination().map(str::to_owned), locked);

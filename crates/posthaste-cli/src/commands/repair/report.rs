@@ -128,6 +128,12 @@ impl<'a> Report<'a> {
         self.changed.dead += dead;
     }
 
+    /// Prints a warning, and keeps it for the JSON.
+    pub(super) fn warn(&mut self, warning: String) {
+        warn(&warning);
+        self.warnings.push(warning);
+    }
+
     /// What was done or would be done, and to how many messages.
     fn shown(&self, options: &Options) -> (String, Tally) {
         if options.dry_run {

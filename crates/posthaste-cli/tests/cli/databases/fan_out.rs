@@ -1,6 +1,7 @@
 //! Routes to several destinations.
 
 mod delivery;
+mod erasure;
 mod leaving;
 mod on_call;
 mod operating;

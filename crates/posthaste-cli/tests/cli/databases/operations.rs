@@ -5,6 +5,7 @@ mod doctor;
 mod doctor_mysql;
 mod doctor_postgres;
 mod explain;
+mod purge;
 mod repair;
 mod retention;
 mod search;

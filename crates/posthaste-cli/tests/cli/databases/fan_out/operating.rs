@@ -74,3 +74,39 @@ fn cancel_and_discard_by_key_reach_every_copy(pair: &Pair) {
     pair.ok("purge --aggregate user/2 --yes");
     assert!(pair.fixture.list(&[]).is_empty());
 }
+
+#[matrix(sqlite, postgres, extended(mysql), slow(mariadb))]
+fn a_replay_for_a_new_destination_says_that_older_messages_are_in_other_branches(pair: &Pair) {
+    const WARNING: &str = "only in the branches of a and b";
+    let send = |key: &str| pair.fixture.enqueue_one(&["--event-type", "e", "--aggregate", key]);
+    let warns = |filter: &str| {
+        let result = pair.fixture.run(&pair.arguments(&format!("replay {filter} --dry-run")));
+        assert_eq!(result.code, 0, "{result:?}");
+        assert_eq!(result.stderr.contains(WARNING), result.stderr.contains("only in the"), "{result:?}");
+        result.stderr.contains(WARNING)
+    };
+    pair.ok("migrate");
+    send("order/1");
+    pair.ok("relay --drain");
+
+    pair.route(&["a", "b", "search"], "");
+    pair.ok("migrate");
+    pair.ok("relay --drain");
+    assert!(warns("--all --destination search"));
+
+    pair.ok("pause search");
+    send("order/2");
+    pair.ok("relay --drain");
+    assert!(!warns("--aggregate order/2 --destination search"), "its copy is pending");
+
+    pair.ok("resume search");
+    pair.ok("relay --drain");
+    assert!(warns("--all --destination search"));
+    for filter in ["--aggregate order/2 --destination search", "--all --destination a", "--all"] {
+        assert!(!warns(filter), "{filter}");
+    }
+
+    pair.ok("replay --all");
+    pair.ok("relay --drain");
+    assert_eq!((pair.counts(), pair.received("search").len()), ([4, 4], 2));
+}

@@ -1,0 +1,144 @@
+//! Finds the matching messages that a repair does not select, although the operator may expect it to.
+//!
+//! The results are only advice. The searches therefore have time limits, and their errors do not fail the repair.
+
+use std::time::{Duration, SystemTime};
+
+use crate::fan_out::Table;
+use crate::internal::text::counted;
+use crate::ops::filter::{Filter, StateFilter};
+use crate::ops::repair::Repair;
+use crate::ops::scanner::{Limits, Reader};
+use crate::{Clock, Error, SystemClock};
+
+/// A count ends once it has reached this number.
+const MAX_COUNTED: u64 = 10_000;
+/// The limit of a search that a repair runs beside its own work.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
+
+/// Warnings about the pending and dead messages that match the filter of a purge.
+pub(super) async fn kept_by_purge(tables: &[Table], limits: Limits, repair: &Repair) -> Vec<String> {
+    // A state or a list of ids says exactly what is meant, and an age alone is routine retention.
+    let conditions = Filter { destination: None, ..repair.filter.clone() };
+    if conditions.is_empty() || conditions.state.is_some() || !conditions.ids.is_empty() {
+        return Vec::new();
+    }
+    let limits = Limits { time: TIME_LIMIT, ..limits };
+    let mut warnings = Vec::new();
+
+    let age_limit =
+        repair.older_than.map(|age| SystemClock.now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
+    if let Some(pending) = enqueued_before(&repair.filter, age_limit) {
+        let in_state = Filter { state: Some(StateFilter::Pending), ..pending.clone() };
+        let count = Count::of(tables, limits, &in_state, None).await;
+        warnings.extend(count.describe("pending message").map(|messages| {
+            format!(
+                "{messages} that the filter matches; to delete them unsent, first run `{}`, and purge with --include-dead",
+                pending.command("cancel")
+            )
+        }));
+    }
+
+    if !repair.include_dead {
+        let dead = Filter { state: Some(StateFilter::Dead), ..repair.filter.clone() };
+        let count = Count::of(tables, limits, &dead, repair.older_than).await;
+        let warning = |letters| format!("{letters} that the filter matches; --include-dead deletes them");
+        warnings.extend(count.describe("dead letter").map(warning));
+    }
+    warnings
+}
+
+/// Narrows a filter to the messages from before a time. Returns `None` if no message can match then.
+fn enqueued_before(filter: &Filter, time: Option<SystemTime>) -> Option<Filter> {
+    let narrowed = Filter { until: filter.until.into_iter().chain(time).min(), ..filter.clone() };
+    narrowed.check().is_ok().then_some(narrowed)
+}
+
+#[derive(Default)]
+struct Count {
+    found: u64,
+    is_partial: bool,
+}
+
+impl Count {
+    async fn of(tables: &[Table], limits: Limits, filter: &Filter, older_than: Option<Duration>) -> Self {
+        let mut count = Self::default();
+        for table in tables {
+            let is_complete = count.add(Reader::of(table, limits), filter, older_than).await.unwrap_or(false);
+            count.is_partial |= !is_complete;
+        }
+        count
+    }
+
+    /// Returns whether it has seen every match in the table.
+    async fn add(
+        &mut self,
+        reader: Reader<'_>,
+        filter: &Filter,
+        older_than: Option<Duration>,
+    ) -> Result<bool, Error> {
+        let mut scanner = reader.scan(filter).await?;
+        scanner.request.older_than = older_than;
+        while scanner.can_continue() && self.found < MAX_COUNTED {
+            self.found += scanner.step().await?.len() as u64;
+        }
+        Ok(scanner.is_finished)
+    }
+
+    /// The start of a sentence, unless nothing is left.
+    fn describe(&self, noun: &str) -> Option<String> {
+        match (self.found, self.is_partial) {
+            (0, false) => None,
+            (0, true) => Some(format!("this purge may leave {noun}s")),
+            (found, false) => Some(format!("this purge leaves {}", counted(found, noun))),
+            (found, true) => Some(format!("this purge leaves at least {}", counted(found, noun))),
+        }
+    }
+}
+
+/// A warning if other branches have published messages that `own` lacks, and that precede the oldest selected one.
+///
+/// Newer messages are no surprise, because their routes have decided who gets them.
+pub(super) async fn only_in_other_branches(
+    own: &Table,
+    others: &[Table],
+    limits: Limits,
+    repair: &Repair,
+    oldest_selected: Option<SystemTime>,
+) -> Option<String> {
+    let destination = own.destination()?;
+    let published =
+        Filter { state: Some(StateFilter::Processed), destination: None, ..repair.filter.clone() };
+    let older = enqueued_before(&published, oldest_selected)?;
+    // If nothing is selected, this warning is the only result of the command.
+    let limits = if oldest_selected.is_some() { Limits { time: TIME_LIMIT, ..limits } } else { limits };
+
+    let mut names = Vec::new();
+    for table in others {
+        let Some(name) = table.destination() else { continue };
+        if has_more_than(Reader::of(table, limits), Reader::of(own, limits), &older).await.unwrap_or(false) {
+            names.push(name);
+        }
+    }
+
+    let branches = match names.split_last()? {
+        (only, []) => format!("branch of {only}"),
+        (last, rest) => format!("branches of {} and {last}", rest.join(", ")),
+    };
+    Some(format!(
+        "older matching messages exist only in the {branches}, so they are not sent to {destination}; a replay sends each \
+         copy to its own destination"
+    ))
+}
+
+/// Whether `other` has a matching message that `own` has in no state.
+async fn has_more_than(other: Reader<'_>, own: Reader<'_>, filter: &Filter) -> Result<bool, Error> {
+    let mut scanner = other.scan(filter).await?;
+    while scanner.can_continue() {
+        let ids: Vec<_> = scanner.step().await?.iter().map(|(_, entry)| entry.info.id).collect();
+        if own.lookup(&ids, None).await?.len() < ids.len() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
