@@ -67,8 +67,8 @@ pub enum FailureHint {
     /// every attempt counts. An explicit `max_attempts` disables the period.
     GracePeriod(Duration),
     /// The error is also the destination's answer to an exceeded quota, which lets some records through. No attempt counts
-    /// until the destination has failed like this for this long, without accepting any record that had failed. The error is
-    /// then judged by its class and scope. An explicit `max_attempts` disables the period.
+    /// until the record has failed like this for this long, while no retry of any record has succeeded. The error is then
+    /// judged by its class and scope. An explicit `max_attempts` disables the period.
     Quota(Duration),
 }
 

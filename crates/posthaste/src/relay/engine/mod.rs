@@ -646,7 +646,7 @@ impl Engine {
     }
 
     fn on_published(&mut self, attempt: &Attempt, now: Instant) {
-        self.dispatcher.health_mut(attempt.dest).published(&attempt.record);
+        self.dispatcher.health_mut(attempt.dest).published(&attempt.record, now);
         self.settle(attempt, Outcome::Processed, false, now);
         self.buffer.resume_key(attempt.ticket.id);
     }

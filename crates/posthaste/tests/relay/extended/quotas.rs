@@ -102,11 +102,32 @@ async fn a_message_that_is_always_refused_becomes_a_dead_letter_after_the_quota_
 
 #[tokio::test(start_paused = true)]
 async fn a_drain_waits_for_a_quota_and_for_the_first_attempt_of_a_bad_message() {
-    let (store, gateway) = (database(4), Gateway::new(4, 5.0, secs(40)));
-    let bad = enqueue_one(&store, message("bad", 1_000));
-    enqueue_many(&store, 300, |key| message("good", key));
+    for (partitions, rate) in [(4, 5.0), (32, 0.5), (1, 0.0)] {
+        let (store, gateway) = (database(4), Gateway::new(partitions, rate, secs(40)));
+        let bad = enqueue_one(&store, message("bad", 1_000));
+        enqueue_many(&store, 300, |key| message("good", key));
 
-    within(secs(40) + PERIOD + secs(60), relay(&store, &gateway).build().unwrap().drain()).await.unwrap();
-    assert_eq!(count(&store, State::Processed), 300);
-    assert!(attempts(&store, bad) > 0);
+        let relay = relay(&store, &gateway).build().unwrap();
+        within(secs(40) + PERIOD + secs(60), relay.drain()).await.unwrap();
+        assert_eq!(count(&store, State::Processed), 300, "{gateway:?}");
+        assert!(attempts(&store, bad) > 0, "{gateway:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_message_does_not_use_up_the_period_of_the_others() {
+    let (store, gateway) = (database(4), Gateway::new(1, 2.0, Duration::from_hours(1)));
+    let _relay = start(relay(&store, &gateway));
+    pass(secs(5)).await;
+    enqueue_one(&store, message("bad", 1_000));
+    enqueue_one(&store, message("good", 1_001));
+    within(PERIOD + secs(60), store.until(|store| count(store, State::Dead) == 1)).await;
+
+    let mut ids = Vec::new();
+    for key in 0..100 {
+        ids.push(enqueue_one(&store, message("good", key)));
+        pass(millis(30)).await;
+    }
+    within(secs(100), store.until(|store| count(store, State::Processed) == 101)).await;
+    assert!(ids.iter().all(|id| attempts(&store, *id) == 0));
 }

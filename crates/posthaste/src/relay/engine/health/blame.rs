@@ -66,8 +66,8 @@ impl Judge {
         self.evidence.accepted(began, ended);
     }
 
-    pub(super) fn published(&mut self, record: &Record) {
-        self.messages.accepted(record.id);
+    pub(super) fn published(&mut self, record: &Record, now: Instant) {
+        self.messages.accepted(record.id, now);
         self.refusals.accepted(record);
     }
 
@@ -97,7 +97,10 @@ impl Judge {
 
         let failures = message.failures.saturating_add(1);
         let charge = if incident.is_batch() { Charge::Target } else { decision.charge };
-        let history = History { scope: incident.part(), failures, latest, charge, ended: number };
+        let may_be_quota = matches!(error.hint(), Some(FailureHint::Quota(_)));
+        let over_quota_since = may_be_quota.then(|| self.messages.over_quota_since(attempt.record.id, now));
+        let history =
+            History { scope: incident.part(), failures, latest, charge, ended: number, over_quota_since };
         self.messages.insert(attempt.record.id, history);
         if !incident.is_batch() {
             let accepted = self.evidence.newest_accepted();
@@ -139,6 +142,7 @@ impl Judge {
             is_lone: scope.is_target() && by_whole > Blame::None && unexplained == 1,
             failures: earlier.map_or(0, |history| history.failures),
             attempts: attempt.record.attempts,
+            over_quota: now - self.messages.over_quota_since(attempt.record.id, now),
             previous: earlier.map_or(Charge::Target, |history| history.charge),
         };
         let failure = |blame| Failure { began, ended: number, was_blamed: blame > Blame::None };
@@ -152,18 +156,13 @@ impl Judge {
             .ledger
             .with_evidence(scope, now, |evidence| (evidence.unexplained(), evidence.failing_since(now)));
         let opened = circuits.opened_at(part).unwrap_or(now);
-        let refused = match error.hint() {
-            Some(FailureHint::GracePeriod(_)) => self.messages.refused(part, now),
-            // The targets of a destination share its quota.
-            Some(FailureHint::Quota(_)) => self.messages.refused(Scope::Destination, now),
-            _ => Duration::ZERO,
-        };
+        let has_grace = matches!(error.hint(), Some(FailureHint::GracePeriod(_)));
 
         TargetFacts {
             unexplained: if part == scope { unexplained } else { 1 },
             poison: self.messages.poison(now),
             outage: now - since.map_or(opened, |since| since.min(opened)),
-            refused,
+            refused: if has_grace { self.messages.refused(part, now) } else { Duration::ZERO },
             is_unreachable: circuits.is_unreachable(),
             is_of_key: part != scope,
             can_shed: circuits.can_shed(attempt),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::breaker::{Basis, Blocks};
 use super::concurrency::Congestion;
+use crate::internal::backoff::exponential;
 use crate::publisher::{FailureClass, FailureHint, FailureScope, PublishError};
 use crate::relay::group::Blame;
 use crate::retry::RetryPolicy;
@@ -38,6 +39,8 @@ pub(super) struct MessageFacts {
     pub(super) failures: u32,
     /// The number of its counted attempts.
     pub(super) attempts: u32,
+    /// How long its failures may have meant an exceeded quota, while no retry has succeeded.
+    pub(super) over_quota: Duration,
     pub(super) previous: Charge,
 }
 
@@ -61,7 +64,7 @@ pub(super) struct TargetFacts {
     pub(super) poison: usize,
     /// How long it has accepted nothing.
     pub(super) outage: Duration,
-    /// How long it has failed with errors for which the publisher sets a period without attempts.
+    /// How long it has failed with errors for which the publisher sets a grace period.
     pub(super) refused: Duration,
     /// A connection to the destination has failed, and it has not answered since.
     pub(super) is_unreachable: bool,
@@ -136,7 +139,6 @@ impl Symptom {
         let scope = error.scope().filter(|_| class != FailureClass::Rejected);
         let exempt = error.uncounted_retry(retry).map(RetryDelay::Fixed);
         let plain = Self { class, scope, is_denied: false, exempt };
-        let grace_delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
 
         let is_blamed_again = message.blame > Blame::None && message.previous == Charge::Message;
         let is_guilty = message.blame == Blame::Proven || is_blamed_again;
@@ -150,13 +152,25 @@ impl Symptom {
             },
             Some(FailureHint::GracePeriod(period)) if !retry.has_explicit_limit() => {
                 let applies = plain.exempt.is_some() || target.refused < period;
-                let exempt = applies.then_some(RetryDelay::Fixed(grace_delay));
+                let delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
+                let exempt = applies.then_some(RetryDelay::Fixed(delay));
                 Self { scope: scope.filter(|_| applies), exempt, ..plain }
             }
-            Some(FailureHint::Quota(period)) if !retry.has_explicit_limit() && target.refused < period => {
-                Self { exempt: Some(RetryDelay::Awaited(grace_delay)), ..plain }
+            Some(FailureHint::Quota(period))
+                if !retry.has_explicit_limit() && message.over_quota < period =>
+            {
+                let delay = exponential(GRACE_DELAYS.0, message.failures, GRACE_DELAYS.1);
+                Self { exempt: Some(RetryDelay::Awaited(delay)), ..plain }
             }
             _ => plain,
+        }
+    }
+
+    /// The class for the breaker. Under a quota, a drain waits for the breaker as it does during throttling.
+    fn treated_as(&self) -> FailureClass {
+        match self.exempt {
+            Some(RetryDelay::Awaited(_)) => FailureClass::Throttled { retry_after: None },
+            _ => self.class,
         }
     }
 
@@ -198,7 +212,7 @@ pub(super) fn decide(
     policy: Policy<'_>,
 ) -> Decision {
     let symptom = Symptom::of(error, message, target, policy.retry);
-    let class = symptom.class;
+    let class = symptom.treated_as();
     let is_outage = symptom.is_outage();
     let is_first = message.failures == 0;
     let could_count = symptom.counts_if_blamed(policy.retry);
@@ -247,7 +261,7 @@ pub(super) fn decide(
     let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
     let is_deferred = is_first && scope == FailureScope::Unknown && could_count && !counts;
 
-    let is_cheap = class == FailureClass::Failed && error.retry_after().is_none();
+    let is_cheap = symptom.class == FailureClass::Failed && error.retry_after().is_none();
     // Several failures were the messages' own, so further ones suggest neither an outage nor overload.
     let is_selective = target.poison >= FAILURES_FOR_OUTAGE;
     let needed = if is_cheap || is_selective { ERRORS_FOR_OUTAGE } else { FAILURES_FOR_OUTAGE };

@@ -24,6 +24,8 @@ pub(super) struct History {
     pub(super) charge: Charge,
     /// The event number of its latest failure, even if that had no scope.
     pub(super) ended: u64,
+    /// Since when each of its failures may have meant an exceeded quota.
+    pub(super) over_quota_since: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ pub(super) struct Histories {
     poison: Option<(usize, Instant)>,
     /// The first and the latest failure of each target that had a grace period of the publisher.
     refusals: HashMap<Scope, (Instant, Instant)>,
+    /// When a message that had failed was last accepted.
+    recovered_at: Option<Instant>,
 }
 
 impl Histories {
@@ -51,6 +55,7 @@ impl Histories {
     pub(super) fn touch(&mut self, id: MessageId, ended: u64) {
         if let Some(history) = self.messages.get_mut(&id) {
             history.ended = ended;
+            history.over_quota_since = None;
         }
     }
 
@@ -59,14 +64,14 @@ impl Histories {
         self.messages.remove(&id).is_some()
     }
 
-    pub(super) fn accepted(&mut self, id: MessageId) {
+    pub(super) fn accepted(&mut self, id: MessageId, now: Instant) {
         if !self.messages.is_empty()
             && let Some(history) = self.messages.remove(&id)
         {
             self.poison = None;
             // Only a message that had failed ends the period, because a target may accept some and never others.
             self.refusals.remove(&history.scope);
-            self.refusals.remove(&Scope::Destination);
+            self.recovered_at = Some(now);
         }
     }
 
@@ -80,6 +85,13 @@ impl Histories {
         let since = known.map_or(now, |(first, _)| *first);
         self.refusals.insert(target, (since, now));
         now - since
+    }
+
+    /// When the period without attempts began, for a message whose failure may mean an exceeded quota. A retry that succeeds
+    /// at any target begins it again, because that shows that the refusals pass.
+    pub(super) fn over_quota_since(&self, id: MessageId, now: Instant) -> Instant {
+        let since = self.get(id).and_then(|history| history.over_quota_since).unwrap_or(now);
+        self.recovered_at.map_or(since, |recovered_at| since.max(recovered_at))
     }
 
     pub(super) fn add_poison(&mut self, now: Instant) {

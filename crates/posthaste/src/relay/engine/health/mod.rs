@@ -347,8 +347,8 @@ impl HealthTracker {
     }
 
     /// Forgets the failures of a message.
-    pub(super) fn published(&mut self, record: &Record) {
-        self.judge.published(record);
+    pub(super) fn published(&mut self, record: &Record, now: Instant) {
+        self.judge.published(record, now);
         self.batches.remove(record.id);
     }
 

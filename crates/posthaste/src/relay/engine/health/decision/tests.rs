@@ -191,7 +191,7 @@ fn a_grace_period_of_the_publisher_replaces_that_of_the_relay() {
 #[test]
 fn an_error_that_may_mean_a_quota_is_judged_as_usual_after_its_period() {
     let quota = || unclear().with_hint(FailureHint::Quota(MINUTES));
-    let is_over = |_: &mut MessageFacts, target: &mut TargetFacts| target.refused = MINUTES;
+    let is_over = |message: &mut MessageFacts, _: &mut TargetFacts| message.over_quota = MINUTES;
     check([
         (quota(), Case::overtaken(), (Key, 0, RetryDelay::Awaited(GRACE_DELAYS.0))),
         (quota(), Case::overtaken().limited(), (Key, 1, RetryDelay::Policy)),
