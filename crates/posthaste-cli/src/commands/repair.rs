@@ -9,8 +9,8 @@ pub(super) mod report;
 use std::num::NonZeroUsize;
 
 use indicatif::ProgressBar;
-use posthaste::Purge;
 use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped, StateFilter};
+use posthaste::{Purge, Route};
 
 use self::by_age::ByAge;
 pub(super) use self::options::Options;
@@ -94,7 +94,9 @@ pub(super) async fn execute(
     options: &Options,
     config: &Configuration,
 ) -> Result<(), Failure> {
-    let work = async |_: &Outbox, database| prepare(database, repair, options).await;
+    let work = async |outbox: &Outbox, database| {
+        prepare(database, config.routing.relay_routes(&outbox.name), repair, options).await
+    };
     let mut jobs = filter::in_each_outbox(outboxes, config, &repair.filter, work).await?;
     let is_many = outboxes.is_many();
     jobs.print_failures("error");
@@ -129,7 +131,12 @@ pub(super) async fn execute(
     if total.skipped.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) -> Result<Job<'a>, Failure> {
+async fn prepare<'a>(
+    database: Database,
+    routes: Vec<Route>,
+    repair: &'a Repair,
+    options: &Options,
+) -> Result<Job<'a>, Failure> {
     if let (Action::Purge, Some(older_than), Some(limit)) =
         (repair.action, repair.older_than, repair.total_limit)
         && repair.filter.is_empty()
@@ -139,7 +146,7 @@ async fn prepare<'a>(database: Database, repair: &'a Repair, options: &Options) 
         let work = Box::new(ByAge::new(database.admin.clone(), purge).await);
         return Ok(Job { report: Report::new(repair), work, admin: database.admin, failure: None });
     }
-    let plan = select(&database, repair).await?;
+    let plan = select(&database, routes, repair).await?;
     // An id that one of many outboxes lacks may be in another.
     plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
     plan.warnings().iter().for_each(|warning| warn(warning));
@@ -183,14 +190,14 @@ fn take_unknown(jobs: &mut Batch<Job<'_>>) -> Vec<Skipped> {
     lacking.reduce(|all, own| all.into_iter().filter(|it| own.contains(it)).collect()).unwrap_or_default()
 }
 
-async fn select(database: &Database, repair: &Repair) -> Result<Plan, Failure> {
+async fn select(database: &Database, routes: Vec<Route>, repair: &Repair) -> Result<Plan, Failure> {
     // The spinner is drawn only on a terminal.
     let spinner = ProgressBar::new_spinner();
     let progress = |found| {
         spinner.set_message(format!("searching: {found} found"));
         spinner.tick();
     };
-    let plan = Operations::new(database.admin.clone()).plan(repair, progress).await;
+    let plan = Operations::new(database.admin.clone()).with_routes(routes).plan(repair, progress).await;
     spinner.finish_and_clear();
 
     let mut plan = plan?;

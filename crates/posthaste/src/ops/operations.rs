@@ -40,7 +40,7 @@ impl Operations {
         Self { admin, routes: Arc::default(), limits: Limits::DEFAULT, explained: None }
     }
 
-    /// Sets the relays' routes, so that an explanation can name a message's destination. The database does not store them.
+    /// Sets the relays' routes, so that explanations and warnings know a message's destination. The database does not store them.
     pub fn with_routes(mut self, routes: Vec<Route>) -> Self {
         self.routes = routes.into();
         self
@@ -163,7 +163,7 @@ impl Operations {
     /// more than [`Plan::MAX_MESSAGES`].
     pub async fn plan(&self, repair: &Repair, progress: impl FnMut(u64) + Send) -> Result<Plan, Error> {
         repair.filter.check()?;
-        Plan::new(self.tables(&Filter::default()).await?, self.limits, repair, progress).await
+        Plan::new(self.tables(&Filter::default()).await?, &self.routes, self.limits, repair, progress).await
     }
 
     /// The addition that would speed up a search for the filter. It is only advice, so an error gives `None`.

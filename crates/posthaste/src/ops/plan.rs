@@ -8,7 +8,6 @@ mod parked;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::ops::Range;
-use std::time::SystemTime;
 
 use self::overtaken::Overtaken;
 use self::parked::Parked;
@@ -21,7 +20,7 @@ use crate::admin::{Action, Entry, Target};
 use crate::fan_out::Table;
 use crate::internal::history::with_author;
 use crate::internal::text::counted;
-use crate::{Error, MessageId, State};
+use crate::{Error, MessageId, Route, State};
 
 const MAX_BATCH: usize = 1_000;
 const SAMPLE_SIZE: usize = 10;
@@ -63,8 +62,6 @@ pub struct Plan {
     overtaken: Vec<Overtaken>,
     /// For each table, the parked keys whose dead letters a purge deletes.
     parked: Vec<Parked>,
-    /// When the oldest selected message was enqueued.
-    oldest: Option<SystemTime>,
     /// Warnings about the messages that are not selected.
     of_others: Vec<String>,
     suggested_index: Option<&'static str>,
@@ -84,6 +81,7 @@ impl Plan {
 
     pub(super) async fn new(
         tables: Vec<Table>,
+        routes: &[Route],
         limits: Limits,
         repair: &Repair,
         progress: impl FnMut(u64) + Send,
@@ -108,7 +106,7 @@ impl Plan {
         }
 
         plan.of_others = Box::pin(Self::omitted_tables(&others, limits, repair)).await?;
-        let effects = Box::pin(plan.effects_on_others(&others, limits, repair)).await;
+        let effects = Box::pin(plan.effects_on_others(&others, routes, limits, repair)).await;
         plan.of_others.extend(effects);
         Ok(plan)
     }
@@ -132,7 +130,13 @@ impl Plan {
     }
 
     /// Warnings about the messages that a purge keeps or frees, or that a replay for one destination cannot reach.
-    async fn effects_on_others(&self, others: &[Table], limits: Limits, repair: &Repair) -> Vec<String> {
+    async fn effects_on_others(
+        &self,
+        others: &[Table],
+        routes: &[Route],
+        limits: Limits,
+        repair: &Repair,
+    ) -> Vec<String> {
         match (self.action, self.tables.as_slice()) {
             (Action::Purge, tables) => {
                 let mut warnings = omissions::kept_by_purge(tables, limits, repair).await;
@@ -142,9 +146,9 @@ impl Plan {
                 }
                 warnings
             }
-            (Action::Replay, [own]) if repair.filter.destination.is_some() => Vec::from_iter(
-                omissions::only_in_other_branches(own, others, limits, repair, self.oldest).await,
-            ),
+            (Action::Replay, [own]) if repair.filter.destination.is_some() => {
+                Vec::from_iter(omissions::only_in_other_branches(own, others, routes, limits, repair).await)
+            }
             _ => Vec::new(),
         }
     }
@@ -171,7 +175,6 @@ impl Plan {
             is_by_id: !repair.filter.ids.is_empty(),
             overtaken: tables.iter().map(|_| Overtaken::default()).collect(),
             parked: tables.iter().map(|_| Parked::default()).collect(),
-            oldest: None,
             of_others: Vec::new(),
             suggested_index: None,
             revisions: Vec::new(),
@@ -225,7 +228,6 @@ impl Plan {
             return Err(Error::invalid_input(text));
         }
         self.targets.push(Selected::new(self.action, &entry));
-        self.oldest = self.oldest.into_iter().chain([entry.info.enqueued_at]).min();
         self.dead += usize::from(entry.info.state == State::Dead);
         self.in_flight += u64::from(self.action == Action::Cancel && entry.info.state == State::Ready);
         self.scheduled += u64::from(self.action == Action::Retry && !entry.has_failed());

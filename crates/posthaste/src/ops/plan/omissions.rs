@@ -4,15 +4,18 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::admin::Entry;
 use crate::fan_out::Table;
 use crate::internal::text::counted;
 use crate::ops::filter::{Filter, StateFilter};
 use crate::ops::repair::Repair;
 use crate::ops::scanner::{Limits, Reader};
-use crate::{Clock, Error, SystemClock};
+use crate::{Clock, Error, Route, SystemClock};
 
 /// A count ends once it has reached this number.
 const MAX_COUNTED: u64 = 10_000;
+/// A table is in about the order of enqueueing, so its oldest message is among this many first ones.
+const FIRST_ROWS: usize = 1_000;
 /// The limit of a search that a repair runs beside its own work.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 
@@ -29,12 +32,12 @@ pub(super) async fn kept_by_purge(tables: &[Table], limits: Limits, repair: &Rep
     let age_limit =
         repair.older_than.map(|age| SystemClock.now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
     if let Some(pending) = enqueued_before(&repair.filter, age_limit) {
-        let in_state = Filter { state: Some(StateFilter::Pending), ..pending.clone() };
-        let count = Count::of(tables, limits, &in_state, None).await;
+        let pending = Filter { state: Some(StateFilter::Pending), ..pending };
+        let count = Count::of(tables, limits, &pending, None).await;
         warnings.extend(count.describe("pending message").map(|messages| {
             format!(
-                "{messages} that the filter matches; to delete them unsent, first run `{}`, and purge with --include-dead",
-                pending.command("cancel")
+                "{messages} that the filter matches; to delete them unsent, first cancel them with the same filter, and \
+                 purge with --include-dead"
             )
         }));
     }
@@ -96,27 +99,25 @@ impl Count {
     }
 }
 
-/// A warning if other branches have published messages that `own` lacks, and that precede the oldest selected one.
-///
-/// Newer messages are no surprise, because their routes have decided who gets them.
+/// A warning if other branches have published messages from before `own` was in use, which the routes would now send to it.
 pub(super) async fn only_in_other_branches(
     own: &Table,
     others: &[Table],
+    routes: &[Route],
     limits: Limits,
     repair: &Repair,
-    oldest_selected: Option<SystemTime>,
 ) -> Option<String> {
     let destination = own.destination()?;
+    let limits = Limits { time: TIME_LIMIT, ..limits };
     let published =
         Filter { state: Some(StateFilter::Processed), destination: None, ..repair.filter.clone() };
-    let older = enqueued_before(&published, oldest_selected)?;
-    // If nothing is selected, this warning is the only result of the command.
-    let limits = if oldest_selected.is_some() { Limits { time: TIME_LIMIT, ..limits } } else { limits };
+    let older = enqueued_before(&published, first_enqueued(Reader::of(own, limits)).await.ok()?)?;
 
     let mut names = Vec::new();
     for table in others {
         let Some(name) = table.destination() else { continue };
-        if has_more_than(Reader::of(table, limits), Reader::of(own, limits), &older).await.unwrap_or(false) {
+        let is_routed = |entry: &Entry| may_be_routed(entry, routes, destination);
+        if has_any(Reader::of(table, limits), &older, is_routed).await.unwrap_or(false) {
             names.push(name);
         }
     }
@@ -131,12 +132,36 @@ pub(super) async fn only_in_other_branches(
     ))
 }
 
-/// Whether `other` has a matching message that `own` has in no state.
-async fn has_more_than(other: Reader<'_>, own: Reader<'_>, filter: &Filter) -> Result<bool, Error> {
-    let mut scanner = other.scan(filter).await?;
+/// When the oldest of a table's first messages was enqueued, unless it is empty.
+async fn first_enqueued(reader: Reader<'_>) -> Result<Option<SystemTime>, Error> {
+    let all = Filter::default();
+    let mut scanner = reader.scan(&all).await?;
+    scanner.request.rows = scanner.request.rows.min(FIRST_ROWS);
+    Ok(scanner.step().await?.iter().map(|(_, entry)| entry.info.enqueued_at).min())
+}
+
+/// Whether the routes may send a message to a destination. Its headers are unknown, and the routes may be too.
+fn may_be_routed(entry: &Entry, routes: &[Route], destination: &str) -> bool {
+    let info = &entry.info;
+    for route in routes.iter().filter(|route| route.matches_types(&info.event_type, &info.aggregate_type)) {
+        if route.to.iter().any(|name| name == destination) {
+            return true;
+        }
+        if !route.has_headers() {
+            return false;
+        }
+    }
+    routes.is_empty()
+}
+
+async fn has_any(
+    reader: Reader<'_>,
+    filter: &Filter,
+    is_wanted: impl Fn(&Entry) -> bool,
+) -> Result<bool, Error> {
+    let mut scanner = reader.scan(filter).await?;
     while scanner.can_continue() {
-        let ids: Vec<_> = scanner.step().await?.iter().map(|(_, entry)| entry.info.id).collect();
-        if own.lookup(&ids, None).await?.len() < ids.len() {
+        if scanner.step().await?.iter().any(|(_, entry)| is_wanted(entry)) {
             return Ok(true);
         }
     }

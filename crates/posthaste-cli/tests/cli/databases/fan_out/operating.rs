@@ -110,3 +110,21 @@ fn a_replay_for_a_new_destination_says_that_older_messages_are_in_other_branches
     pair.ok("relay --drain");
     assert_eq!((pair.counts(), pair.received("search").len()), ([4, 4], 2));
 }
+
+#[test]
+fn a_replay_does_not_warn_about_messages_that_were_routed_elsewhere() {
+    let pair = Pair::on(crate::support::Engine::Sqlite);
+    pair.route(&["a", "b"], "event_type = 'order.*'\n[[routes]]\nto = 'a'");
+    pair.ok("migrate");
+    let warns = |arguments: &[&str]| pair.fixture.run(arguments).stderr.contains("only in the branch of a");
+    for event_type in ["user.created", "order.paid", "user.deleted"] {
+        pair.fixture.enqueue_one(&["--event-type", event_type]);
+        pair.ok("relay --drain");
+    }
+
+    assert!(!warns(&pair.arguments("replay --all --destination b --dry-run")));
+    // Without the routes, only a message from before the destination's first one is remarkable.
+    for (event_type, expected) in [("user.created", true), ("user.deleted", false)] {
+        assert_eq!(warns(&["replay", "--event-type", event_type, "--destination", "b"]), expected);
+    }
+}
