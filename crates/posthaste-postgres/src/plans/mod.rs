@@ -161,6 +161,34 @@ async fn only_a_search_by_time_reads_the_time_index() {
     }
 }
 
+/// A prepared statement keeps the plan that it got while the table was empty, until the table is analysed.
+#[needs(private_postgres)]
+#[tier(extended)]
+#[tokio::test]
+async fn a_read_never_uses_the_index_of_all_keys() {
+    for partition in [None, Some(Partition::Month)] {
+        let fixture = Fixture::new(partition).await;
+        fixture.store.apply_addition(Addition::AGGREGATE_INDEX).await.unwrap();
+        let publish = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, status)
+            SELECT 'e', 'order', n, 1 FROM generate_series(1, 20) n";
+        let schedule = "UPDATE {}outbox SET status = 0, next_attempt_at = now()";
+        let analyse = "ANALYZE {}outbox";
+
+        for change in ["", "VACUUM ANALYZE {}outbox", publish, analyse, schedule, analyse] {
+            fixture.execute(change).await;
+            let values = fetch_params(i64::MIN);
+            for name in ["fetch", "fetch_due"] {
+                let params = values.each_ref().map(Box::as_ref);
+                let plan = fixture.explain_generic(&fixture.begin, &fixture.sql[name], &params).await;
+                let is_by_aggregate =
+                    |line: &str| line.contains("by_aggregate") || line.contains("aggregate_id_id_idx");
+                assert!(!plan.lines().any(is_by_aggregate), "{name} after {change:?}: {plan}");
+            }
+        }
+        fixture.drop_schema().await;
+    }
+}
+
 async fn days_with_a_backlog() -> Fixture {
     let fixture = Fixture::new(Some(Partition::Day)).await;
     fixture.execute("VACUUM ANALYZE {}outbox").await;

@@ -45,7 +45,7 @@ WITH {schedule_checks:}, missed AS MATERIALIZED (
     -- The keys of all rows that can block, if there are fewer such rows than keys to probe.
     SELECT array_agg(aggregate_type) AS types, array_agg(aggregate_id) AS ids FROM (
         SELECT aggregate_type, aggregate_id FROM {outbox} WHERE next_attempt_at IS NOT NULL AND aggregate_id <> ''
-        LIMIT (SELECT count(*) FROM page_key)
+        ORDER BY aggregate_type, aggregate_id, seq LIMIT (SELECT count(*) FROM page_key)
     ) b
     HAVING count(*) < (SELECT count(*) FROM page_key)
 ), blocker AS MATERIALIZED (
