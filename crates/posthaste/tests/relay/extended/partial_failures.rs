@@ -318,6 +318,11 @@ async fn a_backlog_does_not_overload_a_small_receiver() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_concurrency_grows_at_a_slow_receiver_whose_responses_arrive_together() {
+    small_receiver(60, 6_000, 900).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_receiver_that_sheds_load_is_kept_busy_and_is_not_an_outage() {
     for (status, workers, total) in [(429, 4, 400), (503, 4, 400), (429, 20, 800), (503, 20, 800)] {
         for receiver in Receiver::layouts(|| Receiver::new(|_| OK)) {

@@ -85,6 +85,11 @@ impl Round {
         Self { size, skipped, ..Self::default() }
     }
 
+    /// Makes its members the last of the next `requests`.
+    pub(super) fn end_after(&mut self, requests: usize) {
+        self.skipped = requests.saturating_sub(self.size);
+    }
+
     pub(super) fn started(&mut self, start: Start, load: usize, peers: usize) {
         if self.skipped > 0 {
             self.skipped -= 1;

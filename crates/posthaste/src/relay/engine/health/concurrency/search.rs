@@ -310,13 +310,19 @@ impl Search {
     fn try_higher(&mut self, Sample { load, latency, .. }: Sample) {
         let base = self.base as f64;
         let safe = load * TIMEOUT_HEADROOM * self.receiver.timeout.as_secs_f64() / latency;
-        if safe < base && load < base * FULL_LOAD {
+        let missed_queue = safe < base && load < base * FULL_LOAD;
+        if missed_queue && !self.previous.is_saturated {
             return self.begin_round(self.base);
         }
 
         let min_growth = if base < HIGH_LOAD { MIN_GROWTH } else { MIN_GROWTH_AT_HIGH_LOAD };
         let limit = safe.clamp(base * min_growth, base * 2.0).ceil() as usize;
         self.begin_round(limit.min(self.max));
+
+        // Responses that arrive together make every round the start of a burst. The trial then measures the burst's end.
+        if missed_queue {
+            self.round.end_after(self.limit);
+        }
     }
 
     fn try_lower(&mut self, sample: Sample) {
