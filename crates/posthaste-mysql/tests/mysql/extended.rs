@@ -13,3 +13,4 @@ mod network;
 mod partitions;
 mod sequence;
 mod simulation;
+mod turns;

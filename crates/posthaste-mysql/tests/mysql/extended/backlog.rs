@@ -75,7 +75,7 @@ async fn late_position(fixture: &Fixture) -> Position {
     records.iter().find(|record| record.event_type == "late").unwrap().position
 }
 
-async fn on_every_outbox(test: impl AsyncFn(Fixture)) {
+pub(super) async fn on_every_outbox(test: impl AsyncFn(Fixture)) {
     let on = async |server| {
         let [new, partitioned, released] = outboxes(server).await;
         tokio::join!(test(new), test(partitioned), test(released));
