@@ -28,7 +28,7 @@ impl Gateway {
 
     fn take_from_quota(&self) -> bool {
         let now = Instant::now();
-        let (unused, at) = &mut *self.bucket.lock().unwrap();
+        let (unused, at) = &mut *self.bucket.lock().expect("no test has panicked");
         *unused = (*unused + (now - *at).as_secs_f64() * self.rate).min(self.rate * 2.0);
         *at = now;
 
@@ -50,7 +50,7 @@ impl Publisher for Gateway {
     }
 
     fn target(&self, record: &Record) -> Option<String> {
-        let key: u64 = record.aggregate.aggregate_id().parse().unwrap();
+        let key: u64 = record.aggregate.aggregate_id().parse().expect("the keys are numbers");
         Some((key % self.partitions).to_string())
     }
 

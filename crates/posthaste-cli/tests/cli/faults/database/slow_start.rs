@@ -32,7 +32,10 @@ fn the_error_names_connect_timeout_and_raising_it_helps(db: &Fixture) {
     let patient = url(120);
     std::thread::scope(|scope| {
         let running = commands.map(|command| scope.spawn(|| run_at(&patient, command)));
-        // This exceeds the default lease and every default timeout.
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the wait must exceed the lease and every default timeout"
+        )]
         std::thread::sleep(Duration::from_secs(15));
         proxy.heal();
         for command in running {

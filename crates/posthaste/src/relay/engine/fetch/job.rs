@@ -223,7 +223,7 @@ mod tests {
     fn scans_of_undeliverable_rows_grow_until_they_are_slow() {
         let mut schedule = Schedule::new(Job::Tail);
         let now = crate::clock::test_instant();
-        let sparse = PageShape { rows: 0, is_complete: false, is_crowded: false, unscanned: None };
+        let sparse = PageShape { rows: 0, due: 0, is_complete: false, is_crowded: false, unscanned: None };
         let budgets = [false, false, true, true, true, false, false].map(|is_slow| {
             let budget = schedule.start(Lane(0), 100, 10_000);
             schedule.finish(sparse, 100, is_slow, now);
