@@ -173,9 +173,6 @@ pub struct Fetched {
     /// For each scan, a position at or before the first unscheduled record in the scanned range that was inserted but
     /// not yet visible. `None` if there was no such record.
     pub uncommitted: Vec<Option<Position>>,
-    /// How many rows a scan must read to be worth its fixed cost. The default is 0, for a store whose scans are cheap to start.
-    #[doc(hidden)]
-    pub efficient_scan_rows: usize,
 }
 
 impl Fetched {
@@ -184,7 +181,6 @@ impl Fetched {
         Self {
             due: vec![DueProgress::new(None, true); page.reached.len()],
             horizon: None,
-            efficient_scan_rows: 0,
             uncommitted: vec![None; page.reached.len()],
             page,
         }

@@ -18,8 +18,6 @@ use crate::read::watermark::Watermarks;
 use crate::table::{Order, OrderCache, Table};
 
 const OPERATION: &str = "reading";
-/// Each lane is an arm of a UNION, which costs the server as much as loading about twenty rows.
-const EFFICIENT_SCAN_ROWS: usize = 128;
 
 /// Reads pages for the relay.
 pub(crate) struct Reader {
@@ -86,7 +84,6 @@ impl Reader {
         for reached in &mut fetched.page.reached {
             reached.revision = revision_in_epoch(reached.revision, epoch);
         }
-        fetched.efficient_scan_rows = EFFICIENT_SCAN_ROWS;
         Ok(fetched)
     }
 

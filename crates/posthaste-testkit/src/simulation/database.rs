@@ -201,8 +201,6 @@ impl Database {
         };
         self.state.lock().count_scanned(&request, &fetched);
         fetched.horizon = fetched.horizon.filter(|_| fetch == Fetch::WithHorizon);
-        // As on MySQL, a backlog's lanes then take turns.
-        fetched.efficient_scan_rows = if fetch == Fetch::WithHorizon { request.read.max_rows / 2 } else { 0 };
         let page = &mut fetched.page;
         let watermark = self.watermark(page.reached.first().and_then(|reached| reached.firm));
         for reached in &mut page.reached {

@@ -24,7 +24,7 @@ pub(super) fn fetch(table: &Table, request: &FetchRequest, now: SystemTime) -> F
     let first_open = |scan: &Scan| table.open_positions.iter().copied().find(|open| Some(*open) > scan.after);
     let horizon = request.wants_horizon.then(|| table.horizon());
     let uncommitted = scans.iter().map(first_open).collect();
-    Fetched { page: page.finish(reached), due, horizon, uncommitted, efficient_scan_rows: 0 }
+    Fetched { page: page.finish(reached), due, horizon, uncommitted }
 }
 
 struct PageBuilder<'a> {

@@ -101,11 +101,6 @@ impl Quota {
         self.claim.is_shared() && self.unsettled() * 4 > self.share.rows
     }
 
-    /// The rows that wait to be published, or are in flight.
-    pub(crate) fn unpublished(&self) -> usize {
-        self.loaded
-    }
-
     /// The rows whose payload was dropped, and that only wait for their outcome to be persisted.
     fn unsettled(&self) -> usize {
         self.rows - self.loaded

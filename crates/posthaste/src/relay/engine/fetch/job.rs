@@ -45,9 +45,7 @@ impl Job {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PageShape {
     pub(super) rows: usize,
-    /// The records that were found by the search for due rows, not by a scan.
-    pub(super) due: usize,
-    pub(super) is_complete: bool,
+    is_complete: bool,
     is_crowded: bool,
     /// The first lane that was not scanned because the page was full.
     unscanned: Option<Lane>,
@@ -59,9 +57,8 @@ impl PageShape {
             lanes.iter().zip(&page.reached).filter(|(_, reached)| !reached.end && reached.position.is_none());
         let unscanned = unscanned.map(|(plan, _)| plan.scan.lane).next();
         let is_complete = page.reached.iter().all(|reached| reached.end);
-        let rows = page.records.len();
-        let due = page.records.iter().filter(|record| record.held_back).count();
-        Self { rows, due, is_complete, unscanned, is_crowded: rows > 0 && due == rows && !is_complete }
+        let is_all_due = !page.records.is_empty() && page.records.iter().all(|record| record.held_back);
+        Self { rows: page.records.len(), is_complete, unscanned, is_crowded: is_all_due && !is_complete }
     }
 }
 
@@ -125,9 +122,9 @@ impl Schedule {
         self.lagging = lanes;
     }
 
-    /// Starts a fetch, and makes the next one begin after `lane`. Returns how many rows to scan for `rows` records.
-    pub(super) fn start(&mut self, lane: Lane, rows: usize, max: usize) -> usize {
-        self.first_lane = Lane(lane.0.wrapping_add(1));
+    /// Starts a fetch. Returns how many rows to scan for `rows` records.
+    pub(super) fn start(&mut self, first_lane: Lane, rows: usize, max: usize) -> usize {
+        self.first_lane = Lane(first_lane.0.wrapping_add(1));
         self.scan_factor = self.scan_factor.min(max.div_ceil(rows));
         rows * self.scan_factor
     }
@@ -223,7 +220,7 @@ mod tests {
     fn scans_of_undeliverable_rows_grow_until_they_are_slow() {
         let mut schedule = Schedule::new(Job::Tail);
         let now = crate::clock::test_instant();
-        let sparse = PageShape { rows: 0, due: 0, is_complete: false, is_crowded: false, unscanned: None };
+        let sparse = PageShape { rows: 0, is_complete: false, is_crowded: false, unscanned: None };
         let budgets = [false, false, true, true, true, false, false].map(|is_slow| {
             let budget = schedule.start(Lane(0), 100, 10_000);
             schedule.finish(sparse, 100, is_slow, now);

@@ -18,7 +18,6 @@ mod sweep;
 mod tail;
 #[cfg(test)]
 mod tests;
-mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,12 +32,10 @@ use self::poll::{Poll, Polled};
 pub(super) use self::probe::{Probe, Verdict};
 use self::revision::RevisionCheck;
 use self::sweep::SweepPacer;
-use self::turns::{Evidence, Turns};
 use super::buffer::{Buffer, Quota};
 use super::dispatch::Dispatcher;
 use super::idle::Activity;
 use super::protocol::{TARGET_CURSORS, Ticket};
-use crate::fan_out::COPIER;
 use crate::fetch::{DueRecords, FetchRequest, Fetched, Keys, Reached, ReadRequest};
 use crate::record::{Key, Lane, Position};
 use crate::relay::capacity::Capacity;
@@ -92,8 +89,6 @@ struct Plan {
     is_poll: bool,
     /// It reads only the lanes that lag.
     is_catch_up: bool,
-    /// It reads only the lanes whose turn it is.
-    is_turn: bool,
     lanes: Vec<LanePlan>,
     capacities: Vec<Option<Capacity>>,
     page: Capacity,
@@ -122,7 +117,6 @@ pub(super) struct Fetcher {
     is_revised: bool,
     poll: Poll,
     sweep: SweepPacer,
-    turns: Turns,
     page_bytes: usize,
     last_duration: Duration,
     min_duration: Duration,
@@ -144,7 +138,6 @@ impl Fetcher {
             is_revised: false,
             poll: Poll::new(config.settings.poll_interval, config.settings.idle_poll, now),
             sweep: SweepPacer::new(now),
-            turns: Turns::default(),
             page_bytes: usize::MAX,
             last_duration: Duration::ZERO,
             min_duration: Duration::MAX,
@@ -365,8 +358,6 @@ impl Fetcher {
             }
         };
 
-        let turn = self.lanes_per_turn(&capacities, scope);
-
         // The first runnable job fetches, and moves to the end of the queue.
         let (index, lanes) = (0..self.schedules.len()).find_map(|index| {
             let (destinations, rows) = needs(self.schedules[index].job());
@@ -375,7 +366,7 @@ impl Fetcher {
                 return None;
             }
             let scope = Scope { may_poll: is_poll, ..scope };
-            let lanes = self.plan_lanes(index, &capacities, (scope, turn), demand, now);
+            let lanes = self.plan_lanes(index, &capacities, scope, demand, now);
             (!lanes.is_empty()).then_some((index, lanes))
         })?;
         let job = self.schedules[index].job();
@@ -403,7 +394,6 @@ impl Fetcher {
             job,
             is_poll,
             is_catch_up,
-            is_turn: job == Job::Tail && turn.is_some(),
             lanes,
             capacities,
             page,
@@ -422,22 +412,12 @@ impl Fetcher {
         Some(request)
     }
 
-    /// How many lanes with a backlog the tail reads next, if they take turns.
-    fn lanes_per_turn(&self, capacities: &[Option<Capacity>], scope: Scope) -> Option<usize> {
-        if scope.round_rows.is_some() || scope.sample_rows.is_some() {
-            return None;
-        }
-        let free_rows: usize = capacities.iter().flatten().map(|free| free.rows).sum();
-        let busy_lanes = self.lanes.values().filter(|lane| lane.has_unread_rows()).count();
-        self.turns.lanes_per_fetch(free_rows.min(self.config.settings.limits.page_rows), busy_lanes)
-    }
-
-    /// The lanes in which a job has work now. `turn` limits the lanes with a backlog that the tail reads.
+    /// The lanes in which a job has work now.
     fn plan_lanes(
         &mut self,
         index: usize,
         capacities: &[Option<Capacity>],
-        (scope, turn): (Scope, Option<usize>),
+        scope: Scope,
         demand: impl Fn(&Key, Option<usize>) -> usize + Copy,
         now: Instant,
     ) -> Vec<LanePlan> {
@@ -458,18 +438,13 @@ impl Fetcher {
         }
 
         let has_work = |lane: &LaneReader| match job {
-            // A turn also polls the idle lanes in between, so that each lane is read once per rotation.
-            Job::Tail => scope.may_poll || turn.is_some() || lane.has_tail_work(capacities, is_round),
+            Job::Tail => scope.may_poll || lane.has_tail_work(capacities, is_round),
             _ => !lane.deferred().is_empty(),
         };
         let mut lanes: Vec<_> = self.lanes.iter_mut().filter(|(_, lane)| has_work(lane)).collect();
         lanes.retain(|(lane, _)| schedule.lagging().is_empty() || schedule.lagging().contains(lane));
         let first = lanes.partition_point(|(lane, _)| **lane < schedule.first_lane());
         lanes.rotate_left(first);
-        if let Some(turn) = turn.filter(|_| job == Job::Tail) {
-            let mut busy = (0..lanes.len()).filter(|index| lanes[*index].1.has_unread_rows());
-            lanes.truncate(busy.nth(turn).unwrap_or(lanes.len()));
-        }
         if job.waits_for_capacity() {
             // The oldest rows go first, so that a lagging lane catches up.
             lanes.sort_by_key(|(_, lane)| Some(lane.deferred().remaining(job.cursor()?)?.after));
@@ -530,8 +505,7 @@ impl Fetcher {
         let budget = if plan.is_catch_up {
             max / 2
         } else {
-            let passed = if plan.is_turn { scans.last() } else { scans.first() };
-            self.schedules.last_mut()?.start(passed?.lane, rows, max)
+            self.schedules.last_mut()?.start(scans.first()?.lane, rows, max)
         };
         let budget = (budget + cached).min(max) + excluded.len() - admitted.len();
 
@@ -594,7 +568,7 @@ impl Fetcher {
             return None;
         }
 
-        let Fetched { horizon, efficient_scan_rows, .. } = fetched;
+        let horizon = fetched.horizon;
         let planned = &self.in_flight.as_ref()?.lanes;
         let shape = PageShape::of(planned, &fetched.page);
         let mut pages = LanePage::split(planned.iter().map(|lane| lane.scan.lane), fetched);
@@ -620,7 +594,6 @@ impl Fetcher {
             self.schedules.last_mut()?.set_lagging(lagging);
         }
 
-        let is_awaited = self.is_awaited(plan.page.rows, buffer);
         let limits = self.config.settings.limits;
         let took = now - plan.began;
         let total = |count: fn(&LaneReader) -> usize| self.lanes.values().map(count).sum::<usize>();
@@ -663,11 +636,6 @@ impl Fetcher {
         }
         let is_productive = admitted.iter().any(|count| *count > 0);
         self.poll.found_rows(admitted.iter().sum(), now);
-        if plan.job == Job::Tail {
-            let scanned = admitted.iter().sum::<usize>().saturating_sub(shape.due);
-            let is_dense = scanned * 2 >= plan.page.rows && !shape.is_complete;
-            self.turns.observe(Evidence { efficient_scan_rows, is_dense, is_awaited });
-        }
         self.pace(&plan, shape, is_productive, total_lanes, now);
         if plan.is_poll {
             self.begin_sweep(buffer, dispatcher, now);
@@ -676,13 +644,6 @@ impl Fetcher {
             self.poll.not_after(self.sweep.due_at(now).max(now + MIN_FETCH_COST));
         }
         Some(Received { admitted, took, is_saturated })
-    }
-
-    /// Whether every destination has nearly run out of records. Moves into branches need no variety of keys.
-    fn is_awaited(&self, page_rows: usize, buffer: &Buffer) -> bool {
-        let mut destinations = self.config.destinations.iter().enumerate();
-        destinations
-            .all(|(dest, config)| config.name == COPIER || buffer.quota(dest).unpublished() * 4 <= page_rows)
     }
 
     fn reset_if_revised(&mut self, id: Lane, reached: &Reached, buffer: &mut Buffer) {

@@ -1,4 +1,4 @@
-//! A backlog that is large enough for its lanes to take turns keeps its order, and starves no quiet lane.
+//! A backlog of many pages keeps its order beside a second relay and a late commit.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use super::backlog::on_every_outbox;
 use crate::support::{Fixture, numbers};
 
 const BACKLOG: usize = 16_000;
-/// The turns begin after two pages.
+/// More than two pages.
 const PUBLISHED_BEFORE_COMMIT: usize = 5_000;
 
 /// Inserts messages whose ids and event types ascend. Some have a large payload. `batch` keeps the ids of two calls apart.
@@ -27,13 +27,14 @@ fn insert(batch: u8, rows: usize, key: &str) -> String {
     )
 }
 
-/// Drains the outbox, and commits the open transaction meanwhile. Returns the first delivery of each record, in order.
-async fn drain(fixture: &Fixture, relays: usize, open: Conn) -> Vec<Arc<Record>> {
+/// Drains the outbox with two relays, and commits the open transaction meanwhile.
+/// Returns the first delivery of each record, in order.
+async fn drain(fixture: &Fixture, open: Conn) -> Vec<Arc<Record>> {
     let records = Arc::new(Mutex::new(Vec::new()));
     let open = Arc::new(tokio::sync::Mutex::new(Some(open)));
 
     let mut drains = tokio::task::JoinSet::new();
-    for _ in 0..relays {
+    for _ in 0..2 {
         let (records, open) = (records.clone(), open.clone());
         let publisher = publish_fn(move |record| {
             let (records, open) = (records.clone(), open.clone());
@@ -67,7 +68,7 @@ async fn two_relays_keep_the_order_of_skewed_keys_beside_a_large_late_commit() {
         open.query_drop(format!("BEGIN; {}", insert(0, LATE, "CONCAT('late', n % 100)"))).await.unwrap();
         fixture.database.execute(&insert(1, BACKLOG, "IF(n % 4 = 0, n % 7, n % 1000)")).await;
 
-        let records = drain(&fixture, 2, open).await;
+        let records = drain(&fixture, open).await;
 
         assert_eq!(records.len(), BACKLOG + LATE);
         let mut latest = HashMap::new();
@@ -75,23 +76,6 @@ async fn two_relays_keep_the_order_of_skewed_keys_beside_a_large_late_commit() {
             let (key, number) = (record.aggregate.aggregate_id(), record.event_type.parse::<u32>().unwrap());
             assert!(latest.insert(key, number) < Some(number), "message {number} of key {key} is late");
         }
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_message_of_a_quiet_lane_does_not_wait_for_the_end_of_a_backlog() {
-    on_every_outbox(async |fixture| {
-        fixture.database.execute(&insert(0, BACKLOG + 4_000, "n % 1000")).await;
-        let lane: u16 = fixture.database.value("SELECT MIN(lane) FROM outbox WHERE aggregate_id = '0'").await;
-        fixture.database.execute(&format!("DELETE FROM outbox WHERE lane = {lane}")).await;
-        let mut open = fixture.database.client().await;
-        open.query_drop(format!("BEGIN; {}", insert(1, 1, "'0'"))).await.unwrap();
-
-        let records = drain(&fixture, 1, open).await;
-
-        let place = records.iter().position(|record| record.aggregate.aggregate_id() == "0").unwrap();
-        assert!(place < records.len() - 1_000, "it was message {place} of {}", records.len());
     })
     .await;
 }
