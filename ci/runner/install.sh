@@ -66,7 +66,7 @@ print_url_variables() { # NEED…
   done
   [ ${#variables[@]} -gt 0 ] || return 0
 
-  printf '\nA running server needs no installation. To use yours, read "Your own servers" in CONTRIBUTING.md, and set:\n'
+  printf '\nA running server needs no installation. To use yours, read "Your own servers" in docs/contributing/running-tests.md, and set:\n'
   printf '  %s\n' "${variables[@]}" | sort -u
 }
 

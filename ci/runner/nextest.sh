@@ -1,6 +1,6 @@
 # Sourced by ./test: builds and runs the tests of the root workspace. nextest starts the servers that they need.
 
-# The tiers. A label comes from a test's directory or from its attributes; see CONTRIBUTING.md.
+# The tiers. A label comes from a test's directory or from its attributes; see docs/contributing/writing-tests.md.
 slow='test(/\bslow\b/)'
 extended='(test(/\bextended\b/) | binary(simulation) | binary(cli) & test(/^(faults|releases)::/))'
 

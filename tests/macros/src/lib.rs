@@ -12,7 +12,7 @@ use quote::{format_ident, quote};
 use syn::punctuated::Punctuated;
 use syn::{Error, Ident, ItemFn, Token, parse_macro_input};
 
-/// `CONTRIBUTING.md` describes these.
+/// `docs/contributing/writing-tests.md` describes these.
 const NEEDS: [&str; 16] = [
     "postgres",
     "pooler",
