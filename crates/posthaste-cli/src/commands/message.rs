@@ -47,7 +47,7 @@ impl<'a> InfoJson<'a> {
     }
 }
 
-/// A line of `list --json`.
+/// A line of `list --json` or `tail --json`.
 #[derive(Serialize)]
 pub(super) struct ListedJson<'a> {
     #[serde(flatten)]

@@ -51,7 +51,7 @@ The command prints `watching ...` on stderr, and then the messages that commit f
 `posthaste list` for earlier messages. The filter is applied once to each message, when the command first sees it. \
 The command only reads, so the grants of the viewer role are enough.
 
-With --json, each line has the fields of `list --json`. --payload adds content_type, headers, idempotency_key, and \
+With --json, each line has the fields of `list --json`. --payload adds content_type, headers, and \
 `payload` (a string) or `payload_base64` (if it is not UTF-8).
 
 The command polls, so it misses a message that is deleted before the next poll, as with `relay --retain delete`. \

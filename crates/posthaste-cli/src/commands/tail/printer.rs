@@ -15,7 +15,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc::{Sender, channel};
 
-use crate::commands::message::{InfoJson, key_text, remark, state_style};
+use crate::commands::message::{ListedJson, key_text, remark, state_style};
 use crate::failure::Failure;
 use crate::output::{Output, PayloadFields, Style, Table, timestamp};
 
@@ -64,7 +64,7 @@ async fn pipe_closed() {
 #[derive(Serialize)]
 struct MessageJson<'a> {
     #[serde(flatten)]
-    info: InfoJson<'a>,
+    info: ListedJson<'a>,
     #[serde(flatten)]
     content: Option<ContentJson<'a>>,
 }
@@ -73,7 +73,6 @@ struct MessageJson<'a> {
 struct ContentJson<'a> {
     content_type: Option<&'a str>,
     headers: &'a BTreeMap<String, String>,
-    idempotency_key: Option<&'a str>,
     #[serde(flatten)]
     payload: PayloadFields<'a>,
 }
@@ -82,10 +81,9 @@ fn write_json(output: &mut Output, line: &Line) -> io::Result<()> {
     let content = line.details.as_ref().map(|details| ContentJson {
         content_type: details.content_type.as_deref(),
         headers: &details.headers,
-        idempotency_key: details.idempotency_key.as_deref(),
         payload: PayloadFields::new(details.payload.as_deref()),
     });
-    output.json_of(line.outbox.as_deref(), &MessageJson { info: InfoJson::of(&line.entry), content })
+    output.json_of(line.outbox.as_deref(), &MessageJson { info: ListedJson::of(&line.entry), content })
 }
 
 fn write_text(output: &mut Output, line: &Line) -> io::Result<()> {

@@ -115,6 +115,7 @@ fn list_json_has_every_field(fixture: &Fixture) {
             "next_attempt_at": null,
             "settled_at": null,
             "last_error": "refused by the test",
+            "idempotency_key": null,
         })]
     );
 }

@@ -176,9 +176,11 @@ fn filters_and_fields_are_those_of_list() {
     let db = Fixture::new();
     let filter = "--json --event-type order.* --aggregate order/7";
     let mut tail = watch(&db, filter);
-    for message in
-        ["user.new --aggregate order/7", "order.paid --aggregate order/8", "order.paid --aggregate order/7"]
-    {
+    for message in [
+        "user.new --aggregate order/7",
+        "order.paid --aggregate order/8",
+        "order.paid --aggregate order/7 --idempotency-key paid-7",
+    ] {
         db.run_line(&format!("enqueue --payload 1 --event-type {message}")).succeeded();
     }
     assert_eq!(tail.line(), db.run_line(&format!("list {filter}")).succeeded());
