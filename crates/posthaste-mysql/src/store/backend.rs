@@ -57,9 +57,9 @@ impl Backend for MySqlStore {
         &self,
         rows: u32,
         has_blocked: bool,
-        horizon: Option<Duration>,
+        window: Option<Duration>,
     ) -> Result<Overdue, Error> {
-        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked, horizon).await
+        stats::overdue(&self.0.table, &self.0.order, rows, has_blocked, window).await
     }
 
     async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error> {

@@ -56,9 +56,9 @@ impl Backend for PostgresStore {
         &self,
         rows: u32,
         has_blocked: bool,
-        horizon: Option<Duration>,
+        window: Option<Duration>,
     ) -> Result<Overdue, Error> {
-        stats::overdue(self.table().await?, rows, has_blocked, horizon).await
+        stats::overdue(self.table().await?, rows, has_blocked, window).await
     }
 
     async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error> {

@@ -45,9 +45,9 @@ impl Backend for SqliteStore {
         &self,
         rows: u32,
         has_blocked: bool,
-        horizon: Option<Duration>,
+        window: Option<Duration>,
     ) -> Result<Overdue, Error> {
-        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked, horizon)).await
+        self.run(move |jobs, session| jobs.statistics.overdue(session, rows, has_blocked, window)).await
     }
 
     async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error> {

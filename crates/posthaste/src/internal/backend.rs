@@ -89,13 +89,9 @@ pub trait Backend: Branching + Any {
     }
 
     /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
-    /// set, it may leave out the unscheduled messages. It leaves out those that are due beyond the `horizon`.
-    async fn overdue(
-        &self,
-        rows: u32,
-        has_blocked: bool,
-        horizon: Option<Duration>,
-    ) -> Result<Overdue, Error>;
+    /// set, it may leave out the unscheduled messages. It leaves out those that are due after the `window`.
+    async fn overdue(&self, rows: u32, has_blocked: bool, window: Option<Duration>)
+    -> Result<Overdue, Error>;
 
     /// Finds the pending messages that have failed. It examines about `rows` scheduled messages: the first in the range.
     async fn failed_ids(&self, rows: u32, range: DueRange) -> Result<FailedIds, Error>;

@@ -21,11 +21,11 @@ impl Backend for MemoryStore {
         &self,
         rows: u32,
         _has_blocked: bool,
-        horizon: Option<Duration>,
+        window: Option<Duration>,
     ) -> Result<Overdue, Error> {
         let mut overdue = Overdue { age: self.oldest_overdue_age(rows).await?, ..Overdue::default() };
         let now = self.clock.now();
-        let not_due = DueRange { after: Some(Duration::ZERO), until: horizon };
+        let not_due = DueRange { after: Some(Duration::ZERO), until: window };
         for row in self.table().rows.values().filter(|row| is_due_in(row, not_due, now)) {
             overdue.backing_off += u64::from(row.has_failed());
             overdue.delayed += u64::from(!row.has_failed());

@@ -27,68 +27,50 @@
 
 #[doc(hidden)]
 pub mod advice;
-mod backlog;
-mod blocked;
+mod budgets;
 mod command;
-mod context;
-mod counter;
-mod counts;
 mod explain;
-mod failures;
-mod filter;
 mod finding;
-mod health;
-mod index;
-mod lag;
-mod leftover;
 mod merge;
 mod operations;
-mod pass;
-mod plan;
-mod problems;
-mod ranking;
-mod reading;
 mod repair;
-mod retries;
-mod route_mismatch;
-mod scanner;
 mod search;
-mod selected;
 mod sent_id;
-mod shares;
+mod status;
 pub mod store;
-mod time;
-mod totals;
+mod whole_outbox;
 
-#[doc(hidden)]
-pub use self::backlog::Backlog;
 pub use self::command::{format_aggregate, parse_aggregate, shell_quote};
-pub use self::counter::EnqueueCounter;
-#[doc(hidden)]
-pub use self::counts::{CountLimit, Recount};
-pub use self::explain::Explanation;
-#[doc(hidden)]
-pub use self::failures::{FailureGroup, Failures};
-pub use self::filter::{Filter, StateFilter};
+pub use self::explain::explanation::Explanation;
+pub use self::explain::ranking::{BlockingKey, ErrorGroup, Ranking};
 pub use self::finding::{Cause, Finding};
-#[doc(hidden)]
-pub use self::health::{DeliveryState, DestinationHealth, Health, Incident};
-#[doc(hidden)]
-pub use self::lag::{Lag, lag};
 pub use self::operations::Operations;
-pub use self::plan::{Plan, Skipped};
+pub use self::repair::plan::{Plan, Skipped};
+pub use self::repair::request::Repair;
 #[doc(hidden)]
-pub use self::problems::{Problem, ProblemKind, Urgency, problems, start_relay};
-pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
-#[doc(hidden)]
-pub use self::reading::{DelayedMove, DestinationReading, Reading};
-pub use self::repair::Repair;
-#[doc(hidden)]
-pub use self::retries::RetryMemory;
-pub use self::search::{Cursor, Search, SearchPage};
+pub use self::repair::shares::purge_shares;
+pub use self::search::filter::{Filter, StateFilter};
+pub use self::search::page::{Cursor, Search, SearchPage};
+pub use self::search::time::parse_time;
 #[doc(hidden)]
 pub use self::sent_id::SentIds;
 #[doc(hidden)]
-pub use self::shares::purge_shares;
-pub use self::time::parse_time;
+pub use self::status::backlog::Backlog;
+#[doc(hidden)]
+pub use self::status::counts::{CountLimit, Recount};
+#[doc(hidden)]
+pub use self::status::destination::DestinationReading;
+pub use self::status::enqueue_rate::EnqueueCounter;
+#[doc(hidden)]
+pub use self::status::failures::{FailureGroup, Failures};
+#[doc(hidden)]
+pub use self::status::health::{DeliveryState, DestinationHealth, Health, Incident};
+#[doc(hidden)]
+pub use self::status::lag::{Lag, lag};
+#[doc(hidden)]
+pub use self::status::problems::{Problem, ProblemKind, Urgency, problems, start_relay};
+#[doc(hidden)]
+pub use self::status::reading::{DelayedMove, Reading};
+#[doc(hidden)]
+pub use self::status::retries::RetryMemory;
 pub use crate::admin::{Action, CANCELLED, Entry};

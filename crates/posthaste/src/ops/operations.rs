@@ -4,17 +4,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::context::Context;
-use super::counter::EnqueueCounter;
-use super::explain::{self, Explanation};
-use super::failures::{Effort, Failures};
-use super::filter::Filter;
+use super::explain::context::Context;
+use super::explain::explanation::{self, Explanation};
+use super::explain::ranking::{self, BlockingKey, ErrorGroup, Ranking};
 use super::finding::Finding;
-use super::plan::Plan;
-use super::ranking::{self, BlockingKey, ErrorGroup, Ranking};
-use super::repair::Repair;
-use super::scanner::{Limits, Reader};
-use super::search::{self, Search, SearchPage};
+use super::repair::plan::Plan;
+use super::repair::request::Repair;
+use super::search::filter::Filter;
+use super::search::page::{self, Search, SearchPage};
+use super::search::reader::{Limits, Reader};
+use super::status::enqueue_rate::EnqueueCounter;
+use super::status::failures::{Effort, Failures};
 use crate::admin::Entry;
 use crate::fan_out::{Branches, Table, Tables};
 use crate::{Admin, Error, Key, MessageId, Route};
@@ -73,7 +73,7 @@ impl Operations {
     /// [`InvalidInput`](crate::ErrorKind::InvalidInput) for a zero limit, a NUL character in the filter or a reversed
     /// time range. Otherwise the store's error.
     pub async fn search(&self, search: &Search) -> Result<SearchPage, Error> {
-        search::run_all(&self.tables(&search.filter).await?, self.limits, search).await
+        page::run_all(&self.tables(&search.filter).await?, self.limits, search).await
     }
 
     /// Groups the matching dead letters by error and returns the `limit` largest groups.
@@ -129,7 +129,7 @@ impl Operations {
                 Some(context) => context,
                 None => context.insert(self.context().await?),
             };
-            all.push(explain::message(reader, context, entry).await?);
+            all.push(explanation::message(reader, context, entry).await?);
         }
         Ok(Explanation::merge(all))
     }
@@ -142,7 +142,7 @@ impl Operations {
         let mut context = self.context().await?;
         let mut all = Vec::new();
         for table in self.explained_tables().await? {
-            all.push(explain::key(Reader::of(&table, self.limits), &mut context, key).await?);
+            all.push(explanation::key(Reader::of(&table, self.limits), &mut context, key).await?);
         }
         Explanation::merge(all).ok_or_else(|| Error::invalid_input("the destination has no branch"))
     }

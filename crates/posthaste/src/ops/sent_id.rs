@@ -7,7 +7,7 @@ use uuid::Uuid;
 use uuid::fmt::Hyphenated;
 
 use super::operations::Operations;
-use super::search::{Search, SearchPage};
+use super::search::page::{Search, SearchPage};
 use crate::{Error, Glob, MessageId, MessageInfo};
 
 /// The template that the manual recommends, which is therefore tried without a configuration.

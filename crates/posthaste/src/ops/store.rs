@@ -5,9 +5,9 @@
 //!
 //! `operations_conformance!` in `posthaste-testkit` tests an implementation.
 
-use super::filter::Filter;
-use super::scanner::{Limits, Reader};
-use super::search::{self, Search};
+use super::search::filter::Filter;
+use super::search::page::{self, Search};
+use super::search::reader::{Limits, Reader};
 pub use crate::admin::{Enqueued, ScanPage, ScanRequest, Source, Target, unsupported};
 use crate::{Admin, Error, ListFilter, MessageInfo};
 
@@ -24,10 +24,8 @@ pub async fn list(admin: &dyn Admin, list: &ListFilter) -> Result<Vec<MessageInf
     if list.limit == 0 || filter.check().is_err() {
         return Ok(Vec::new());
     }
-    let page = search::run(
-        Reader::new(admin, Limits::UNTIMED),
-        &Search { limit: list.limit, ..Search::new(filter) },
-    )
-    .await?;
+    let page =
+        page::run(Reader::new(admin, Limits::UNTIMED), &Search { limit: list.limit, ..Search::new(filter) })
+            .await?;
     Ok(page.messages.into_iter().map(|entry| entry.info).collect())
 }

@@ -63,13 +63,13 @@ pub(crate) async fn overdue(
     order: &OrderCache,
     rows: u32,
     has_blocked: bool,
-    horizon: Option<Duration>,
+    window: Option<Duration>,
 ) -> Result<Overdue, Error> {
     let sql = Sql::new(&table.name);
     let order = order.get(OPERATION).await?;
     let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
-    let near = is_due_in(DueRange { after: None, until: horizon });
+    let near = is_due_in(DueRange { after: None, until: window });
     let mut kinds = vec![(true, format!("{near} ORDER BY t.next_attempt_at"))];
     if has_blocked {
         kinds.push((false, format!("t.next_attempt_at IS NULL ORDER BY t.{}, t.id", order.column())));

@@ -72,10 +72,10 @@ pub(crate) async fn overdue(
     table: &Table,
     rows: u32,
     has_blocked: bool,
-    horizon: Option<Duration>,
+    window: Option<Duration>,
 ) -> Result<Overdue, Error> {
     let params: Params<'_> =
-        &[(&i64::from(rows), Type::INT8), (&has_blocked, Type::BOOL), (&horizon.map(micros), Type::INT8)];
+        &[(&i64::from(rows), Type::INT8), (&has_blocked, Type::BOOL), (&window.map(micros), Type::INT8)];
     let rows = query(table, &Sql::new(table.name()).overdue, params).await?;
     let decode = |row: &Row| {
         let get = |name| count(row.get(name)) as u64;

@@ -73,10 +73,10 @@ impl Statistics {
         session: &mut Session,
         rows: u32,
         has_blocked: bool,
-        horizon: Option<Duration>,
+        window: Option<Duration>,
     ) -> Result<Overdue, Error> {
         self.table.read(session, OPERATION, |tx| {
-            let until = horizon.map_or(i64::MAX, |wait| tx.now.plus(wait));
+            let until = window.map_or(i64::MAX, |wait| tx.now.plus(wait));
             let examine = |are_scheduled: bool| {
                 let (scheduled, unscheduled) =
                     if are_scheduled { (rows.into(), 0) } else { (0, rows.into()) };

@@ -1,0 +1,108 @@
+//! The budgets that keep the cost of a command or a page from growing with the table.
+//!
+//! `docs/adr/large-tables.md` gives the reasons for them.
+
+/// For the counts of messages.
+pub(super) mod counts {
+    /// The cap of the count that precedes a larger one, and remains if that fails.
+    pub(crate) const FIRST_CAP: u64 = 10_000;
+    /// With this many rows, the ready or the waiting messages reach the first cap.
+    pub(crate) const SECOND_CAP: u64 = 2 * FIRST_CAP;
+    /// This many blocked messages can hide the oldest ready one from a first count.
+    pub(crate) const MAY_HIDE_OLDEST: u64 = 100;
+
+    /// A larger backlog is estimated.
+    pub(crate) const MAX_COUNTED: u64 = 100_000;
+    /// The rows of all lanes from which the estimate takes its density.
+    pub(crate) const SAMPLE_ROWS: u32 = 5_000;
+    pub(crate) const MIN_LANE_SAMPLE: u32 = 20;
+}
+
+/// For the lag and the failed messages.
+pub(super) mod retries {
+    use std::time::Duration;
+
+    /// The first query examines about this many messages, which is usually enough.
+    pub(crate) const FIRST_ROWS: u32 = 10_000;
+    /// No query examines many more messages than this.
+    pub(crate) const MAX_ROWS: u32 = 200_000;
+    /// A bounded search reads at most this many failed messages of a table.
+    pub(crate) const MAX_READ: usize = 10_000;
+
+    /// The limits of the time within which a retry is normally due.
+    pub(crate) const MIN_RETRY_WINDOW: Duration = Duration::from_hours(24);
+    pub(crate) const MAX_RETRY_WINDOW: Duration = Duration::from_hours(24 * 3_650);
+    /// How often a periodic reader searches far for the retries beyond that time.
+    pub(crate) const WIDEN_EVERY: Duration = Duration::from_mins(10);
+}
+
+/// For the scans of searches, explanations and repairs.
+pub(super) mod scans {
+    use std::time::Duration;
+
+    /// The rows that one step examines.
+    pub(crate) const STEP_ROWS: usize = 32_000;
+    /// The steps of a search start small, because the first one usually fills the page.
+    pub(crate) const FIRST_STEP_ROWS: usize = 500;
+    pub(crate) const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(5);
+    pub(crate) const IDS_PER_QUERY: usize = 1_000;
+
+    /// The first comparison of sources examines this many rows of each.
+    pub(crate) const FIRST_PROBE_ROWS: usize = 1_000;
+    /// A scan is slow if it has skipped this many rows, or has mostly skipped rows for this long.
+    pub(crate) const SLOW_ROWS: usize = 50_000;
+    pub(crate) const SLOW_TIME: Duration = Duration::from_millis(500);
+    /// A lane with this many unscheduled rows is not searched for a stuck message before a failed one.
+    pub(crate) const BACKLOG_ROWS: u32 = 2_000;
+
+    /// Scheduled rows are many if they exceed the rows of one step, divided by this.
+    pub(crate) const MANY_SCHEDULED_DIVISOR: u64 = 16;
+    /// The most blocking rows that are read to find their lanes.
+    pub(crate) const MAX_BLOCKING_ROWS: u32 = 1_000;
+    /// After a statement of a pass that was this quick and found this few rows, the next covers more lanes.
+    pub(crate) const QUICK_STATEMENT: Duration = Duration::from_millis(200);
+    pub(crate) const FEW_KEYS: usize = 8_000;
+    pub(crate) const LANE_GROWTH: usize = 4;
+}
+
+/// For the search for blocked messages.
+pub(super) mod blocked {
+    use std::ops::RangeInclusive;
+    use std::time::Duration;
+
+    /// The rows that one query of the summary examines.
+    pub(crate) const SUMMARY_ROWS: u32 = 20_000;
+    /// A query examines at least this many rows of each window.
+    pub(crate) const MIN_WINDOW_ROWS: u32 = 100;
+    /// How many failed messages, and how many dead letters, are followed individually.
+    pub(crate) const MAX_STUCK: usize = 100;
+    /// The rows that are read of one key, or of the dead letters.
+    pub(crate) const KEY_ROWS: usize = 1_000;
+
+    /// The rows that the complete search reads.
+    pub(crate) const UNSCHEDULED_ROWS: RangeInclusive<u64> = 200_000..=1_000_000;
+    pub(crate) const SCHEDULED_ROWS: RangeInclusive<u64> = 40_000..=200_000;
+    /// With a shorter time limit, only the rows of one step are certain to be read.
+    pub(crate) const SHORT_TIME_LIMIT: Duration = Duration::from_secs(1);
+}
+
+/// For repairs and their warnings.
+pub(super) mod repairs {
+    use std::time::Duration;
+
+    /// The fewest rows that one query of a purge examines.
+    pub(crate) const MIN_PURGE_ROWS: usize = 1_000;
+
+    /// A search for a warning is only advice, so it must not hold up the repair of a large table.
+    pub(crate) const ADVICE_TIME: Duration = Duration::from_secs(2);
+    pub(crate) const REDRIVE_ADVICE_TIME: Duration = Duration::from_secs(1);
+    /// These bound the memory of a large redrive or purge.
+    pub(crate) const MAX_REDRIVEN_KEYS: usize = 50_000;
+    pub(crate) const MAX_PARKED_KEYS: usize = 10_000;
+    /// More keys than this share one scan.
+    pub(crate) const MAX_KEY_LOOKUPS: usize = 200;
+    /// A count of the messages that a repair leaves out ends at this number.
+    pub(crate) const MAX_OMITTED: u64 = 10_000;
+    /// A table is in about the order of enqueueing, so its oldest message is among this many first ones.
+    pub(crate) const OLDEST_AMONG_ROWS: usize = 1_000;
+}

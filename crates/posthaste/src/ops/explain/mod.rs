@@ -1,0 +1,5 @@
+//! Why a message or a key is not published.
+
+pub(super) mod context;
+pub(super) mod explanation;
+pub(super) mod ranking;

@@ -1,0 +1,252 @@
+//! The filter that selects messages for every operation.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::SystemTime;
+
+use uuid::Uuid;
+
+use crate::admin::Entry;
+use crate::internal::text::clamp_time;
+use crate::ops::command::{format_aggregate, shell_quote};
+use crate::{Error, Glob, Key, MessageId, State};
+
+/// Selects the messages that meet all conditions. The default selects every message.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Filter {
+    /// Any of these ids. An empty list is no condition.
+    pub ids: Vec<MessageId>,
+    /// The state.
+    pub state: Option<StateFilter>,
+    /// The aggregate type and id, compared exactly.
+    pub aggregate: Option<Key>,
+    /// A pattern for the event type.
+    pub event_type: Option<Glob>,
+    /// The id that consumers see: the idempotency key, or the id of a message without one.
+    pub idempotency_key: Option<String>,
+    /// Enqueued at or after this time.
+    pub since: Option<SystemTime>,
+    /// Enqueued before this time.
+    pub until: Option<SystemTime>,
+    /// Part of the last error, ignoring case. `*` and `?` are wildcards.
+    pub error: Option<String>,
+    /// The whole last error, compared exactly. An empty string selects messages without an error.
+    pub exact_error: Option<String>,
+    /// Only the copies in this destination's [branch](crate::fan_out).
+    pub destination: Option<String>,
+}
+
+impl Filter {
+    /// Whether it can match messages in the table of this destination, or with `None` in the outbox's own.
+    pub(crate) fn covers(&self, destination: Option<&str>) -> bool {
+        self.destination.is_none() || self.destination.as_deref() == destination
+    }
+
+    /// Selects messages by id. Without any id it selects nothing, unlike an empty [`ids`](Self::ids) field.
+    pub fn by_ids(ids: impl IntoIterator<Item = MessageId>) -> Self {
+        let ids = Vec::from_iter(ids);
+        Self { until: ids.is_empty().then_some(SystemTime::UNIX_EPOCH), ids, ..Self::default() }
+    }
+
+    /// Whether there is no condition.
+    pub fn is_empty(&self) -> bool {
+        self.arguments().is_empty()
+    }
+
+    /// The shell command that runs a `posthaste` subcommand with this filter.
+    pub fn command(&self, subcommand: &str) -> String {
+        let mut words = vec![format!("posthaste {subcommand}")];
+        words.extend(self.arguments());
+        if words.len() == 1 && matches!(subcommand, "cancel" | "retry" | "replay" | "redrive" | "discard") {
+            words.push("--all".to_owned());
+        }
+        words.join(" ")
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        let Self {
+            ids,
+            state,
+            aggregate,
+            event_type,
+            idempotency_key,
+            since,
+            until,
+            error,
+            exact_error,
+            destination,
+        } = self;
+        let time = |at| humantime::format_rfc3339(clamp_time(at)).to_string();
+        let options = [
+            ("state", state.map(|state| state.to_string())),
+            ("aggregate", aggregate.as_ref().map(format_aggregate)),
+            ("event-type", event_type.as_ref().map(|glob| glob.as_str().to_owned())),
+            ("idempotency-key", idempotency_key.clone()),
+            ("since", since.map(time)),
+            ("until", until.map(time)),
+            ("error", error.clone()),
+            ("exact-error", exact_error.clone()),
+            ("destination", destination.clone()),
+        ];
+        let options = options.into_iter().filter_map(|(name, value)| {
+            let value = value?;
+            Some(format!("--{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, shell_quote(&value)))
+        });
+        ids.iter().map(ToString::to_string).chain(options).collect()
+    }
+
+    /// Rejects conditions that are contradictory or cannot be stored.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), Error> {
+        if self.since.zip(self.until).is_some_and(|(since, until)| since > until) {
+            return Err(Error::invalid_input("the time range is reversed: `since` is later than `until`"));
+        }
+        let names = [
+            self.aggregate.as_ref().map(Key::aggregate_type),
+            self.aggregate.as_ref().map(Key::aggregate_id),
+            self.event_type.as_ref().map(Glob::as_str),
+            self.idempotency_key.as_deref(),
+        ];
+        if names.into_iter().flatten().any(|name| name.contains('\0')) {
+            return Err(Error::invalid_input(
+                "an aggregate, event type or idempotency key cannot contain a NUL character",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The idempotency key parsed as a message id, if it is a UUID.
+    pub(super) fn key_as_id(&self) -> Option<MessageId> {
+        Uuid::parse_str(self.idempotency_key.as_ref()?).ok().map(MessageId::from_stored)
+    }
+
+    /// Tests every condition except the ids.
+    #[doc(hidden)]
+    pub fn matcher(&self) -> impl Fn(&Entry) -> bool {
+        let error = self.error.as_ref().map(|text| Glob::new(format!("*{}*", text.to_lowercase())));
+        let key_as_id = self.key_as_id();
+        move |entry| {
+            let info = &entry.info;
+            self.state.is_none_or(|state| state.matches(entry))
+                && self.aggregate.as_ref().is_none_or(|key| *key == entry.aggregate())
+                && self.event_type.as_ref().is_none_or(|glob| glob.matches(&info.event_type))
+                && self.idempotency_key.as_ref().is_none_or(|wanted| {
+                    entry.idempotency_key.as_ref().map_or(key_as_id == Some(info.id), |key| key == wanted)
+                })
+                && self.since.is_none_or(|since| info.enqueued_at >= since)
+                && self.until.is_none_or(|until| info.enqueued_at < until)
+                && self.exact_error.as_ref().is_none_or(|text| text == entry.error())
+                && error.as_ref().is_none_or(|glob| {
+                    info.last_error.as_ref().is_some_and(|text| glob.matches(&text.to_lowercase()))
+                })
+        }
+    }
+}
+
+/// A [`State`], or a wider or narrower class of messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum StateFilter {
+    /// Due, but not yet delivered.
+    Ready,
+    /// Delayed, backing off or blocked.
+    Waiting,
+    /// Waiting for an earlier message of its key.
+    Blocked,
+    /// Ready or waiting.
+    Pending,
+    /// Dead-lettered or cancelled.
+    Dead,
+    /// Cancelled by an operator.
+    Cancelled,
+    /// Published and retained.
+    #[doc(alias = "Published")]
+    Processed,
+    /// Pending after a failed attempt, whether or not its retry is due.
+    Failed,
+}
+
+impl StateFilter {
+    /// Every value except [`Failed`](Self::Failed).
+    pub const ALL: [Self; 7] = [
+        Self::Ready,
+        Self::Waiting,
+        Self::Blocked,
+        Self::Pending,
+        Self::Dead,
+        Self::Cancelled,
+        Self::Processed,
+    ];
+
+    /// Every value. The length of [`ALL`](Self::ALL) is part of its type, so that cannot grow.
+    #[doc(hidden)]
+    pub fn posthaste_values() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::Failed])
+    }
+
+    /// The name on the command line.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Waiting => "waiting",
+            Self::Blocked => "blocked",
+            Self::Pending => "pending",
+            Self::Dead => "dead",
+            Self::Cancelled => "cancelled",
+            Self::Processed => "processed",
+            Self::Failed => "failed",
+        }
+    }
+
+    /// The stored status that includes this state: pending, dead or processed.
+    pub(crate) fn status(self) -> Self {
+        match self {
+            Self::Ready | Self::Waiting | Self::Blocked | Self::Pending | Self::Failed => Self::Pending,
+            Self::Dead | Self::Cancelled => Self::Dead,
+            Self::Processed => Self::Processed,
+        }
+    }
+
+    pub(crate) fn matches(self, entry: &Entry) -> bool {
+        match self {
+            Self::Blocked => entry.blocked_by.is_some(),
+            Self::Pending => entry.is_pending(),
+            Self::Failed => entry.has_failed(),
+            Self::Cancelled => entry.is_cancelled(),
+            _ => self == entry.info.state.into(),
+        }
+    }
+}
+
+impl From<State> for StateFilter {
+    fn from(state: State) -> Self {
+        match state {
+            State::Ready => Self::Ready,
+            State::Waiting => Self::Waiting,
+            State::Dead => Self::Dead,
+            State::Processed => Self::Processed,
+        }
+    }
+}
+
+impl fmt::Display for StateFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for StateFilter {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "published" => Ok(Self::Processed),
+            "canceled" => Ok(Self::Cancelled),
+            name => Self::posthaste_values().find(|state| state.as_str() == name).ok_or_else(|| {
+                let names = Self::posthaste_values().map(Self::as_str).collect::<Vec<_>>().join(", ");
+                Error::invalid_input(format!("unknown state {text:?}; expected one of: {names}, published"))
+            }),
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Finds the messages that match a filter, at a bounded cost.
+
+pub(super) mod blocked;
+pub(super) mod filter;
+mod index;
+pub(super) mod page;
+mod pass;
+pub(super) mod reader;
+pub(super) mod scanner;
+mod source;
+pub(super) mod time;

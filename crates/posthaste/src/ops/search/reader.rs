@@ -1,0 +1,154 @@
+//! The store and the limits of one operation, and the lookup of messages by id.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::admin::{Entry, ScanPage, ScanRequest, Source};
+use crate::fan_out::{FanOutSupport, Table};
+use crate::internal::backend::{self, Backend};
+use crate::ops::budgets::scans::{DEFAULT_TIME_LIMIT, IDS_PER_QUERY, STEP_ROWS};
+use crate::{Addition, Admin, Error, ErrorKind, MessageId, Position};
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) time: Duration,
+    /// The rows that one query examines.
+    pub(crate) rows: usize,
+}
+
+impl Limits {
+    pub(crate) const UNTIMED: Self = Self { time: Duration::MAX, rows: STEP_ROWS };
+    pub(crate) const DEFAULT: Self = Self { time: DEFAULT_TIME_LIMIT, ..Self::UNTIMED };
+    pub(crate) const ONE_STEP: Self = Self { time: Duration::ZERO, ..Self::UNTIMED };
+}
+
+/// The store and the time budget of one operation.
+#[derive(Clone, Copy)]
+pub(crate) struct Reader<'a> {
+    pub(crate) admin: &'a dyn Admin,
+    table: Option<&'a Table>,
+    pub(crate) limits: Limits,
+    pub(crate) started: Instant,
+    /// Whether the caller has no use for pending rows without a due time.
+    pub(crate) only_scheduled: bool,
+    /// Set by a caller that starts many scans, because reading them takes several catalog queries.
+    additions: Option<&'a [Addition]>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(admin: &'a dyn Admin, limits: Limits) -> Self {
+        Self { admin, table: None, limits, started: Instant::now(), only_scheduled: false, additions: None }
+    }
+
+    pub(crate) fn of(table: &'a Table, limits: Limits) -> Self {
+        Self { table: Some(table), ..Self::new(&*table.admin, limits) }
+    }
+
+    pub(crate) fn only_scheduled(self) -> Self {
+        Self { only_scheduled: true, ..self }
+    }
+
+    pub(super) fn with_additions(self, additions: &'a [Addition]) -> Self {
+        Self { additions: Some(additions), ..self }
+    }
+
+    /// The same reader with its whole time budget.
+    pub(super) fn restarted(self) -> Self {
+        Self { started: Instant::now(), ..self }
+    }
+
+    pub(crate) fn backend(self) -> Option<Arc<dyn Backend>> {
+        backend::of_admin(self.admin)
+    }
+
+    pub(crate) fn has_time(self) -> bool {
+        self.started.elapsed() < self.limits.time
+    }
+
+    /// Returns `None` after a timeout, or if the user may not read the lanes. The caller then scans in smaller steps,
+    /// which need only the outbox table.
+    pub(crate) fn unless_unreadable<T>(self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match (result, self.table) {
+            (Err(error), _)
+                if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::PermissionDenied) =>
+            {
+                tracing::debug!(%error, "cannot read the indexes of pending messages; scanning in steps");
+                Ok(None)
+            }
+            (result, Some(table)) => table.named(result).map(Some),
+            (result, None) => result.map(Some),
+        }
+    }
+
+    /// The destination whose copies it reads.
+    pub(crate) fn destination(self) -> Option<String> {
+        self.table.and_then(Table::destination).map(str::to_owned)
+    }
+
+    pub(crate) async fn scan_messages(self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        let result = self.admin.scan_messages(request).await;
+        let Some(table) = self.table else { return result };
+        let mut page = table.named(result)?;
+        for (_, entry) in &mut page.rows {
+            entry.destination = self.destination();
+        }
+        Ok(page)
+    }
+
+    /// The additions of this table alone. The caller's interface may report those of the whole outbox.
+    pub(crate) async fn additions(self) -> Result<Vec<Addition>, Error> {
+        if let Some(additions) = self.additions {
+            return Ok(additions.to_vec());
+        }
+        match self.admin.branching().map(FanOutSupport::store) {
+            Some(store) => store.additions().await,
+            None => self.admin.additions().await,
+        }
+    }
+
+    /// The messages with these ids, each once, in no particular order.
+    pub(crate) async fn lookup(
+        self,
+        ids: &[MessageId],
+        older_than: Option<Duration>,
+    ) -> Result<Vec<Entry>, Error> {
+        let ids = Vec::from_iter(ids.iter().copied().collect::<BTreeSet<_>>());
+        let mut entries = Vec::new();
+        for chunk in ids.chunks(IDS_PER_QUERY) {
+            let source = Source::Ids(chunk.to_vec());
+            let request = ScanRequest { source, rows: IDS_PER_QUERY, older_than, ..ScanRequest::default() };
+            let page = self.scan_messages(&request).await?;
+            entries.extend(page.rows.into_iter().map(|(_, entry)| entry));
+        }
+        Ok(entries)
+    }
+
+    /// The rows with the scan keys that a pass has found.
+    pub(crate) async fn load(
+        self,
+        keys: &[Position],
+        older_than: Option<Duration>,
+    ) -> Result<Vec<Entry>, Error> {
+        let mut entries = Vec::new();
+        for chunk in keys.chunks(IDS_PER_QUERY) {
+            let ids = chunk.iter().map(|key| MessageId::from_stored(Uuid::from_u128(key.minor)));
+            let request = ScanRequest {
+                source: Source::Ids(ids.collect()),
+                sequences: Some(chunk.iter().map(|key| key.major).collect()),
+                rows: IDS_PER_QUERY,
+                older_than,
+                ..ScanRequest::default()
+            };
+            entries.extend(self.scan_messages(&request).await?.rows.into_iter().map(|(_, entry)| entry));
+        }
+        Ok(entries)
+    }
+
+    pub(crate) async fn find(self, id: Option<MessageId>) -> Result<Option<Entry>, Error> {
+        Ok(self.lookup(id.as_slice(), None).await?.pop())
+    }
+}

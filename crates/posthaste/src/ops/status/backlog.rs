@@ -1,0 +1,73 @@
+//! The size of a backlog, which shows the progress of a drain beyond the cap of the other counts.
+
+use super::lag::TableLag;
+use crate::internal::pending::{Entries, LaneSpan, PendingIndexes};
+use crate::ops::budgets::counts::{MAX_COUNTED, MIN_LANE_SAMPLE, SAMPLE_ROWS};
+use crate::{Error, Stats};
+
+/// The pending messages, except those that are delayed on purpose and not yet due.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Their number.
+    pub count: u64,
+    /// Whether it is a lower bound.
+    pub capped: bool,
+    /// Whether it is extrapolated from a sample.
+    pub is_estimate: bool,
+}
+
+impl Backlog {
+    /// What the statistics of a table show.
+    pub(super) fn of(stats: &Stats, seen: &TableLag) -> Self {
+        let waiting = stats
+            .waiting
+            .count
+            .saturating_sub(seen.delayed.count)
+            .max(seen.backing_off.min(stats.waiting.count));
+        Self {
+            count: stats.ready.count + waiting,
+            capped: stats.ready.capped || stats.waiting.capped,
+            is_estimate: false,
+        }
+    }
+
+    /// Counts or estimates it from the indexes alone.
+    pub(super) async fn measure(indexes: &dyn PendingIndexes, seen: &TableLag) -> Result<Self, Error> {
+        let limit = MAX_COUNTED + 1;
+        let census = indexes.census(Entries { unscheduled: limit, due: limit, later: 0 }).await?;
+        let Entries { unscheduled, due, .. } = census.entries;
+
+        let mut estimate = None;
+        if unscheduled == limit {
+            let rows = (SAMPLE_ROWS / u32::from(census.lanes.max(1))).max(MIN_LANE_SAMPLE);
+            let spans = indexes.lane_spans(rows).await.ok();
+            estimate = spans.and_then(|spans| spans.iter().map(|span| extrapolate(span, rows)).sum());
+        }
+
+        let has_more_retries =
+            seen.distant.has_more_ids || (seen.lag.capped && seen.backing_off >= MAX_COUNTED);
+        Ok(Self {
+            count: estimate.unwrap_or(0).max(unscheduled.min(MAX_COUNTED))
+                + due.min(MAX_COUNTED)
+                + seen.backing_off,
+            capped: due == limit || has_more_retries || (unscheduled == limit && estimate.is_none()),
+            is_estimate: estimate.is_some(),
+        })
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            count: self.count.saturating_add(other.count),
+            capped: self.capped || other.capped,
+            is_estimate: self.is_estimate || other.is_estimate,
+        }
+    }
+}
+
+/// Assumes that the rest of a lane is as dense as its sample. The rows before the sample are often those of stuck keys.
+fn extrapolate(span: &LaneSpan, rows: u32) -> Option<u64> {
+    let rows = u64::from(rows);
+    let rest = span.last.abs_diff(span.sample_end).checked_mul(rows)?;
+    Some(2 * rows + 1 + rest.checked_div(span.sample_end.abs_diff(span.sample_start))?)
+}

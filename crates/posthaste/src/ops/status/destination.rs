@@ -1,0 +1,92 @@
+//! How far one destination is behind.
+
+use super::backlog::Backlog;
+use super::lag::Lag;
+use crate::ops::merge;
+use crate::{Count, Stats};
+
+/// What one destination has not received.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct DestinationReading {
+    /// The statistics of its branch.
+    pub branch: Option<Stats>,
+    /// The lanes that live relays hold for it.
+    pub lanes_leased: usize,
+    /// The lanes that they should hold. It is 0 if the destination needs no relay.
+    pub lanes_needed: usize,
+    pub(super) takes_new_messages: bool,
+    pub(super) own: Undelivered,
+    /// The messages that may be for this destination or for another.
+    pub(super) shared: Undelivered,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Undelivered {
+    pub(super) lag: Lag,
+    pub(super) pending: Count,
+    pub(super) due: Backlog,
+    pub(super) scheduled: Count,
+    pub(super) dead: Count,
+}
+
+impl DestinationReading {
+    /// How long the oldest message that it may be waiting for has been overdue.
+    pub fn lag(&self) -> Lag {
+        self.own.lag.max(self.shared.lag)
+    }
+
+    /// Whether the lag is that of a message that may be for another destination.
+    pub fn is_lag_shared(&self) -> bool {
+        self.shared.lag.age > self.own.lag.age
+    }
+
+    /// The pending messages that it may be waiting for.
+    pub fn backlog(&self) -> Count {
+        let mut backlog = self.own.pending;
+        merge::add(&mut backlog, self.shared.pending);
+        backlog
+    }
+
+    /// The part of [`backlog`](Self::backlog) that is not scheduled for later.
+    pub fn due(&self) -> Backlog {
+        self.own.due.plus(self.shared.due)
+    }
+
+    /// Whether those include messages that may be for another destination.
+    pub fn is_due_shared(&self) -> bool {
+        self.shared.due.count > 0
+    }
+
+    /// The part of [`backlog`](Self::backlog) that is delayed on purpose, and not yet due.
+    pub fn scheduled(&self) -> Count {
+        let mut scheduled = self.own.scheduled;
+        merge::add(&mut scheduled, self.shared.scheduled);
+        scheduled
+    }
+
+    /// Whether those include messages that may be for another destination.
+    pub fn is_scheduled_shared(&self) -> bool {
+        self.shared.scheduled.count > 0
+    }
+
+    /// Whether the backlog includes messages that may be for another destination.
+    pub fn is_backlog_shared(&self) -> bool {
+        self.shared.pending.count > 0
+    }
+
+    /// Its dead letters, or `None` if they cannot be told from those of other destinations.
+    pub fn dead(&self) -> Option<Count> {
+        (self.shared.dead.count == 0).then_some(self.own.dead)
+    }
+
+    /// Whether it gets no more messages and has none left.
+    pub fn is_gone(&self) -> bool {
+        !self.takes_new_messages && self.own.pending.count + self.own.dead.count == 0
+    }
+
+    /// Whether some of its lanes need a relay and have none.
+    pub fn lacks_lanes(&self) -> bool {
+        self.lanes_leased < self.lanes_needed
+    }
+}

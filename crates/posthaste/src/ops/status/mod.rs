@@ -1,0 +1,14 @@
+//! How an outbox is doing: its counts, its lag, its failed messages and the state of its destinations.
+
+pub(super) mod backlog;
+pub(super) mod counts;
+pub(super) mod destination;
+pub(super) mod enqueue_rate;
+pub(super) mod failures;
+pub(super) mod health;
+pub(super) mod lag;
+pub(super) mod leftover;
+pub(super) mod problems;
+pub(super) mod reading;
+pub(super) mod retries;
+mod route_mismatch;
