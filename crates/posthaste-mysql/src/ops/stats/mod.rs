@@ -28,28 +28,46 @@ statements! {
     struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, count_due, overdue, failed_ids, count_processed, count_enqueued }
 }
 
+/// The result of each statement of one count.
+struct CountResults {
+    lanes: Vec<Row>,
+    unscheduled: Vec<Row>,
+    scheduled: Vec<Row>,
+    dead: Vec<Row>,
+    due: Vec<Row>,
+    /// The oldest deliverable rows of the lanes. They are read only if a count has stopped at its limit.
+    lane_heads: Vec<Row>,
+}
+
 pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
     let sql = Sql::new(&table.name);
+    let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
     let relays = relays(table, Purpose::Other).await?;
     let destinations = destinations::list(table, OPERATION).await?;
+
     let max_rows = cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
-    let error = |failure| table.error(OPERATION, failure);
     let all: Vec<i64> = lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
     let order_by = ("order_by", Literal::raw(""));
     let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
     let order = order.get(OPERATION).await?;
-    let mut results = Vec::new();
-    for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.count_due] {
-        results.push(query(table, &order.bind(statement, &values)).await?);
+    let mut results = CountResults {
+        lanes,
+        unscheduled: query(table, &order.bind(&sql.count_ready, &values)).await?,
+        scheduled: query(table, &order.bind(&sql.count_scheduled, &values)).await?,
+        dead: query(table, &order.bind(&sql.count_dead, &values)).await?,
+        due: query(table, &order.bind(&sql.count_due, &values)).await?,
+        lane_heads: Vec::new(),
+    };
+
+    for (kind, counted) in
+        [(Deliverable::Unscheduled, &results.unscheduled), (Deliverable::Due, &results.due)]
+    {
+        if first::<usize>(counted, "scanned").map_err(error)? == max_rows {
+            results.lane_heads.extend(lane_heads(table, order, kind, &all, max_rows).await?);
+        }
     }
-    if first::<usize>(&results[0], "scanned").map_err(error)? == max_rows {
-        results.push(lane_heads(table, order, Deliverable::Unscheduled, &all, max_rows).await?);
-    }
-    if first::<usize>(&results[3], "scanned").map_err(error)? == max_rows {
-        results.push(lane_heads(table, order, Deliverable::Due, &all, max_rows).await?);
-    }
-    Ok(Stats { relays, destinations, ..decode_stats(cap, &results, &lanes).map_err(error)? })
+    Ok(Stats { relays, destinations, ..results.decode(cap).map_err(error)? })
 }
 
 pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayInfo>, Error> {
@@ -221,31 +239,32 @@ async fn query(table: &Table, sql: &str) -> Result<Vec<Row>, Error> {
     table.scan(OPERATION, sql).await
 }
 
-fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
-    let number = |result: usize, column: &str| first::<u64>(&results[result], column);
-    let examined = |result| {
-        Ok::<_, Failure>(Examined { rows: number(result, "scanned")?, blocked: number(result, "blocked")? })
-    };
-    let counted = CountedRows {
-        unscheduled: examined(0)?,
-        scheduled: examined(1)?,
-        scheduled_ready: number(1, "due")?,
-        dead: number(2, "dead")?,
-        due: examined(3)?,
-    };
+impl CountResults {
+    fn decode(&self, cap: Option<u64>) -> Result<Stats, Failure> {
+        let examined = |rows: &[Row]| {
+            Ok::<_, Failure>(Examined { rows: first(rows, "scanned")?, blocked: first(rows, "blocked")? })
+        };
+        let counted = CountedRows {
+            unscheduled: examined(&self.unscheduled)?,
+            scheduled: examined(&self.scheduled)?,
+            scheduled_ready: first(&self.scheduled, "due")?,
+            dead: first(&self.dead, "dead")?,
+            due: examined(&self.due)?,
+        };
 
-    let ages = results[..1].iter().chain(&results[3..]).flatten().map(|row| get(row, "age"));
-    let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
-    let mut leased = 0;
-    for row in lanes {
-        leased += usize::from(get::<bool>(row, "leased")?);
+        let with_ages = self.unscheduled.iter().chain(&self.due).chain(&self.lane_heads);
+        let ages: Vec<Option<i64>> = with_ages.map(|row| get(row, "age")).collect::<Result<_, _>>()?;
+        let mut lanes_leased = 0;
+        for row in &self.lanes {
+            lanes_leased += usize::from(get::<bool>(row, "leased")?);
+        }
+        Ok(Stats {
+            oldest_ready_age: ages.into_iter().flatten().max().map(duration),
+            lanes_total: self.lanes.len(),
+            lanes_leased,
+            ..message_counts(cap, counted)
+        })
     }
-    Ok(Stats {
-        oldest_ready_age: ages.into_iter().flatten().max().map(duration),
-        lanes_total: lanes.len(),
-        lanes_leased: leased,
-        ..message_counts(cap, counted)
-    })
 }
 
 fn decode_relay(row: &Row) -> Result<RelayInfo, Failure> {

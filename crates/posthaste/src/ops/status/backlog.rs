@@ -66,8 +66,13 @@ impl Backlog {
 }
 
 /// Assumes that the rest of a lane is as dense as its sample. The rows before the sample are often those of stuck keys.
-fn extrapolate(span: &LaneSpan, rows: u32) -> Option<u64> {
-    let rows = u64::from(rows);
-    let rest = span.last.abs_diff(span.sample_end).checked_mul(rows)?;
-    Some(2 * rows + 1 + rest.checked_div(span.sample_end.abs_diff(span.sample_start))?)
+fn extrapolate(span: &LaneSpan, sample_rows: u32) -> Option<u64> {
+    let sample_rows = u64::from(sample_rows);
+    // As many rows precede the sample as it has, and one more ends it.
+    let rows_seen = 2 * sample_rows + 1;
+
+    let positions_in_sample = span.sample_end.abs_diff(span.sample_start);
+    let positions_in_rest = span.last.abs_diff(span.sample_end);
+    let rows_in_rest = positions_in_rest.checked_mul(sample_rows)?.checked_div(positions_in_sample)?;
+    Some(rows_seen + rows_in_rest)
 }
