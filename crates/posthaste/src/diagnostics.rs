@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::internal::error_advice::ErrorCause;
+
 /// A store that can check whether its database is set up for a relay.
 ///
 /// **Audience:** applications call it, and store authors may implement it.
@@ -77,12 +79,22 @@ pub struct Finding {
     pub fix: Option<String>,
     /// The destination whose availability it reports, if any.
     pub destination: Option<String>,
+    /// The cause of the stored error that the message quotes.
+    #[doc(hidden)]
+    pub error_cause: Option<ErrorCause>,
 }
 
 impl Finding {
     /// A check that passed.
     pub fn ok(check: &'static str, message: impl Into<String>) -> Self {
-        Self { check, severity: Severity::Ok, message: message.into(), fix: None, destination: None }
+        Self {
+            check,
+            severity: Severity::Ok,
+            message: message.into(),
+            fix: None,
+            destination: None,
+            error_cause: None,
+        }
     }
 
     /// A finding with [`Severity::Info`].
@@ -93,6 +105,7 @@ impl Finding {
             message: message.into(),
             fix: Some(fix.into()),
             destination: None,
+            error_cause: None,
         }
     }
 

@@ -10,17 +10,16 @@ mod startup;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use posthaste::internal::error_advice::advice_for;
+use posthaste::internal::error_advice::advice;
 use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
 
 use self::findings::{count, finding_json, reconcile, summary, table, totals, with_advice};
 use self::overview::Report;
 use super::CommandFuture;
-use super::failures::suggest_settings;
 use super::relay::{Plan, RelayArgs, Retries};
 use crate::config::Configuration;
 use crate::durations;
-use crate::failure::Failure;
+use crate::failure::{Failure, diagnostic};
 use crate::outboxes::batch::{self, Missing};
 use crate::outboxes::{Outbox, Outboxes, unserved};
 use crate::output::Output;
@@ -109,10 +108,9 @@ pub(crate) fn run<'a>(
         let report = Report::new(batch, destinations);
         let printed = if outboxes.is_many() { report.print(args.json) } else { print(&report, args.json) };
         if !args.json {
-            let reported = report.findings().filter(|finding| finding.check != "destination");
-            let is_shown = |advice| report.findings().any(|finding| finding.fix.as_deref() == Some(advice));
-            let errors = reported.map(|finding| &finding.message);
-            suggest_settings(errors.filter(|error| !advice_for(error).is_some_and(is_shown)));
+            let mut hints = advice(report.findings().map(|finding| finding.error_cause));
+            hints.retain(|hint| report.findings().all(|finding| finding.fix.as_deref() != Some(hint)));
+            hints.into_iter().for_each(|hint| diagnostic("hint", hint));
         }
         if count(report.findings(), Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })

@@ -186,7 +186,7 @@ impl Printer {
 
     fn findings(&mut self, findings: &[Finding]) -> io::Result<()> {
         self.has_printed = true;
-        self.hints.extend(error_advice::advice(findings.iter().map(|finding| &finding.summary)));
+        self.hints.extend(error_advice::advice(findings.iter().map(|finding| finding.facts.error_cause)));
         self.output.table(&findings_table(findings))
     }
 
@@ -317,7 +317,7 @@ impl Printer {
 
 /// Makes the suggested commands act on the outbox that was explained.
 fn complete_commands(outbox: Option<&str>, finding: &mut Finding) {
-    for command in &mut finding.commands {
+    for command in finding.commands.iter_mut().chain(&mut finding.facts.instead_of_retry) {
         *command = advice::command(command, outbox);
     }
     // The other summaries contain no command, and quote the users' text.
@@ -339,8 +339,8 @@ fn blocking_json(key: Option<&str>, blocked: u64, finding: &Finding, head: Optio
 fn finding_json(finding: &Finding) -> Value {
     let mut fields =
         json!({ "cause": finding.cause.as_str(), "summary": finding.summary, "commands": finding.commands });
-    if let Some(hint) = error_advice::advice_for(&finding.summary) {
-        fields["hint"] = json!(hint);
+    if let Some(cause) = finding.facts.error_cause {
+        fields["hint"] = json!(cause.advice());
     }
     fields
 }

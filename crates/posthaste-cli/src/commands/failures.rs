@@ -7,8 +7,6 @@ use serde::Serialize;
 use crate::failure::diagnostic;
 use crate::output::timestamp;
 
-const RETRY: &str = "posthaste retry";
-
 #[derive(Serialize)]
 pub(super) struct GroupJson<'a> {
     event_type: &'a str,
@@ -42,13 +40,13 @@ impl<'a> GroupJson<'a> {
 
 /// Names the settings that can explain or prevent these errors.
 pub(super) fn suggest_settings(errors: impl IntoIterator<Item = impl AsRef<str>>) {
-    for advice in error_advice::advice(errors) {
+    for advice in error_advice::advice_for_errors(errors) {
         diagnostic("hint", advice);
     }
 }
 
 pub(super) fn advises_retry(finding: &Finding) -> bool {
-    finding.commands.first().is_some_and(|command| command.starts_with(RETRY))
+    finding.facts.instead_of_retry.is_some()
 }
 
 /// Replaces the advice to retry while a destination is throttled, because any retry would also end that wait.
@@ -58,12 +56,10 @@ pub(super) fn withhold_retries<'a>(findings: impl IntoIterator<Item = &'a mut Fi
         return;
     }
 
-    for finding in findings.into_iter().filter(|finding| advises_retry(finding)) {
-        let read_only = match finding.cause {
-            Cause::FailedMessages => "posthaste list",
-            Cause::Backoff => "posthaste show",
-            _ => continue,
-        };
-        finding.commands[0].replace_range(..RETRY.len(), read_only);
+    // A scheduled message is not what the destination has refused.
+    for finding in findings.into_iter().filter(|finding| finding.cause != Cause::Delayed) {
+        if let Some(read_only) = finding.facts.instead_of_retry.take() {
+            finding.commands[0] = read_only;
+        }
     }
 }

@@ -207,7 +207,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
     let mut findings = health.findings();
     findings.extend(failures.groups.iter().take(MAX_GROUPS).map(|group| failures.finding(group)));
     withhold_retries(&mut findings);
-    let hints = error_advice::advice(findings.iter().map(|finding| &finding.summary));
+    let hints = error_advice::advice(findings.iter().map(|finding| finding.facts.error_cause));
 
     // The other kinds of problem already appear in the findings or in the tables.
     let others: Vec<_> = problems

@@ -42,7 +42,11 @@ pub(crate) fn table(cx: &Context, failures: Loaded<Failures>) -> Markup {
 
 /// Names the settings that can explain or prevent these errors.
 pub(crate) fn setting_hints(errors: impl IntoIterator<Item = impl AsRef<str>>) -> Markup {
-    html! { @for advice in error_advice::advice(errors) { small { "Hint: " (advice) "." } } }
+    hints(error_advice::advice_for_errors(errors))
+}
+
+pub(crate) fn hints(advice: impl IntoIterator<Item = &'static str>) -> Markup {
+    html! { @for text in advice { small { "Hint: " (text) "." } } }
 }
 
 fn row(cx: &Context, group: &FailureGroup, capped: bool) -> Markup {

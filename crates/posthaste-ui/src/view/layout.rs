@@ -3,11 +3,12 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, Render, html};
+use posthaste::internal::error_advice::advice;
 use posthaste::internal::text::months_warning;
 use posthaste::ops::{Cause, parse_time};
 use posthaste::{Error, ErrorKind};
 
-use super::failures::setting_hints;
+use super::failures::hints;
 use super::{Tone, badge, format, notice};
 use crate::context::{Context, Settings};
 
@@ -140,7 +141,7 @@ fn failures(cx: &Context) -> Markup {
         @if !findings.is_empty() {
             section.notice.(if is_severe { Tone::Bad } else { Tone::Warn }) aria-label="Delivery problems" {
                 @for finding in &findings { p { (finding.summary) } }
-                @if !cx.app.sampler.has_shown_failed_messages() { (setting_hints(findings.iter().map(|it| &it.summary))) }
+                @if !cx.app.sampler.has_shown_failed_messages() { (hints(advice(findings.iter().map(|it| it.facts.error_cause)))) }
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use posthaste::ops::{Cause, DeliveryState, Health, Operations};
+use posthaste::ops::{Cause, DeliveryState, Health, Operations, problems};
 use posthaste::{
     Admin, DestinationReport, DueRecords, Hold, Keys, Lane, LeaseRequest, ManualClock, MemoryStore, Message,
     Outage, ReadRequest, RelayId, RelayReport, Scan, Store, TargetReport,
@@ -126,6 +126,28 @@ async fn targets_are_merged_and_explain_names_them() {
     );
     a.report(&store, |report| report.outage = Some(outage("HTTP 502"))).await;
     assert_eq!(cause().await, Cause::Unavailable);
+}
+
+#[tokio::test]
+async fn the_advice_for_a_target_does_not_depend_on_its_name() {
+    let (store, _) = store();
+    let relay = Reporter::new("a");
+    for name in ["/x", "HTTP request.logged", "throttled since noon", "payment timed out", "a: unroutable"] {
+        for (reason, advice) in [
+            ("HTTP 429", "rate_limit"),
+            ("unroutable", "bind a queue"),
+            ("connection reset", "repair the target"),
+        ] {
+            let mut failing = target(name);
+            failing.outage = outage(reason);
+            relay.report(&store, |it| (it.failing_targets, it.targets) = (1, vec![failing])).await;
+
+            let stats = store.stats(None).await.unwrap();
+            let problems = problems(&stats, &Health::load(&store, &stats).await);
+            let fix = problems[0].finding.fix.as_deref().unwrap();
+            assert!(fix.contains(advice), "{name}, {reason}: {fix}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

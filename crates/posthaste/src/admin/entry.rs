@@ -53,6 +53,11 @@ impl Entry {
         matches!(self.info.state, State::Ready | State::Waiting)
     }
 
+    /// Whether its producer has delayed it, and it is not yet due.
+    pub(crate) fn is_scheduled(&self) -> bool {
+        self.is_delayed && self.info.attempts == 0 && self.info.last_error.is_none()
+    }
+
     /// Whether it waits for a retry. A redriven message keeps its old error, but has no retry time.
     pub(crate) fn has_failed(&self) -> bool {
         self.is_pending() && self.info.last_error.is_some() && self.info.next_attempt_at.is_some()

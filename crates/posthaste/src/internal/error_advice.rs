@@ -1,17 +1,17 @@
-//! The advice for errors that a setting of the destination can explain or prevent.
+//! Classifies stored errors, and names the settings of a destination that can explain or prevent them.
+//!
+//! A relay stores an error only as text, so this is the one place that reads such text. Pass it the error alone. A
+//! sentence that quotes the error also has names from users, which can say anything.
 
 use std::collections::BTreeSet;
-
-use super::branch::COPIER;
 
 const ONLY_STATUS: &str =
     "to see the receiver's response as well as its status, set keep_error_body = true for the destination";
 
-/// The advice for a destination that asks the relays to wait.
-pub(crate) const THROTTLED: &str = "the destination asks for fewer requests, and the relays continue by themselves; to \
+const THROTTLED: &str = "the destination asks for fewer requests, and the relays continue by themselves; to \
     stay within its quota, set its rate_limit, which applies to each relay";
 
-pub(crate) const TIMED_OUT: &str = "if the destination is only slow, raise its publish_timeout; if it is overloaded, lower its \
+const TIMED_OUT: &str = "if the destination is only slow, raise its publish_timeout; if it is overloaded, lower its \
     max_in_flight";
 
 /// The advice for a message that RabbitMQ has returned.
@@ -19,93 +19,99 @@ pub const UNROUTABLE: &str = "bind a queue to each routing key, or give the exch
     event type needs no subscriber, list it in the destination's allow_unroutable, or set mandatory = false for all \
     types (both lose a message while no binding matches)";
 
-/// The advice for the errors with which these texts end.
-pub fn advice(texts: impl IntoIterator<Item = impl AsRef<str>>) -> BTreeSet<&'static str> {
-    texts.into_iter().filter_map(|text| advice_for(text.as_ref())).collect()
+/// A kind of error for which there is advice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorCause {
+    /// The destination has asked the relay to wait.
+    Throttling,
+    /// A request was sent, and was not answered in time.
+    Timeout,
+    /// The error has a webhook's status, but not its response.
+    OnlyStatus,
+    /// RabbitMQ has returned the message.
+    Unroutable,
 }
 
-/// The advice for the error with which a text ends.
-pub fn advice_for(text: &str) -> Option<&'static str> {
-    if is_throttling(text) {
-        Some(THROTTLED)
-    } else if is_timeout(text) {
-        Some(TIMED_OUT)
-    } else if is_only_status(text) {
-        Some(ONLY_STATUS)
-    } else {
-        is_unroutable(text).then_some(UNROUTABLE)
+impl ErrorCause {
+    /// Classifies the last error of a message, or the reason of an outage.
+    pub fn of(error: &str) -> Option<Self> {
+        // What follows a webhook's status is the receiver's own text.
+        let (own, status) = error.split_once("HTTP ").map_or((error, None), |(own, rest)| (own, Some(rest)));
+
+        if status.is_some_and(|status| status.starts_with("429")) || own.contains(": throttled (") {
+            Some(Self::Throttling)
+        } else if is_timeout(own) {
+            Some(Self::Timeout)
+        } else if let Some(status) = status {
+            is_only_status(own, status).then_some(Self::OnlyStatus)
+        } else {
+            (own.starts_with("unroutable") || own.contains(": unroutable")).then_some(Self::Unroutable)
+        }
+    }
+
+    pub fn advice(self) -> &'static str {
+        match self {
+            Self::Throttling => THROTTLED,
+            Self::Timeout => TIMED_OUT,
+            Self::OnlyStatus => ONLY_STATUS,
+            Self::Unroutable => UNROUTABLE,
+        }
     }
 }
 
-/// Splits a text at a webhook's status. What follows the status is the receiver's own text, and can say anything.
-fn split_at_status(text: &str) -> (&str, &str) {
-    text.split_once("HTTP ").unwrap_or((text, ""))
+/// The advice for these causes, each once.
+pub fn advice(causes: impl IntoIterator<Item = Option<ErrorCause>>) -> BTreeSet<&'static str> {
+    causes.into_iter().flatten().map(ErrorCause::advice).collect()
 }
 
-/// Whether a text says that a destination has asked the relay to wait.
-pub fn is_throttling(text: &str) -> bool {
-    let (own, status) = split_at_status(text);
-    let is_throttled =
-        status.starts_with("429") || own.contains("throttled since ") || own.contains(": throttled (");
-    is_throttled && !own.starts_with(COPIER)
+/// The advice for these stored errors, each once.
+pub fn advice_for_errors(errors: impl IntoIterator<Item = impl AsRef<str>>) -> BTreeSet<&'static str> {
+    advice(errors.into_iter().map(|error| ErrorCause::of(error.as_ref())))
 }
 
-/// Whether a request was sent, and was not answered in time.
-pub(crate) fn is_timeout(text: &str) -> bool {
-    let (own, _) = split_at_status(text);
-    let Some((_, awaited)) = own.split_once("timed out") else {
-        return own.ends_with("not confirmed in time");
+fn is_timeout(error: &str) -> bool {
+    let Some((_, awaited)) = error.split_once("timed out") else {
+        return error.ends_with("not confirmed in time");
     };
-    let is_unsent = own.contains("cannot connect")
+    let is_unsent = error.contains("cannot connect")
         || ["connecting", "token", "credentials"].iter().any(|it| awaited.contains(it));
-    !is_unsent && !own.starts_with(COPIER)
-}
-
-/// Whether a text quotes RabbitMQ's error. A webhook's response can be the same word.
-pub(crate) fn is_unroutable(text: &str) -> bool {
-    (text == "unroutable" || text.contains(": unroutable")) && !text.contains("HTTP ")
+    !is_unsent
 }
 
 /// A webhook's error begins with the status, and a colon precedes the response.
-fn is_only_status(text: &str) -> bool {
-    let Some((before, status)) = text.split_once("HTTP ") else { return false };
+fn is_only_status(before: &str, status: &str) -> bool {
     (before.is_empty() || before.ends_with(": ")) && status.starts_with(['4', '5']) && !status.contains(": ")
 }
 
 #[cfg(test)]
 mod tests {
+    use super::ErrorCause::{OnlyStatus, Throttling, Timeout, Unroutable};
     use super::*;
 
     #[test]
-    fn only_a_status_without_a_response_gets_the_advice() {
-        assert_eq!(advice(["refused", "HTTP 500"]), [ONLY_STATUS].into());
-        assert!(advice_for("main unavailable since 12:00 UTC: HTTP 502 Bad Gateway").is_some());
-        assert!(
-            advice(["HTTP 500: upstream: HTTP 503", "the proxy answered HTTP 502", "HTTP is off"]).is_empty()
-        );
-    }
-
-    #[test]
-    fn throttling_and_timeouts_name_their_settings() {
-        for (text, expected) in [
-            ("HTTP 429 Too Many Requests: slow down", Some(THROTTLED)),
-            ("main throttled since 12:00 UTC: HTTP 503 Service Unavailable", Some(THROTTLED)),
-            ("SQS queue orders: throttled (RequestThrottled)", Some(THROTTLED)),
-            ("main target token.issued unavailable since 12:00 UTC: handler timed out", Some(TIMED_OUT)),
-            ("timed out waiting for the webhook endpoint", Some(TIMED_OUT)),
+    fn an_error_is_classified_without_the_response_of_the_receiver() {
+        for (error, expected) in [
+            ("HTTP 429 Too Many Requests: slow down", Some(Throttling)),
+            ("SQS queue orders: throttled (RequestThrottled)", Some(Throttling)),
+            ("handler timed out", Some(Timeout)),
+            ("timed out waiting for the webhook endpoint", Some(Timeout)),
             ("timed out connecting to the webhook endpoint", None),
+            ("HTTP 502 Bad Gateway", Some(OnlyStatus)),
+            ("unroutable", Some(Unroutable)),
             ("HTTP 500 Internal Server Error: the query timed out after HTTP 429", None),
-            ("(fan-out) throttled since 12:00 UTC: a branch is missing", None),
+            ("HTTP 500: upstream: HTTP 503", None),
+            ("HTTP 500: unroutable", None),
+            ("the proxy answered HTTP 502", None),
+            ("HTTP is off", None),
+            ("the parcel is unroutable", None),
         ] {
-            assert_eq!(advice_for(text), expected, "{text}");
+            assert_eq!(ErrorCause::of(error), expected, "{error}");
         }
     }
 
     #[test]
-    fn each_kind_of_error_gets_its_advice_once() {
-        let errors = ["unroutable", "Last error: unroutable", "HTTP 500"];
-        assert_eq!(advice(errors), [UNROUTABLE, ONLY_STATUS].into());
-        assert!(is_unroutable("Destination main unavailable since 12:00 UTC: unroutable."));
-        assert!(advice(["HTTP 500: unroutable", "the parcel is unroutable"]).is_empty());
+    fn each_cause_gets_its_advice_once() {
+        let errors = ["unroutable", "refused", "unroutable", "HTTP 500"];
+        assert_eq!(advice_for_errors(errors), [UNROUTABLE, ONLY_STATUS].into());
     }
 }

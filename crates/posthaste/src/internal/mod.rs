@@ -6,6 +6,7 @@ pub mod backoff;
 pub mod branch;
 pub mod error_advice;
 pub mod escape;
+pub mod facts;
 pub mod grants;
 pub mod history;
 pub mod lease_watch;

@@ -1,5 +1,8 @@
 //! The result of an explanation.
 
+use crate::internal::error_advice::ErrorCause;
+use crate::internal::facts::{Facts, last_error_sentence};
+
 /// The kind of a [`Finding`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -84,10 +87,38 @@ pub struct Finding {
     pub summary: String,
     /// Alternative shell commands.
     pub commands: Vec<String>,
+    #[doc(hidden)]
+    pub facts: Facts,
 }
 
 impl Finding {
+    /// A finding with one command, given by its arguments.
     pub(super) fn new(cause: Cause, summary: impl Into<String>, arguments: &str) -> Self {
-        Self { cause, summary: summary.into(), commands: vec![format!("posthaste {arguments}")] }
+        Self { commands: vec![format!("posthaste {arguments}")], ..Self::without_command(cause, summary) }
+    }
+
+    pub(super) fn without_command(cause: Cause, summary: impl Into<String>) -> Self {
+        Self { cause, summary: summary.into(), commands: Vec::new(), facts: Facts::default() }
+    }
+
+    /// Ends the summary with a message's last error.
+    pub(super) fn quoting(mut self, last_error: Option<&str>) -> Self {
+        if let Some(error) = last_error {
+            self.summary += &last_error_sentence(error);
+            self.facts.error_cause = ErrorCause::of(error);
+            self.facts.last_error = Some(error.to_owned());
+        }
+        self
+    }
+
+    /// Suggests a retry first. If the destination has asked for a wait, it suggests the command that only shows the messages.
+    pub(super) fn with_retry(mut self, retry: String, show: String) -> Self {
+        if self.facts.error_cause == Some(ErrorCause::Throttling) {
+            self.commands.insert(0, show);
+        } else {
+            self.commands.insert(0, retry);
+            self.facts.instead_of_retry = Some(show);
+        }
+        self
     }
 }

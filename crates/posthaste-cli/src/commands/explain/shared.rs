@@ -3,12 +3,10 @@
 use std::collections::HashMap;
 
 use posthaste::MessageId;
+use posthaste::internal::facts::last_error_sentence;
 use posthaste::ops::{BlockingKey, Cause, Entry, Failures, Finding};
 
 use crate::output::timestamp;
-
-/// What precedes the error in a summary.
-const LAST_ERROR: &str = " Last error: ";
 
 /// The summaries and errors that were printed, each with the first message that had it.
 #[derive(Default)]
@@ -22,7 +20,8 @@ impl Stated {
             if let Some(earlier) = self.earlier(id, &finding.summary, &finding.commands) {
                 finding.summary = format!("As for {earlier}.");
                 finding.commands.clear();
-            } else if let Some((text, error)) = finding.summary.split_once(LAST_ERROR)
+            } else if let Some(error) = &finding.facts.last_error
+                && let Some(text) = finding.summary.strip_suffix(&last_error_sentence(error))
                 && let Some(earlier) = self.earlier(id, error, &[])
             {
                 finding.summary = format!("{text} The error is as for {earlier}.");
@@ -87,7 +86,7 @@ pub(super) fn common_finding(group: &[&BlockingKey], failures: &Failures) -> Fin
         Some(error) if is_only_error(error) => {
             " They have the error of the failed messages above.".to_owned()
         }
-        Some(error) => format!("{LAST_ERROR}{error}"),
+        Some(error) => last_error_sentence(error),
         None => String::new(),
     };
     finding.summary = format!("The messages that block these {} keys {condition}.{error}", group.len());
@@ -95,8 +94,9 @@ pub(super) fn common_finding(group: &[&BlockingKey], failures: &Failures) -> Fin
     let ids: Vec<_> = group.iter().map(|key| key.blocker.info.id.to_string()).collect();
     // Deliberate delays have no common fault, so each needs its own decision.
     let selection = if finding.cause == Cause::Delayed { "ID".to_owned() } else { ids.join(" ") };
-    // `show` takes only one id.
-    for command in finding.commands.iter_mut().filter(|command| !command.starts_with("posthaste show")) {
+    // In place of a retry, the first command is `show`, which takes only one id.
+    let begins_with_show = finding.cause == Cause::Backoff && finding.facts.instead_of_retry.is_none();
+    for command in finding.commands.iter_mut().skip(usize::from(begins_with_show)) {
         *command = command.replace(&ids[0], &selection);
     }
     finding

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::admin::{Action, Entry};
 use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
-use crate::internal::error_advice::is_throttling;
 use crate::internal::text::clamp_time;
 use crate::internal::waiting::is_waiting;
 use crate::ops::command::format_aggregate;
@@ -20,12 +19,7 @@ pub(crate) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
     let earlier = blocker.info.id;
     let key = format_aggregate(&entry.aggregate());
     let summary = format!("Message {id} is blocked by {earlier}, an earlier message of {key}.");
-    Finding { cause: Cause::Blocked, summary, commands: Vec::new() }
-}
-
-/// The sentence that ends the summary of a message that has failed.
-fn last_error(entry: &Entry) -> String {
-    entry.info.last_error.as_ref().map(|error| format!(" Last error: {error}")).unwrap_or_default()
+    Finding::without_command(Cause::Blocked, summary)
 }
 
 /// The cause that is recorded in the message's own row.
@@ -33,28 +27,31 @@ fn stored_cause(entry: &Entry) -> Option<Finding> {
     let info = &entry.info;
     let at = info.settled_at.or(info.next_attempt_at).unwrap_or(info.enqueued_at);
     let at = humantime::format_rfc3339_seconds(clamp_time(at));
-    let error = last_error(entry);
     let (cause, text) = match info.state {
         State::Processed => (Cause::Published, format!("was published at {at}.")),
         State::Dead if entry.parks_key => {
-            (Cause::Parked, format!("is dead and has parked its key since {at}.{error}"))
+            (Cause::Parked, format!("is dead and has parked its key since {at}."))
         }
         State::Dead if entry.is_cancelled() => (Cause::Cancelled, format!("was cancelled at {at}.")),
-        State::Dead => (Cause::Dead, format!("was dead-lettered at {at} and does not block its key.{error}")),
+        State::Dead => (Cause::Dead, format!("was dead-lettered at {at} and does not block its key.")),
         _ if !entry.is_delayed => return None,
-        _ if info.attempts == 0 && error.is_empty() => (Cause::Delayed, format!("is delayed until {at}.")),
-        _ => (Cause::Backoff, format!("failed and is in backoff until {at}.{error}")),
+        _ if entry.is_scheduled() => (Cause::Delayed, format!("is delayed until {at}.")),
+        _ => (Cause::Backoff, format!("failed and is in backoff until {at}.")),
     };
-    let names: &[&str] = match info.state {
-        State::Processed => &[Action::Replay.as_str()],
-        State::Dead => &[Action::Redrive.as_str(), Action::Discard.as_str()],
-        // A program may run the first command, so that must not be the cancellation.
-        State::Ready | State::Waiting if is_throttling(&error) => &["show", Action::Cancel.as_str()],
-        State::Ready | State::Waiting => &[Action::Retry.as_str(), Action::Cancel.as_str()],
-    };
+    let error = info.last_error.as_deref().filter(|_| ![Cause::Published, Cause::Cancelled].contains(&cause));
+    let finding = Finding::without_command(cause, format!("Message {} {text}", info.id)).quoting(error);
+
     let filter = Filter { destination: entry.destination.clone(), ..Filter::by_ids([info.id]) };
-    let commands = names.iter().map(|name| filter.command(name)).collect();
-    Some(Finding { cause, summary: format!("Message {} {text}", info.id), commands })
+    let command = |action: Action| filter.command(action.as_str());
+    Some(match info.state {
+        State::Processed => Finding { commands: vec![command(Action::Replay)], ..finding },
+        State::Dead => {
+            Finding { commands: vec![command(Action::Redrive), command(Action::Discard)], ..finding }
+        }
+        // A program may run the first command, so that must not be the cancellation.
+        State::Ready | State::Waiting => Finding { commands: vec![command(Action::Cancel)], ..finding }
+            .with_retry(command(Action::Retry), filter.command("show")),
+    })
 }
 
 /// The relays, destinations and routes of the outbox.
@@ -121,14 +118,14 @@ impl<'a> Context<'a> {
         }
         if let Some(name) = &self.waiting_relay {
             let summary = format!("The relay {name} publishes nothing until it has the routes or --to-name.");
-            return Some(Finding { cause: Cause::NoRelay, summary, commands: Vec::new() });
+            return Some(Finding::without_command(Cause::NoRelay, summary));
         }
         if self.branches.is_empty() {
             return Some(Finding::new(Cause::NoRelay, "No relay is running.", start_relay(&self.stats)));
         }
         let summary = "No relay is running, or it waits for --to-name and says so in its log. Start one whose routes have every \
                        destination that needs new messages.";
-        Some(Finding { cause: Cause::NoRelay, summary: summary.to_owned(), commands: Vec::new() })
+        Some(Finding::without_command(Cause::NoRelay, summary))
     }
 
     /// The causes that are not about one message.
@@ -164,10 +161,10 @@ impl<'a> Context<'a> {
             } else {
                 "The state of its destination is unknown, because a relay stores no report."
             };
-            let error = last_error(entry);
-            let summary =
-                format!("Message {} is ready and may be in flight. {destination}{error}", entry.info.id);
-            findings.push(Finding::new(Cause::Ready, summary, "doctor"));
+            let summary = format!("Message {} is ready and may be in flight. {destination}", entry.info.id);
+            findings.push(
+                Finding::new(Cause::Ready, summary, "doctor").quoting(entry.info.last_error.as_deref()),
+            );
         }
         findings
     }
@@ -263,7 +260,7 @@ impl<'a> Context<'a> {
             findings.push(if has_branch {
                 // A relay for this destination alone would take new messages away from the others.
                 let summary = format!("{summary} For the messages in its branch, {}.", stranded_fix(name));
-                Finding { cause: Cause::NoRelay, summary, commands: Vec::new() }
+                Finding::without_command(Cause::NoRelay, summary)
             } else {
                 Finding::new(Cause::NoRelay, summary, start_relay(&self.stats))
             });

@@ -115,7 +115,7 @@ pub(crate) async fn key(
         (Cause::Idle, format!("{name} has no pending or dead messages."))
     };
     let commands = vec![Filter { aggregate: Some(key.clone()), ..Filter::default() }.command("list")];
-    let findings = vec![Finding { cause, summary, commands }];
+    let findings = vec![Finding { commands, ..Finding::without_command(cause, summary) }];
     Ok(Explanation { message: None, blocker: None, findings, timed_out, copies: Vec::new() })
 }
 

@@ -8,7 +8,7 @@ use super::retries::{self, Distant};
 use crate::admin::Entry;
 use crate::fan_out::Table;
 use crate::internal::backend::Backend;
-use crate::internal::error_advice::is_throttling;
+use crate::internal::error_advice::ErrorCause;
 use crate::ops::budgets::retries::MAX_READ;
 use crate::ops::finding::{Cause, Finding};
 use crate::ops::search::filter::{Filter, StateFilter};
@@ -138,19 +138,21 @@ impl Failures {
 
         let summary =
             format!("{bound}{count} pending {event_type} {subject} failed{place}{variety}: {error}");
-        let command = group.filter().command(if is_throttling(error) { "list" } else { "retry" });
-        Finding { cause: Cause::FailedMessages, summary, commands: vec![command] }
+        let mut finding = Finding::without_command(Cause::FailedMessages, summary);
+        finding.facts.error_cause = ErrorCause::of(error);
+        finding.with_retry(group.filter().command("retry"), group.filter().command("list"))
     }
 
     /// The warning about the largest group, in the format of `doctor`.
     pub(super) fn diagnosis(&self) -> Option<crate::Finding> {
-        let message = self.finding(self.groups.first()?).summary;
-        let fix = if is_throttling(&message) {
+        let Finding { summary, facts, .. } = self.finding(self.groups.first()?);
+        let fix = if facts.error_cause == Some(ErrorCause::Throttling) {
             format!("see `{}` for other errors, and set the destination's rate_limit", Self::LIST)
         } else {
             format!("see `{}`, fix the cause, and run `posthaste retry --state failed`", Self::LIST)
         };
-        Some(crate::Finding::warning("failed_messages", message, fix))
+        let warning = crate::Finding::warning("failed_messages", summary, fix);
+        Some(crate::Finding { error_cause: facts.error_cause, ..warning })
     }
 }
 

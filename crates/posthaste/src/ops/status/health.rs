@@ -9,9 +9,7 @@ use super::leftover;
 use super::reading::{Reading, sample_uncommitted};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
-use crate::internal::error_advice::{
-    THROTTLED, TIMED_OUT, UNROUTABLE, is_throttling, is_timeout, is_unroutable,
-};
+use crate::internal::error_advice::ErrorCause;
 use crate::internal::text::{clamp_time, counted};
 use crate::ops::command::shell_quote;
 use crate::ops::finding::{Cause, Finding};
@@ -264,31 +262,35 @@ impl Health {
 }
 
 /// A finding in the format of `doctor`.
-pub(super) fn diagnosis(Finding { cause, summary, commands }: Finding) -> crate::Finding {
+pub(super) fn diagnosis(Finding { cause, summary, commands, facts }: Finding) -> crate::Finding {
     use crate::Finding as Check;
-    let fix = |advice: &str| match commands.first() {
+    use ErrorCause::{Throttling, Timeout, Unroutable};
+
+    let with_command = |advice: &str| match commands.first() {
         Some(command) => format!("{advice}; run `{command}`"),
         None => advice.to_owned(),
     };
-    match cause {
-        Cause::Unavailable if is_unroutable(&summary) => Check::error("outage", summary, UNROUTABLE),
-        Cause::FailingTarget if is_unroutable(&summary) => Check::warning("targets", summary, UNROUTABLE),
-        Cause::Throttled if is_throttling(&summary) => Check::warning("outage", summary, THROTTLED),
-        Cause::FailingTarget if is_throttling(&summary) => Check::warning("targets", summary, THROTTLED),
-        Cause::Unavailable if is_timeout(&summary) => Check::error("outage", summary, fix(TIMED_OUT)),
-        Cause::Unavailable => {
-            Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
-        }
-        Cause::Throttled => Check::warning("outage", summary, fix("check its load and its own logs")),
-        Cause::FailingTarget => {
-            Check::warning("targets", summary, fix("repair the target, or cancel its messages"))
-        }
-        Cause::FailingRelay => {
-            Check::warning("relays", summary, fix("check that relay's URL, credentials and network"))
-        }
-        Cause::Unsettled => Check::error("unsettled", summary, fix("remove what refuses the update")),
-        _ => Check::info("reports", summary, fix("upgrade all relays")),
-    }
+    let fix = match (cause, facts.error_cause) {
+        (Cause::Unavailable | Cause::FailingTarget, Some(Unroutable)) => Unroutable.advice().to_owned(),
+        (Cause::Throttled | Cause::FailingTarget, Some(Throttling)) => Throttling.advice().to_owned(),
+        (Cause::Unavailable, Some(Timeout)) => with_command(Timeout.advice()),
+        (Cause::Unavailable, _) => with_command("repair it, or the relays' URL or credentials"),
+        (Cause::Throttled, _) => with_command("check its load and its own logs"),
+        (Cause::FailingTarget, _) => with_command("repair the target, or cancel its messages"),
+        (Cause::FailingRelay, _) => with_command("check that relay's URL, credentials and network"),
+        (Cause::Unsettled, _) => with_command("remove what refuses the update"),
+        _ => with_command("upgrade all relays"),
+    };
+
+    let check = match cause {
+        Cause::Unavailable => Check::error("outage", summary, fix),
+        Cause::Throttled => Check::warning("outage", summary, fix),
+        Cause::FailingTarget => Check::warning("targets", summary, fix),
+        Cause::FailingRelay => Check::warning("relays", summary, fix),
+        Cause::Unsettled => Check::error("unsettled", summary, fix),
+        _ => Check::info("reports", summary, fix),
+    };
+    Check { error_cause: facts.error_cause, ..check }
 }
 
 pub(crate) fn unsettled(UnsettledMessage { id, reason }: &UnsettledMessage) -> Finding {
@@ -387,11 +389,20 @@ impl DestinationHealth {
     pub fn findings(&self) -> Vec<Finding> {
         let name = &self.name;
         // `resume` ends a backoff. It is not suggested if an operator or the destination has asked for the wait.
-        let finding = |cause, summary, incident: &Incident| match incident.outage.retry_in.as_secs() {
-            60.. if self.state != DeliveryState::Paused && !incident.outage.throttled => {
-                Finding::new(cause, summary, &resume(name))
-            }
-            _ => Finding { cause, summary, commands: Vec::new() },
+        let finding = |cause, summary: String, Incident { outage, .. }: &Incident| {
+            let mut finding = match outage.retry_in.as_secs() {
+                60.. if self.state != DeliveryState::Paused && !outage.throttled => {
+                    Finding::new(cause, summary, &resume(name))
+                }
+                _ => Finding::without_command(cause, summary),
+            };
+            finding.facts.error_cause = match outage.throttled {
+                // The move into the branches has none of a destination's settings.
+                _ if name == COPIER => None,
+                true => Some(ErrorCause::Throttling),
+                false => ErrorCause::of(&outage.reason),
+            };
+            finding
         };
         let outage = self.outage.iter().map(|incident| {
             let cause = if incident.outage.throttled { Cause::Throttled } else { Cause::Unavailable };
@@ -405,8 +416,7 @@ impl DestinationHealth {
         });
         let more = self.failing_targets - self.targets.len();
         let summary = format!("{name} has {}", counted(more as u64, "more failing target"));
-        let more =
-            (more > 0).then_some(Finding { cause: Cause::FailingTarget, summary, commands: Vec::new() });
+        let more = (more > 0).then_some(Finding::without_command(Cause::FailingTarget, summary));
         outage.chain(relays).chain(targets).chain(more).collect()
     }
 }
