@@ -19,7 +19,7 @@ These are the keys of `posthaste.toml`. An option overrides a variable, and a va
 `posthaste config check` prints the result. See [Configuration](../relay.md#configuration) for the syntax.
 
 The column \"From `init`\" has what `posthaste init` writes. Where it is empty, the default applies. **Prefer the values
-from `init`.** With the defaults, a key soon [goes on without a failing message](../retries.md).";
+from `init`.** With the defaults, a failing message [soon becomes a dead letter](../retries.md), and its key continues.";
 
 const OUTBOXES: &str = "\
 ## `[outboxes.NAME]`
