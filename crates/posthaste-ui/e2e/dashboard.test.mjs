@@ -122,6 +122,20 @@ test("a stuck key is explained, freed and replayed in order", async (t) => {
   assert.deepEqual(published(), ["order.placed", ...freed]);
 });
 
+test("the tiles lead to the messages that they count", async (t) => {
+  const { page } = await open(t);
+  for (const name of ["Blocked", "Scheduled"]) {
+    await page.goto("/");
+    const tile = page.locator(".tiles a").filter({ hasText: new RegExp(`^${name}`) });
+    const count = Number(await tile.locator("strong").innerText());
+    await tile.press("Enter");
+    await arrive(page, "Messages");
+    assert.ok(count > 0, name);
+    assert.equal(await page.locator("td.message").count(), count, name);
+  }
+  await page.getByRole("cell", { name: /scheduled due in/ }).first().waitFor();
+});
+
 test("dead letters are redriven by error and discarded by filter", async (t) => {
   const { page, cli } = await open(t);
   await page.goto("/dead");

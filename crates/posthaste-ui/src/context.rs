@@ -10,6 +10,7 @@ use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::request::Parts;
 use axum::http::{Extensions, Uri};
 use posthaste::fan_out::Table;
+use posthaste::internal::ops::OWN_TABLE;
 use posthaste::internal::routes;
 use posthaste::ops::advice::{Placement, Selection, replace_commands};
 use posthaste::ops::{Operations, SentIds, format_aggregate};
@@ -126,14 +127,18 @@ impl Context {
         self.query.get("destination").map(str::trim)
     }
 
-    /// The query that limits another page to the same destination.
+    /// The query that limits another page to the same destination. A message can leave the outbox's own table, so a
+    /// limit to that table is not passed on.
     pub(crate) fn scope(&self) -> Query {
-        self.destination().map(|name| Query::default().with("destination", name)).unwrap_or_default()
+        self.destination()
+            .filter(|name| *name != OWN_TABLE)
+            .map(|name| Query::default().with("destination", name))
+            .unwrap_or_default()
     }
 
     /// Refuses a destination whose messages cannot be selected, because an empty result would look healthy.
     pub(crate) async fn check_destination(&self) -> Result<(), Error> {
-        let Some(name) = self.destination() else { return Ok(()) };
+        let Some(name) = self.destination().filter(|name| *name != OWN_TABLE) else { return Ok(()) };
         let tables = self.app.sampler.tables.readable().await?;
         let names: Vec<_> = tables.iter().filter_map(Table::destination).collect();
         if names.contains(&name) {

@@ -1,10 +1,10 @@
 //! What the live pages show besides their charts. Each part is read separately, and only while someone looks at it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use posthaste::ops::{BlockingKey, CountLimit, Failures, Operations, Ranking, Reading, Recount};
-use posthaste::{Count, Error};
+use posthaste::ops::{BlockingKey, CountLimit, Failures, Operations, Ranking, Reading};
+use posthaste::{Clock, Count, Error, SystemClock};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -16,6 +16,13 @@ const RANKING_TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// `None` if nothing is blocked.
 pub(crate) type BlockingKeys = Option<Ranking<BlockingKey>>;
+
+/// A reading whose messages were counted up to [`COUNT_LIMIT`].
+#[derive(Clone)]
+pub(crate) struct Recount {
+    pub(crate) started: SystemTime,
+    pub(crate) reading: Reading,
+}
 
 #[derive(Clone)]
 pub(crate) struct Details {
@@ -40,18 +47,16 @@ impl Details {
         }
     }
 
-    /// The reading with larger counts. If those are slow or fail, it keeps its lower bounds.
-    pub(crate) async fn recounted(&self, reading: &Reading, version: Version) -> Reading {
-        let mut reading = reading.clone();
-        if reading.has_lower_bounds() {
-            // The counts of a larger backlog are lower bounds in any case.
-            let wait = if reading.due.count > COUNT_LIMIT.max_rows { SHORT_WAIT } else { LONG_WAIT };
-            let query = Box::pin(self.clone().recount(reading.clone()));
-            if let Some(Ok(recount)) = self.counts.get(version, wait, query).await {
-                reading.apply(&recount);
-            }
+    /// Larger counts for a reading that has lower bounds. There are none if counting is slow or fails.
+    pub(crate) async fn recounted(&self, reading: &Reading, version: Version) -> Option<Recount> {
+        if !reading.has_lower_bounds() {
+            return None;
         }
-        reading
+
+        // The counts of a larger backlog are lower bounds in any case.
+        let wait = if reading.due.count > COUNT_LIMIT.max_rows { SHORT_WAIT } else { LONG_WAIT };
+        let query = Box::pin(self.clone().recount(reading.clone()));
+        self.counts.get(version, wait, query).await?.ok()
     }
 
     /// Lets the other parts go first, because a recount can be the slowest and matters least.
@@ -61,7 +66,7 @@ impl Details {
         let _ = timeout(LONG_WAIT, others).await;
 
         let _counting = self.counting.lock().await;
-        reading.recount(COUNT_LIMIT).await
+        Ok(Recount { started: SystemClock.now(), reading: reading.recount(COUNT_LIMIT).await? })
     }
 
     /// Delays a query until no recount is running.
@@ -82,11 +87,11 @@ impl Details {
             self.counts.request(version, Box::pin(self.clone().recount(reading.clone())));
         }
 
-        let mut reading = reading.clone();
-        if let Some(recount) = self.counts.peek(version) {
-            reading.apply(&recount);
-        }
-        reading.stats.dead
+        let recount = self.counts.peek(version).filter(|_| stats.dead.capped);
+        recount
+            .map(|it| it.reading.stats.dead)
+            .filter(|dead| dead.count >= stats.dead.count)
+            .unwrap_or(stats.dead)
     }
 
     pub(crate) async fn failures(&self, reading: &Reading, version: Version) -> Loaded<Failures> {

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use posthaste::fan_out::Tables;
-use posthaste::ops::{
-    Backlog, Cause, CountLimit, Failures, Finding, Health, Lag, Operations, Reading, RetryMemory,
-};
+use posthaste::ops::{Backlog, CountLimit, Failures, Health, Lag, Operations, Reading, RetryMemory};
 use posthaste::{Admin, Clock, Count, SystemClock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
@@ -33,6 +31,8 @@ pub(crate) struct Sample {
 pub(crate) struct Snapshot {
     /// The last successful reading and its time.
     pub(crate) latest: Option<(SystemTime, Reading)>,
+    /// When its messages were counted, if the figures are those of a recount.
+    pub(crate) recounted_at: Option<SystemTime>,
     /// What the relays reported at that reading.
     pub(crate) health: Health,
     version: Version,
@@ -133,11 +133,16 @@ impl Sampler {
     pub(crate) async fn snapshot(&self) -> Snapshot {
         let mut snapshot = self.sampled().await;
         if let Some((_, reading)) = &mut snapshot.latest {
-            let (uncommitted, recounted) = tokio::join!(
+            let (uncommitted, recount) = tokio::join!(
                 self.details.uncommitted(reading, snapshot.version),
                 self.details.recounted(reading, snapshot.version)
             );
-            *reading = recounted;
+            if let Some(recount) = recount
+                && reading.take_figures(&recount.reading)
+            {
+                snapshot.recounted_at = Some(recount.started);
+                snapshot.health.lag = reading.lag;
+            }
             snapshot.health.uncommitted = uncommitted;
         }
         snapshot
@@ -153,6 +158,12 @@ impl Sampler {
         self.details.blocking_keys(&latest?.1, version).await
     }
 
+    /// The destinations that had a branch at the last successful reading.
+    pub(crate) fn branches(&self) -> Vec<String> {
+        let snapshot = self.snapshot.borrow();
+        snapshot.latest.iter().flat_map(|(_, reading)| reading.branches()).map(str::to_owned).collect()
+    }
+
     pub(crate) fn dead(&self) -> Count {
         let snapshot = self.snapshot.borrow();
         snapshot
@@ -166,11 +177,9 @@ impl Sampler {
         self.details.has_shown_failures(self.snapshot.borrow().version)
     }
 
-    /// The outages, failing targets and refused updates of the last successful reading.
-    pub(crate) fn failures(&self) -> Vec<Finding> {
-        let mut findings = self.snapshot.borrow().health.findings();
-        findings.retain(|finding| finding.cause != Cause::Unreported);
-        findings
+    /// What the relays reported at the last successful reading.
+    pub(crate) fn health(&self) -> Health {
+        self.snapshot.borrow().health.clone()
     }
 
     /// Updates the snapshot now, so that the next page shows the effect of a change.

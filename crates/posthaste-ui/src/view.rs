@@ -1,5 +1,6 @@
 //! HTML components. maud escapes every interpolated value, and nothing here bypasses that.
 
+mod banner;
 pub(crate) mod chart;
 pub(crate) mod charts;
 pub(crate) mod destinations;

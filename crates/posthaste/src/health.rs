@@ -62,6 +62,8 @@ pub struct DestinationReport {
     /// Whether it is `stdout` or `null`, where no receiver gets the messages. `None` if the relay does not say.
     #[doc(hidden)]
     pub is_sink: Option<bool>,
+    /// Whether each of its targets is an event type.
+    pub(crate) has_event_type_targets: bool,
     /// What has failed recently. `None` if the relay does not say.
     pub(crate) refusals: Option<Refusals>,
 }

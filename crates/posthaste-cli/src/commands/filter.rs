@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
+use posthaste::internal::ops::OWN_TABLE;
 use posthaste::ops::{Filter, Operations, SearchPage, StateFilter, parse_aggregate, parse_time};
 use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 
@@ -27,7 +28,9 @@ pub(super) struct FilterArgs {
     conditions: Conditions,
 
     // It is outside the group, so that it can be combined with --all.
-    /// With fan-out, only the copies for this destination
+    /// With fan-out, only the copies for this destination.
+    ///
+    /// The name `(outbox)` selects the messages that are in no branch.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     destination: Option<String>,
 }
@@ -47,6 +50,9 @@ struct Conditions {
     ///
     /// `pending` means ready or waiting. `waiting` includes blocked messages, and `dead` includes cancelled ones.
     /// `failed` means pending after a failed attempt. `published` and `processed` mean the same.
+    ///
+    /// Each pending message is in one of `ready`, `blocked-due`, `backoff` (until its retry is due) and `scheduled`
+    /// (delayed by its producer). `backlog` means the first three.
     #[arg(long, value_name = "STATE", value_parser = state(), ignore_case = true)]
     state: Option<StateFilter>,
 
@@ -168,8 +174,8 @@ pub(super) async fn in_each_outbox<T>(
     work: impl AsyncFn(&Outbox, Database) -> Result<T, Failure>,
 ) -> Result<Batch<T>, Failure> {
     let lacking = match &filter.destination {
-        Some(name) => outboxes_without(name, outboxes, config).await?,
-        None => Vec::new(),
+        Some(name) if name != OWN_TABLE => outboxes_without(name, outboxes, config).await?,
+        _ => Vec::new(),
     };
     let work = async |outbox: &Outbox| {
         if let Some(name) = filter.destination.as_ref().filter(|_| lacking.contains(&outbox.name)) {

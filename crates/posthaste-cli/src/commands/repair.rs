@@ -164,7 +164,8 @@ async fn prepare<'a>(
 
 /// Points to the failed messages, after a redrive or retry has found no failure to repair.
 async fn suggest_failed(database: &Database, Repair { action, filter, .. }: &Repair) {
-    let is_broad = filter.ids.is_empty() && filter.state != Some(StateFilter::Failed);
+    let is_broad =
+        filter.ids.is_empty() && !matches!(filter.state, Some(StateFilter::Failed | StateFilter::Scheduled));
     if is_broad
         && matches!(action, Action::Redrive | Action::Retry)
         && let Ok(failures) = Operations::new(database.admin.clone()).failure_summary().await

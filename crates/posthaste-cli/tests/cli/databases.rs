@@ -10,6 +10,7 @@ mod enqueue;
 mod extended;
 mod failed_messages;
 mod fan_out;
+mod figures;
 mod history;
 mod http;
 mod init;

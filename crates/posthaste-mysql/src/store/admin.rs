@@ -52,7 +52,7 @@ impl Admin for MySqlStore {
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        stats::stats(&self.0.table, &self.0.order, cap).await
+        Ok(stats::counts(&self.0.table, &self.0.order, cap).await?.stats)
     }
 
     /// Lists in id order. An id begins with its creation time.

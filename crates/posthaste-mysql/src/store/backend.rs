@@ -8,7 +8,7 @@ use posthaste::internal::backend::{Backend, DueRange, FailedIds, Listing, downca
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
-use posthaste::internal::ops::Overdue;
+use posthaste::internal::ops::{Counts, Overdue};
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::pending::PendingIndexes;
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
@@ -51,6 +51,10 @@ impl Backend for MySqlStore {
 
     async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         history::load(&self.0.table, id).await
+    }
+
+    async fn counts(&self, cap: Option<u64>) -> Result<Counts, Error> {
+        stats::counts(&self.0.table, &self.0.order, cap).await
     }
 
     async fn overdue(

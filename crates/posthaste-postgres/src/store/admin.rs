@@ -59,7 +59,7 @@ impl Admin for PostgresStore {
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
         let jobs = self.jobs().await?;
-        stats::stats(&jobs.table, &jobs.row_security, cap).await
+        Ok(stats::counts(&jobs.table, &jobs.row_security, cap).await?.stats)
     }
 
     /// Lists in order of enqueueing. A list of processed messages or of all states is in order of id, which starts with

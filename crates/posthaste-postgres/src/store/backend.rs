@@ -9,7 +9,7 @@ use posthaste::internal::backend::{Backend, DueRange, FailedIds, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
-use posthaste::internal::ops::Overdue;
+use posthaste::internal::ops::{Counts, Overdue};
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::pending::PendingIndexes;
@@ -50,6 +50,11 @@ impl Backend for PostgresStore {
 
     async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         history::load(self.table().await?, id).await
+    }
+
+    async fn counts(&self, cap: Option<u64>) -> Result<Counts, Error> {
+        let jobs = self.jobs().await?;
+        stats::counts(&jobs.table, &jobs.row_security, cap).await
     }
 
     async fn overdue(

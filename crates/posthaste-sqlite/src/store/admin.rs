@@ -48,7 +48,7 @@ impl Admin for SqliteStore {
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        self.run(move |jobs, session| jobs.statistics.stats(session, cap)).await
+        Ok(self.run(move |jobs, session| jobs.statistics.counts(session, cap)).await?.stats)
     }
 
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {

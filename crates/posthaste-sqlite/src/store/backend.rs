@@ -8,7 +8,7 @@ use posthaste::fan_out::destinations_of;
 use posthaste::internal::backend::{Backend, DueRange, FailedIds, Listing};
 use posthaste::internal::follow::{Existing, Started};
 use posthaste::internal::history::{FailedAttempt, HistoryEntry};
-use posthaste::internal::ops::Overdue;
+use posthaste::internal::ops::{Counts, Overdue};
 use posthaste::internal::pending::PendingIndexes;
 use posthaste::internal::schema::ScriptOptions;
 use posthaste::{Addition, Error, MessageId, RelayId};
@@ -39,6 +39,10 @@ impl Backend for SqliteStore {
 
     async fn history(&self, id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         self.run(move |jobs, session| jobs.inspector.history(session, id)).await
+    }
+
+    async fn counts(&self, cap: Option<u64>) -> Result<Counts, Error> {
+        self.run(move |jobs, session| jobs.statistics.counts(session, cap)).await
     }
 
     async fn overdue(

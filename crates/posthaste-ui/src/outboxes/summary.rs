@@ -39,7 +39,8 @@ impl Summary {
         let describe = |problem: posthaste::ops::Problem| {
             use ProblemKind::{Blocked, Dead, Lag, NoRelay, Unrouted};
             let is_explained = matches!(problem.kind, NoRelay | Dead | Lag | Blocked | Unrouted);
-            (Problem::Found(problem.kind), if is_explained { String::new() } else { problem.finding.message })
+            let detail = problem.sentence.unwrap_or(problem.finding.message);
+            (Problem::Found(problem.kind), if is_explained { String::new() } else { detail })
         };
         let mut problems: Vec<_> = problems(&reading.stats, health).into_iter().map(describe).collect();
         problems.sort_by_key(|(problem, _)| *problem);

@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::Error;
 use posthaste::ops::ErrorGroup;
+use posthaste::{Count, Error};
 
 use crate::context::Context;
 use crate::query::Query;
@@ -50,7 +50,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
         div.card {
             table {
                 thead { tr { th { "Error" } th { "Messages" } th { "First" } th { "Latest" } (actions_heading(cx)) } }
-                tbody { @for group in &groups.items { (row(cx, group, &messages::only(selection.with("exact_error", &group.error), group.destination.as_ref()))) } }
+                tbody { @for group in &groups.items { (row(cx, group, &messages::in_table(cx, &selection.with("exact_error", &group.error), group.destination.as_deref()), groups.timed_out)) } }
             }
             @if groups.total > groups.items.len() {
                 small.padded { "Showing the " (groups.items.len()) " most frequent of " (groups.total) " errors." }
@@ -66,7 +66,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
     Ok(Page { toolbar, body, ..Page::default() })
 }
 
-fn row(cx: &Context, group: &ErrorGroup, selection: &Query) -> Markup {
+fn row(cx: &Context, group: &ErrorGroup, selection: &Query, capped: bool) -> Markup {
     html! {
         tr {
             td {
@@ -75,7 +75,7 @@ fn row(cx: &Context, group: &ErrorGroup, selection: &Query) -> Markup {
                 }
                 (messages::at(group.destination.as_deref()))
             }
-            td data-label="Messages" { strong { (format::number(group.count)) } }
+            td data-label="Messages" { a href=(cx.url(selection.on("messages"))) { strong { (format::count(Count { count: group.count, capped })) } } }
             td data-label="First" { (time(cx, group.first_at)) }
             td data-label="Latest" { (time(cx, group.last_at)) }
             td { div.row { (action(cx, "redrive", "Redrive", selection)) (action(cx, "discard", "Discard", selection)) } }

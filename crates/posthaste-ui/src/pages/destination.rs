@@ -37,12 +37,12 @@ pub(super) async fn show(cx: Context) -> Response {
 
     let page = sampled_page(&cx, &snapshot, |_| {
         html! {
-            div.stack { (failures::table(&cx, failed)) }
+            div.stack { (failures::table(&cx, failed, &snapshot.health)) }
             div.columns {
                 (card("Delivery", delivery(&cx, &destination)))
                 (card("Configuration", configuration(&cx, name, &snapshot.health)))
             }
-            (charts::all(&cx, &history))
+            (charts::all(&cx, &history, destination.figures()))
         }
     });
     let toolbar = html! { (destination.actions(&cx)) (charts::ranges(&cx)) };
@@ -62,7 +62,7 @@ fn delivery(cx: &Context, destination: &Destination<'_>) -> Markup {
             dt { "State" } dd { (destination.state()) }
             dt { "Lag" } dd { (destination.lag()) }
             dt { "Backlog" } dd { (destination.backlog(cx)) }
-            dt { "Scheduled" } dd { (destination.scheduled()) }
+            dt { "Scheduled" } dd { (destination.scheduled(cx)) }
             dt { "Dead letters" } dd { (destination.dead(cx)) }
             dt { "Relays" } dd { a href=(cx.url("relays")) { (destination.relays()) } }
             dt { "Lanes" } dd { (destination.lanes()) }

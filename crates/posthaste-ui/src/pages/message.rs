@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::ops::{Entry, Explanation, Filter};
+use posthaste::ops::{Cause, Entry, Explanation, Filter, Finding, StateFilter};
 use posthaste::{Error, MessageDetails, MessageId, State};
 
 use crate::context::Context;
@@ -42,7 +42,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     let histories = histories(cx, id, &explanation).await?;
     let body = html! {
         div.columns {
-            (card("Details", details(cx, &message, explanation.message.as_ref())))
+            (card("Details", details(cx, &message, &explanation)))
             (card("Payload", payload))
         }
         (histories)
@@ -108,8 +108,11 @@ fn destinations(cx: &Context, copies: &[Entry]) -> Markup {
     }
 }
 
-fn details(cx: &Context, message: &MessageDetails, entry: Option<&Entry>) -> Markup {
+fn details(cx: &Context, message: &MessageDetails, explanation: &Explanation) -> Markup {
     let info = &message.info;
+    let entry = explanation.message.as_ref();
+    let due_at = info.next_attempt_at.filter(|_| entry.is_some_and(|entry| entry.is_delayed));
+    let is_scheduled = entry.is_some_and(|entry| StateFilter::Scheduled.posthaste_matches(entry));
     let moment = |label: &str, at: Option<SystemTime>| {
         html! { @if let Some(at) = at { dt { (label) } dd { (timestamp(at)) " " span.muted { (time(cx, at)) } } } }
     };
@@ -117,16 +120,41 @@ fn details(cx: &Context, message: &MessageDetails, entry: Option<&Entry>) -> Mar
         dl.padded {
             dt { "Key" } dd { (messages::key_link(cx, info)) }
             @if let Some(entry) = entry { dt { "State" } dd { (messages::state_badge(entry)) } }
+            @if let Some(awaited) = explanation.findings.first().and_then(awaited) { dt { "Waits for" } dd { (awaited) } }
             dt { "ID" } dd { code { (info.id) } }
             @if let Some(key) = &message.idempotency_key { dt { "Idempotency key" } dd { code { (key) } } }
             @if let Some(content_type) = &message.content_type { dt { "Content type" } dd { (content_type) } }
             (moment("Enqueued", Some(info.enqueued_at)))
-            (moment("Next attempt", info.next_attempt_at))
+            (moment(if is_scheduled { "Due" } else { "Next attempt" }, due_at))
             (moment(if info.state == State::Dead { "Dead since" } else { "Published" }, info.settled_at))
             dt { "Attempts" } dd { (info.attempts) }
             dt { "Lane" } dd { (message.lane.0) }
         }
     }
+}
+
+/// What a pending message waits for, according to the most direct cause.
+fn awaited(finding: &Finding) -> Option<String> {
+    let text = match finding.cause {
+        Cause::Delayed => "its due time",
+        Cause::Backoff => "its retry time",
+        Cause::Blocked => "an earlier message of its key",
+        Cause::Ready => "its turn in the backlog",
+        Cause::FailingTarget => "a failing target",
+        Cause::FailingRelay => "a failing relay",
+        Cause::Unavailable => "an unavailable destination",
+        Cause::Throttled => "a throttled destination",
+        Cause::Paused => "a paused destination",
+        Cause::NoRelay => "a relay",
+        Cause::NoRoute => "a route",
+        Cause::Unsettled => "the database",
+        _ => return None,
+    };
+    Some(if finding.facts.is_uncertain {
+        format!("{text}, or only for the backlog")
+    } else {
+        text.to_owned()
+    })
 }
 
 fn headers(message: &MessageDetails, hidden: bool) -> Markup {

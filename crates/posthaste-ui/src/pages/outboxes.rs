@@ -184,7 +184,7 @@ fn counts(stats: &Stats, lag: Lag) -> Markup {
         td data-label="Ready" { (format::count(stats.ready)) }
         td data-label="Waiting" { (format::count(stats.waiting)) }
         td data-label="Dead" { (format::count(stats.dead)) }
-        td data-label="Lag" { (lag.format(format::duration)) }
+        td data-label="Lag" { (format::lag(lag)) }
         td data-label="Relays" { (stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count()) }
     }
 }

@@ -3,12 +3,14 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use posthaste::Count;
-use posthaste::ops::Reading;
+use posthaste::ops::{BlockingKey, Reading, format_aggregate};
 
 use super::relays::sampled_page;
 use crate::context::Context;
 use crate::details::BlockingKeys;
 use crate::on_demand::Loaded;
+use crate::query::Query;
+use crate::view::chart::Figures;
 use crate::view::layout::Page;
 use crate::view::{
     READY_MEANING, Tone, badge, card, charts, destinations, empty, failures, format, messages,
@@ -22,10 +24,10 @@ pub(super) async fn show(cx: Context) -> Response {
         tokio::join!(sampler.failed_messages(), sampler.blocking_keys(), sampler.snapshot());
     let page = sampled_page(&cx, &snapshot, |reading| {
         html! {
-            div.stack { (failures::table(&cx, failed)) }
+            div.stack { (failures::table(&cx, failed, &snapshot.health)) }
             (destinations::table(&cx, reading, &snapshot.health))
             (tiles(&cx, reading))
-            (charts::all(&cx, &snapshot.history))
+            (charts::all(&cx, &snapshot.history, Figures { backlog: reading.due, lag: reading.lag }))
             (card("Blocked keys", blocked_keys(&cx, keys)))
         }
     });
@@ -34,7 +36,7 @@ pub(super) async fn show(cx: Context) -> Response {
 }
 
 fn tiles(cx: &Context, reading: &Reading) -> Markup {
-    let stats = &reading.stats;
+    let Reading { stats, waiting, .. } = reading;
     let tile = |label: &str, count: Count, tone: Tone, path: &str, description: &str| {
         html! {
             a.card.padded.(if count.count > 0 { tone } else { Tone::Neutral }) href=(cx.url(path)) {
@@ -45,9 +47,9 @@ fn tiles(cx: &Context, reading: &Reading) -> Markup {
     html! {
         div.tiles {
             (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", READY_MEANING))
-            (tile("Waiting", stats.waiting, Tone::Neutral, "messages?state=waiting", "Scheduled, backing off or blocked"))
-            (tile("Scheduled", reading.scheduled, Tone::Neutral, "messages?state=waiting", "Delayed on purpose"))
-            (tile("Blocked", stats.blocked, Tone::Warn, "messages?state=blocked", "Waiting for an earlier message"))
+            (tile("Blocked", waiting.blocked, Tone::Warn, "messages?state=blocked-due", "Due, but behind an earlier message"))
+            (tile("Backoff", waiting.backoff, Tone::Warn, "messages?state=backoff", "Failed, and waiting for the retry time"))
+            (tile("Scheduled", waiting.scheduled, Tone::Neutral, "messages?state=scheduled", "Delayed on purpose, and not yet due"))
             (tile("Dead", stats.dead, Tone::Bad, "dead", "Dead-lettered or cancelled"))
         }
     }
@@ -71,17 +73,27 @@ fn blocked_keys(cx: &Context, ranking: Loaded<BlockingKeys>) -> Markup {
                 @for key in &ranking.items {
                     tr {
                         td { (messages::key_link(cx, &key.blocker.info)) }
-                        td data-label="Blocked" { (format::count(Count { count: key.blocked, capped: ranking.timed_out })) }
+                        td data-label="Blocked" { (blocked_count(cx, key, ranking.timed_out)) }
                         td data-label="by" { (messages::link(cx, &key.blocker.info)) }
                         td title=(format::visible(&key.finding.summary)) { (badge(Tone::Warn, key.finding.cause.as_str().replace('_', " "))) }
                     }
                 }
             }
         }
-        @if ranking.timed_out {
-            small.padded { (PARTIAL) (complete) }
-        } @else if ranking.total > ranking.items.len() {
-            small.padded { "Showing " (ranking.items.len()) " of " (format::counted(ranking.total as u64, "key")) "." }
+        small.padded {
+            "These counts include messages that are not yet due. "
+            @if ranking.timed_out {
+                (PARTIAL) (complete)
+            } @else if ranking.total > ranking.items.len() {
+                "Showing " (ranking.items.len()) " of " (format::counted(ranking.total as u64, "key")) "."
+            }
         }
     }
+}
+
+/// The number of a key's blocked messages, as a link to them.
+fn blocked_count(cx: &Context, key: &BlockingKey, capped: bool) -> Markup {
+    let selection = Query::default().with("state", "blocked").with("aggregate", format_aggregate(&key.key));
+    let selection = messages::in_table(cx, &selection, key.blocker.destination.as_deref());
+    html! { a href=(cx.url(selection.on("messages"))) { (format::count(Count { count: key.blocked, capped })) } }
 }

@@ -30,9 +30,14 @@ async fn results(cx: &Context) -> Result<Page, Error> {
         None => &[],
         Some(StateFilter::Dead | StateFilter::Cancelled) => &[("redrive", "Redrive"), ("discard", "Discard")],
         Some(StateFilter::Processed) => &[("replay", "Replay")],
-        Some(StateFilter::Waiting | StateFilter::Pending | StateFilter::Failed) => {
-            &[("retry", "Retry"), ("cancel", "Cancel")]
-        }
+        Some(
+            StateFilter::Waiting
+            | StateFilter::Pending
+            | StateFilter::Failed
+            | StateFilter::Scheduled
+            | StateFilter::Backlog
+            | StateFilter::Backoff,
+        ) => &[("retry", "Retry"), ("cancel", "Cancel")],
         Some(_) => &[("cancel", "Cancel")],
     };
     let toolbar = html! { @for (verb, label) in actions { (action(cx, verb, &format!("{label} all matching"), &cx.query)) } };

@@ -55,7 +55,8 @@ fn item(cx: &Context, entry: &Entry) -> Markup {
                         @if info.state == State::Dead { " · dead-lettered " } @else { " · published " }
                         (time(cx, at))
                     } @else if let Some(at) = info.next_attempt_at {
-                        " · due " (time(cx, at))
+                        @if entry.is_delayed { " · due " } @else { " · became due " }
+                        (time(cx, at))
                     }
                     @if info.attempts > 0 { " · " (counted(info.attempts.into(), "failed attempt")) }
                 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
+use posthaste::ops::{Backlog, Lag};
 
 use super::{Tone, format};
 use crate::sampler::Sample;
@@ -18,6 +19,15 @@ pub(crate) struct Chart {
     pub(crate) value: fn(&Sample) -> Option<f64>,
     pub(crate) is_lower_bound: fn(&Sample) -> bool,
     pub(crate) label: fn(f64) -> String,
+    /// The headline, if the page shows the same figure elsewhere.
+    pub(crate) figure: fn(&Figures) -> Option<String>,
+}
+
+/// The figures of a page that its charts repeat. They can differ from the last sample.
+#[derive(Clone, Copy)]
+pub(crate) struct Figures {
+    pub(crate) backlog: Backlog,
+    pub(crate) lag: Lag,
 }
 
 /// A position in the 100 by 100 view box.
@@ -29,7 +39,7 @@ struct Point {
 
 impl Chart {
     /// Draws samples, given oldest first. Missing values leave gaps.
-    pub(crate) fn render(&self, samples: &[Sample]) -> Markup {
+    pub(crate) fn render(&self, samples: &[Sample], figures: &Figures) -> Markup {
         let end = samples.last().map_or(SystemTime::UNIX_EPOCH, |sample| sample.at);
         let age = |sample: &Sample| end.duration_since(sample.at).unwrap_or_default();
         let span = samples.iter().map(age).fold(MIN_SPAN, Duration::max);
@@ -46,7 +56,10 @@ impl Chart {
             })
         };
         let points: Vec<_> = samples.chunks(samples.len().div_ceil(MAX_POINTS).max(1)).map(point).collect();
-        let latest = samples.last().and_then(|last| Some(self.marked((self.value)(last)?, &[*last])));
+        let latest = samples.last().and_then(|last| {
+            let value = (self.value)(last)?;
+            Some((self.figure)(figures).unwrap_or_else(|| self.marked(value, &[*last])))
+        });
         let tone = samples.last().and_then(self.attention).unwrap_or(Tone::Neutral);
         html! {
             section.card.padded.chart.(tone) aria-label=(self.title) {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::chart::Chart;
+use super::chart::{Chart, Figures};
 use super::{Tone, format};
 use crate::context::Context;
 use crate::sampler::Sample;
@@ -13,11 +13,12 @@ const MIN_RATE: f64 = 0.05;
 const CHARTS: [Chart; 5] = [
     Chart {
         title: "Backlog",
-        description: "Pending messages, without those scheduled for later; estimated above 100k",
+        description: "Ready, blocked and backoff together; estimated above 100k",
         attention: |_| None,
         value: |sample| sample.backlog.map(|backlog| backlog.count as f64),
         is_lower_bound: |sample| sample.backlog.is_some_and(|backlog| backlog.capped),
         label: format::compact,
+        figure: |figures| Some(format::backlog(figures.backlog)),
     },
     Chart {
         title: "Lag",
@@ -29,6 +30,7 @@ const CHARTS: [Chart; 5] = [
         },
         is_lower_bound: |sample| sample.lag.is_some_and(|lag| lag.capped),
         label: format::seconds,
+        figure: |figures| Some(format::lag(figures.lag)),
     },
     Chart {
         title: "Throughput",
@@ -37,6 +39,7 @@ const CHARTS: [Chart; 5] = [
         value: |sample| sample.rates.map(|[published, ..]| published),
         is_lower_bound: |_| false,
         label: per_second,
+        figure: |_| None,
     },
     Chart {
         title: "Failures",
@@ -47,6 +50,7 @@ const CHARTS: [Chart; 5] = [
         value: |sample| sample.rates.map(|[_, failed, _]| failed),
         is_lower_bound: |_| false,
         label: per_second,
+        figure: |_| None,
     },
     Chart {
         title: "Dead-lettered",
@@ -55,6 +59,7 @@ const CHARTS: [Chart; 5] = [
         value: |sample| sample.rates.map(|[.., dead]| dead),
         is_lower_bound: |_| false,
         label: per_second,
+        figure: |_| None,
     },
 ];
 
@@ -68,11 +73,11 @@ fn selected_range(cx: &Context) -> (&'static str, u64) {
 }
 
 /// Draws the samples that are in the selected range.
-pub(crate) fn all(cx: &Context, history: &[Sample]) -> Markup {
+pub(crate) fn all(cx: &Context, history: &[Sample], figures: Figures) -> Markup {
     let (_, seconds) = selected_range(cx);
     let too_old = history
         .partition_point(|sample| cx.now.duration_since(sample.at).is_ok_and(|age| age.as_secs() > seconds));
-    html! { div.charts { @for chart in &CHARTS { (chart.render(&history[too_old..])) } } }
+    html! { div.charts { @for chart in &CHARTS { (chart.render(&history[too_old..], &figures)) } } }
 }
 
 /// The links that select a range.

@@ -2,11 +2,10 @@
 
 use maud::{Markup, html};
 use posthaste::fan_out::COPIER;
-use posthaste::ops::{
-    DelayedMove, DeliveryState, DestinationHealth, DestinationReading, Health, Lag, Reading,
-};
-use posthaste::{DEFAULT_DESTINATION, DestinationInfo};
+use posthaste::ops::{DelayedMove, DeliveryState, DestinationHealth, DestinationReading, Health, Reading};
+use posthaste::{Count, DEFAULT_DESTINATION, DestinationInfo};
 
+use super::chart::Figures;
 use super::{Tone, action, actions_heading, badge, card, empty, format, messages};
 use crate::context::Context;
 use crate::query::Query;
@@ -48,7 +47,7 @@ pub(crate) fn table(cx: &Context, reading: &Reading, health: &Health) -> Markup 
                         td { (row.state()) }
                         td data-label="Lag" { (row.lag()) }
                         td data-label="Backlog" { (row.backlog(cx)) }
-                        td data-label="Scheduled" { (row.scheduled()) }
+                        td data-label="Scheduled" { (row.scheduled(cx)) }
                         td data-label="Dead" { (row.dead(cx)) }
                         td data-label="Relays" { (row.relays()) }
                         td data-label="Lanes" { (row.lanes()) }
@@ -66,7 +65,7 @@ pub(crate) fn table(cx: &Context, reading: &Reading, health: &Health) -> Markup 
 pub(crate) fn delayed_move(cx: &Context, delayed: DelayedMove) -> Markup {
     let state = match delayed.paused_for {
         Some(time) => format!("has been paused for {}", format::duration(time)),
-        None => format!("is behind by {}", lag_text(delayed.lag)),
+        None => format!("is behind by {}", format::lag(delayed.lag)),
     };
     html! {
         div.notice.warn.row.spread role="status" {
@@ -103,20 +102,47 @@ impl<'a> Destination<'a> {
 
     pub(crate) fn lag(&self) -> Markup {
         let lag = self.reading.lag();
-        let text = lag_text(lag) + shared_mark(self.reading.is_lag_shared());
+        let text = format::lag(lag) + shared_mark(self.reading.is_lag_shared());
         html! { @if lag.may_be_late() { (badge(Tone::Warn, text)) } @else { (text) } }
     }
 
-    /// The number of its pending messages without the scheduled ones, as a link.
-    pub(crate) fn backlog(&self, cx: &Context) -> Markup {
-        let backlog = self.reading.due();
-        let text = format::backlog(backlog) + shared_mark(self.reading.is_due_shared());
-        let url = cx.url(self.selection().with("state", "pending").on("messages"));
-        html! { @if backlog.count == 0 { (text) } @else { a href=(url) { (text) } } }
+    pub(crate) fn figures(&self) -> Figures {
+        Figures { backlog: self.reading.due(), lag: self.reading.lag() }
     }
 
-    pub(crate) fn scheduled(&self) -> String {
-        format::count(self.reading.scheduled()) + shared_mark(self.reading.is_scheduled_shared())
+    /// The number of its pending messages without the scheduled ones.
+    pub(crate) fn backlog(&self, cx: &Context) -> Markup {
+        let (own, shared) = self.reading.due_parts();
+        let [own, shared] = [own, shared].map(|it| (it.count > 0).then(|| format::backlog(it)));
+        self.links(cx, "backlog", own, shared)
+            .unwrap_or_else(|| html! { (format::backlog(self.reading.due())) })
+    }
+
+    pub(crate) fn scheduled(&self, cx: &Context) -> Markup {
+        let (own, shared) = self.reading.scheduled_parts();
+        let zero = Count { count: 0, capped: own.capped || shared.capped };
+        let [own, shared] = [own, shared].map(|it| (it.count > 0).then(|| format::count(it)));
+        self.links(cx, "scheduled", own, shared).unwrap_or_else(|| html! { (format::count(zero)) })
+    }
+
+    /// Links its own and its shared messages separately, because they are in different tables. `None` if it has neither.
+    fn links(
+        &self,
+        cx: &Context,
+        state: &str,
+        own: Option<String>,
+        shared: Option<String>,
+    ) -> Option<Markup> {
+        let selection = Query::default().with("state", state);
+        let link =
+            |selection: Query, text: String| html! { a href=(cx.url(selection.on("messages"))) { (text) } };
+        let own = own.map(|text| link(self.own_messages(cx, &selection), text));
+        let shared = shared.map(|text| link(messages::in_table(cx, &selection, None), text + "*"));
+
+        match (own, shared) {
+            (Some(own), Some(shared)) => Some(html! { (own) " and " (shared) }),
+            (own, shared) => own.or(shared),
+        }
     }
 
     /// The number of its dead letters, as a link to them.
@@ -125,7 +151,7 @@ impl<'a> Destination<'a> {
             @match self.reading.dead() {
                 None => span.muted title="Dead letters in the outbox's own table do not record their destination." { "unknown" },
                 Some(dead) if dead.count == 0 => "0",
-                Some(dead) => a.danger href=(cx.url(self.selection().on("dead"))) { (format::count(dead)) },
+                Some(dead) => a.danger href=(cx.url(self.own_messages(cx, &Query::default()).on("dead"))) { (format::count(dead)) },
             }
         }
     }
@@ -146,7 +172,7 @@ impl<'a> Destination<'a> {
         let (verb, label) = if info.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
         html! {
             div.row {
-                @if verb == "pause" && !health.findings().is_empty() { (action(cx, "resume", "Try now", &selection)) }
+                @if verb == "pause" && health.failing().next().is_some() { (action(cx, "resume", "Try now", &selection)) }
                 (action(cx, verb, label, &selection))
             }
         }
@@ -158,14 +184,9 @@ impl<'a> Destination<'a> {
         self.reading.is_backlog_shared().then(|| html! { small.padded { (text) } })
     }
 
-    /// The filter for its messages. Only a branch can be selected.
-    fn selection(&self) -> Query {
-        messages::only(Query::default(), self.reading.branch.as_ref().map(|_| self.name))
+    fn own_messages(&self, cx: &Context, selection: &Query) -> Query {
+        messages::in_table(cx, selection, self.reading.branch.as_ref().map(|_| self.name.as_str()))
     }
-}
-
-fn lag_text(lag: Lag) -> String {
-    lag.format(|age| format::seconds(age.as_secs_f64()))
 }
 
 fn shared_mark(is_shared: bool) -> &'static str {

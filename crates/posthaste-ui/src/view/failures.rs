@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use posthaste::Count;
 use posthaste::internal::error_advice;
-use posthaste::ops::{FailureGroup, Failures};
+use posthaste::ops::{DestinationHealth, FailureGroup, Failures, Health, event_type_pattern};
 
 use super::{Tone, action, actions_heading, format, messages, notice, time};
 use crate::context::Context;
@@ -13,7 +13,7 @@ use crate::query::Query;
 const MAX_GROUPS: usize = 8;
 
 /// The largest groups. It is empty if no message has failed.
-pub(crate) fn table(cx: &Context, failures: Loaded<Failures>) -> Markup {
+pub(crate) fn table(cx: &Context, failures: Loaded<Failures>, health: &Health) -> Markup {
     let failures = match failures {
         None => return notice(Tone::Neutral, "Still searching for failed messages."),
         Some(Err(error)) => return notice(Tone::Warn, format!("Cannot list the failed messages: {error}")),
@@ -24,15 +24,16 @@ pub(crate) fn table(cx: &Context, failures: Loaded<Failures>) -> Markup {
     let shown = &failures.groups[..failures.groups.len().min(MAX_GROUPS)];
     let content = html! {
         table {
-            thead { tr { th { "Event type" } th { "Error" } th { "Messages" } th { "Oldest" } (actions_heading(cx)) } }
-            tbody { @for group in shown { (row(cx, group, failures.is_partial)) } }
+            thead { tr { th { "Event type" } th { "Error" } th { "Failed so far" } th { "Oldest" } (actions_heading(cx)) } }
+            tbody { @for group in shown { (row(cx, group, failures.is_partial, health)) } }
         }
         div.padded {
             small {
                 "These messages are still pending, and are retried automatically. "
+                "The counts leave out the untried messages that wait behind them. "
                 @if failures.is_partial { "Not every message was examined, so the counts are partial. " }
                 @if failures.groups.len() > shown.len() { "Showing " (shown.len()) " of " (failures.groups.len()) " groups. " }
-                a href=(cx.url("messages?state=failed")) { "List them all" }
+                a href=(cx.url("messages?state=failed")) { "List all failed messages" }
             }
             (setting_hints(shown.iter().map(|group| &group.error)))
         }
@@ -49,26 +50,60 @@ pub(crate) fn hints(advice: impl IntoIterator<Item = &'static str>) -> Markup {
     html! { @for text in advice { small { "Hint: " (text) "." } } }
 }
 
-fn row(cx: &Context, group: &FailureGroup, capped: bool) -> Markup {
-    let selection = selection(group);
+fn row(cx: &Context, group: &FailureGroup, capped: bool, health: &Health) -> Markup {
+    let selection = selection(cx, group);
+    let url = cx.url(selection.on("messages"));
     html! {
         tr {
             td.key {
-                a href=(cx.url(selection.on("messages"))) { strong { (group.event_type) } }
+                a href=(url) { strong { (group.event_type) } }
                 (messages::at(group.destination.as_deref()))
             }
             td {
                 (format::excerpt(&group.error))
                 @if group.other_errors > 0 { small { "and " (format::counted(group.other_errors as u64, "other error")) } }
             }
-            td data-label="Messages" { strong { (format::count(Count { count: group.count, capped })) } }
+            td data-label="Failed so far" {
+                a href=(url) { strong { (format::count(Count { count: group.count, capped })) } }
+                @if let Some(text) = held_back(group, health) {
+                    small { a href=(backlog_of_type(cx, &group.event_type, group.destination.as_deref())) { (text) } }
+                }
+            }
             td data-label="Oldest" { (time(cx, group.first_at)) }
             td { div.row { (action(cx, "retry", "Retry these", &selection)) } }
         }
     }
 }
 
-fn selection(group: &FailureGroup) -> Query {
+/// What to say about the messages that have not been tried, because a target or the destination fails.
+fn held_back(group: &FailureGroup, health: &Health) -> Option<&'static str> {
+    let may_be_for = |destination: &&DestinationHealth| {
+        group.destination.as_ref().is_none_or(|name| *name == destination.name)
+    };
+    let destinations = || health.destinations.iter().filter(may_be_for);
+    let fails_type =
+        |it: &DestinationHealth| it.targets.iter().any(|(target, _)| *target == group.event_type);
+    let has_other_targets = |it: &DestinationHealth| {
+        it.failing_targets > if it.has_event_type_targets { it.targets.len() } else { 0 }
+    };
+
+    if destinations().any(fails_type) {
+        Some("The others of this type are held back")
+    } else if destinations().any(|it| it.outage.is_some() || has_other_targets(it)) {
+        Some("Others of this type may be held back")
+    } else {
+        None
+    }
+}
+
+/// The URL of the backlog of one event type, in a branch or in the outbox's own table.
+pub(super) fn backlog_of_type(cx: &Context, event_type: &str, branch: Option<&str>) -> String {
+    let selection =
+        Query::default().with("state", "backlog").with("event_type", event_type_pattern(event_type).as_str());
+    cx.url(messages::in_table(cx, &selection, branch).on("messages"))
+}
+
+fn selection(cx: &Context, group: &FailureGroup) -> Query {
     let filter = group.filter();
     let mut query = Query::default().with("state", "failed");
     if let Some(pattern) = &filter.event_type {
@@ -77,5 +112,5 @@ fn selection(group: &FailureGroup) -> Query {
     if let Some(error) = &filter.exact_error {
         query = query.with("exact_error", error);
     }
-    messages::only(query, filter.destination.as_ref())
+    messages::in_table(cx, &query, filter.destination.as_deref())
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use posthaste::Count;
 pub(crate) use posthaste::internal::text::timestamp;
 use posthaste::internal::text::{is_invisible, plural};
-use posthaste::ops::Backlog;
+use posthaste::ops::{Backlog, Lag};
 
 pub(crate) fn number(value: u64) -> String {
     if value < 1_000 { value.to_string() } else { format!("{},{:03}", number(value / 1_000), value % 1_000) }
@@ -21,7 +21,7 @@ pub(crate) fn backlog(backlog: Backlog) -> String {
     } else {
         number(backlog.count)
     };
-    figure + if backlog.capped { "+" } else { "" }
+    figure + if backlog.capped || (backlog.may_lack_retries && !backlog.is_estimate) { "+" } else { "" }
 }
 
 /// A count with thousands separators, and its noun: `1,200 messages`.
@@ -39,18 +39,23 @@ pub(crate) fn compact(value: f64) -> String {
     }
 }
 
-/// A number of seconds in its largest unit.
+/// A number of seconds as a figure: `42s`, `1m 54s`, `2h 5m`. It has two units, because `2m` could mean two million.
 pub(crate) fn seconds(value: f64) -> String {
-    match value {
-        86_400.0.. => compact(value / 86_400.0) + "d",
-        3_600.0.. => compact(value / 3_600.0) + "h",
-        60.0.. => compact(value / 60.0) + "m",
-        0.001..1.0 => compact(value * 1e3) + "ms",
+    let total = Duration::try_from_secs_f64(value.round()).unwrap_or(Duration::MAX).as_secs();
+    match total {
+        86_400.. => format!("{}d {}h", total / 86_400, total % 86_400 / 3_600),
+        3_600.. => format!("{}h {}m", total / 3_600, total % 3_600 / 60),
+        60.. => format!("{}m {}s", total / 60, total % 60),
+        _ if (0.001..0.9995).contains(&value) => compact(value * 1e3) + "ms",
         _ => compact(value) + "s",
     }
 }
 
-/// Rounds to the largest unit that fits at least twice.
+pub(crate) fn lag(lag: Lag) -> String {
+    lag.format(|age| seconds(age.as_secs_f64()))
+}
+
+/// A duration within a phrase, such as `5m ago`. It is rounded to the largest unit that fits at least twice.
 pub(crate) fn duration(duration: Duration) -> String {
     let total = duration.as_secs();
     let (size, unit) = [(86_400, "d"), (3_600, "h"), (60, "m")]
@@ -85,5 +90,16 @@ pub(crate) fn excerpt(text: &str) -> String {
     match text.char_indices().nth(200) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_cannot_be_taken_for_a_count() {
+        let figures = [0.0, 0.25, 4.26, 59.6, 114.0, 300.0, 7_500.0, 273_600.0].map(seconds);
+        assert_eq!(figures, ["0s", "250ms", "4.3s", "1m 0s", "1m 54s", "5m 0s", "2h 5m", "3d 4h"]);
     }
 }

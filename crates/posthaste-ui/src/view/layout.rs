@@ -3,13 +3,11 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, Render, html};
-use posthaste::internal::error_advice::advice;
 use posthaste::internal::text::months_warning;
-use posthaste::ops::{Cause, parse_time};
+use posthaste::ops::parse_time;
 use posthaste::{Error, ErrorKind};
 
-use super::failures::hints;
-use super::{Tone, badge, format, notice};
+use super::{Tone, badge, banner, format, notice};
 use crate::context::{Context, Settings};
 
 const SECTIONS: [(&str, &str); 5] = [
@@ -79,7 +77,7 @@ impl Page {
             home: cx.url(if settings.outbox.is_some() { "../../outboxes" } else { "overview" }),
             search: search(cx),
             sections: sections(cx, self.section),
-            banners: html! { (failures(cx)) (warnings(cx)) },
+            banners: html! { (banner::failures(cx)) (warnings(cx)) },
         };
         self.respond_in(&frame)
     }
@@ -131,20 +129,6 @@ fn with_visible_text(html: &str) -> String {
         shown.extend([&format::visible(text), tag]);
     }
     shown
-}
-
-/// The banner with the failures that relays report.
-fn failures(cx: &Context) -> Markup {
-    let findings = cx.app.sampler.failures();
-    let is_severe = findings.iter().any(|it| matches!(it.cause, Cause::Unavailable | Cause::Unsettled));
-    html! {
-        @if !findings.is_empty() {
-            section.notice.(if is_severe { Tone::Bad } else { Tone::Warn }) aria-label="Delivery problems" {
-                @for finding in &findings { p { (finding.summary) } }
-                @if !cx.app.sampler.has_shown_failed_messages() { (hints(advice(findings.iter().map(|it| it.facts.error_cause)))) }
-            }
-        }
-    }
 }
 
 fn warnings(cx: &Context) -> Markup {

@@ -1,7 +1,8 @@
 //! Components that show messages and explanations.
 
 use maud::{Markup, html};
-use posthaste::ops::{Cause, Entry, Explanation, SearchPage, format_aggregate};
+use posthaste::internal::ops::OWN_TABLE;
+use posthaste::ops::{Cause, Entry, Explanation, SearchPage, StateFilter, format_aggregate};
 use posthaste::{Key, MessageInfo, State};
 
 use super::format::excerpt;
@@ -9,12 +10,16 @@ use super::{Tone, action, badge, card, command, notice, time};
 use crate::context::{Context, Settings};
 use crate::query::Query;
 
+const BLOCKED: &str = "blocked";
+
 pub(crate) fn state(entry: &Entry) -> (Tone, &'static str) {
     match entry.info.state {
         State::Processed => (Tone::Good, "published"),
         State::Dead if entry.is_cancelled() => (Tone::Neutral, "cancelled"),
         State::Dead => (Tone::Bad, "dead"),
-        _ if entry.blocked_by.is_some() => (Tone::Warn, "blocked"),
+        _ if StateFilter::Failed.posthaste_matches(entry) => (Tone::Warn, "failed"),
+        _ if StateFilter::Scheduled.posthaste_matches(entry) => (Tone::Info, "scheduled"),
+        _ if entry.blocked_by.is_some() => (Tone::Warn, BLOCKED),
         State::Waiting => (Tone::Info, "waiting"),
         State::Ready => (Tone::Info, "ready"),
     }
@@ -22,7 +27,18 @@ pub(crate) fn state(entry: &Entry) -> (Tone, &'static str) {
 
 pub(crate) fn state_badge(entry: &Entry) -> Markup {
     let (tone, label) = state(entry);
-    html! { (badge(tone, label)) (at(entry.destination.as_deref())) }
+    let is_also_blocked = entry.blocked_by.is_some() && label != BLOCKED;
+    html! {
+        (badge(tone, label))
+        @if is_also_blocked { " " (badge(Tone::Warn, BLOCKED)) }
+        (at(entry.destination.as_deref()))
+    }
+}
+
+/// When a message that is scheduled or in backoff becomes due.
+fn due_time(cx: &Context, entry: &Entry) -> Markup {
+    let Some(due) = entry.info.next_attempt_at.filter(|_| entry.is_delayed) else { return Markup::default() };
+    html! { small.due { "due " (time(cx, due)) } }
 }
 
 /// Names the destination of a copy in a branch.
@@ -33,6 +49,14 @@ pub(crate) fn at(destination: Option<&str>) -> Markup {
 /// Restricts a selection to the copies of one destination.
 pub(crate) fn only(selection: Query, destination: Option<&String>) -> Query {
     destination.into_iter().fold(selection, |selection, name| selection.with("destination", name))
+}
+
+/// Restricts a selection to the branch of a destination, or with `None` to the outbox's own table.
+pub(crate) fn in_table(cx: &Context, selection: &Query, branch: Option<&str>) -> Query {
+    match branch.or_else(|| (!cx.app.sampler.branches().is_empty()).then_some(OWN_TABLE)) {
+        Some(name) => selection.with("destination", name),
+        None => selection.clone(),
+    }
 }
 
 /// A link that removes the filter by destination from a page without a filter form.
@@ -74,9 +98,9 @@ pub(crate) fn table(cx: &Context, entries: &[Entry]) -> Markup {
                     @let info = &entry.info;
                     tr {
                         td.message { (link(cx, info)) small { code { (info.id) } } }
-                        td { (state_badge(entry)) }
+                        td { (state_badge(entry)) (due_time(cx, entry)) }
                         td.key { (key_link(cx, info)) }
-                        td { (time(cx, info.enqueued_at)) }
+                        td data-label="Enqueued" { (time(cx, info.enqueued_at)) }
                         td data-label="Attempts" { (info.attempts) }
                         td.muted { (excerpt(info.last_error.as_deref().unwrap_or_default())) }
                     }

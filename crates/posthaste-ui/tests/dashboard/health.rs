@@ -172,9 +172,10 @@ async fn the_state_is_unknown_without_reports_and_a_banner_shows_failures_as_tex
         .await;
     sleep(Duration::from_secs(6)).await;
     for path in ["/", "/messages", "/relays"] {
-        get(&router, path)
-            .await
-            .assert(200, &["default unavailable since ", "&lt;b&gt;down", r"/&lt;i&gt;\u{202e}"]);
+        get(&router, path).await.assert(
+            200,
+            &["The destination default has been unavailable since ", "&lt;b&gt;down", r"/&lt;i&gt;\u{202e}"],
+        );
     }
     get(&router, "/relays").await.assert(200, &[">unavailable<", ">cannot deliver<", "Try now"]);
 }

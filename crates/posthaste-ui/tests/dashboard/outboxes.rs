@@ -90,7 +90,7 @@ async fn unhealthy_outboxes_come_first_with_their_reasons() {
     );
     list.assert(
         200,
-        &["Unhealthy<strong>9<", "Ready<strong>2+<", "\"Ready\">2<", "\"Lag\">61s<", "data-refresh"],
+        &["Unhealthy<strong>9<", "Ready<strong>2+<", "\"Ready\">2<", "\"Lag\">1m 1s<", "data-refresh"],
     );
     assert_eq!(rows(&get(&router, "/outboxes?name=+C").await), ["c: old backlog"]);
     get(&router, "/outboxes/?name=z").await.assert(200, &["No outboxes match"]);

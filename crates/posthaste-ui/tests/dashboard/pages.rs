@@ -60,7 +60,7 @@ async fn message_content_is_text_on_every_page() {
     );
     let router = dashboard(&store).router().unwrap();
     let timeline = get(&router, "/").await.link("timeline");
-    get(&router, &timeline).await.assert(200, &[">dead<", ">waiting<", ">blocked<"]);
+    get(&router, &timeline).await.assert(200, &[">dead<", ">scheduled<", ">blocked<"]);
     for path in [
         "/",
         "/messages",

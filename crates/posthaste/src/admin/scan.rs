@@ -71,7 +71,7 @@ pub struct ScanRequest {
     /// Hint: no rows are wanted, only the edge.
     #[doc(hidden)]
     pub only_edge: bool,
-    /// Hint: the state of the pending rows that are wanted: `ready`, `waiting` or `blocked`.
+    /// Hint: the name of the class of pending rows that are wanted, such as `ready` or `scheduled`.
     #[doc(hidden)]
     pub pending_state: Option<&'static str>,
     /// Hint: the sequence numbers of the rows of [`Source::Ids`].

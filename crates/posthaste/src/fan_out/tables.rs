@@ -11,6 +11,7 @@ use crate::admin::{Admin, Stats};
 use crate::branching::Branching;
 use crate::error::{Error, ErrorKind};
 use crate::internal::backend;
+use crate::internal::ops::Counts;
 use crate::support::FanOutSupport;
 
 /// The message tables of one outbox, as its database has them. Every administrative action gets its tables from here.
@@ -109,8 +110,14 @@ impl Tables {
     /// # Errors
     /// The store's error.
     pub async fn stats(&self, cap: Option<u64>) -> Result<Vec<(Table, Stats)>, Error> {
-        let mut own = self.outbox.stats(cap).await?;
+        Ok(self.counts(cap).await?.into_iter().map(|(table, counts)| (table, counts.stats)).collect())
+    }
+
+    /// As [`stats`](Self::stats), with the reasons why messages wait.
+    pub(crate) async fn counts(&self, cap: Option<u64>) -> Result<Vec<(Table, Counts)>, Error> {
+        let mut own = backend::counts(&*self.outbox, cap).await?;
         let records: Vec<_> = own
+            .stats
             .destinations
             .extract_if(.., |destination| destination.name.starts_with(MARKER_PREFIX))
             .collect();
@@ -126,13 +133,13 @@ impl Tables {
 
         tables.retain(Table::is_in_use);
         if tables.len() == 1 {
-            own.destinations.retain(|destination| destination.name != COPIER);
+            own.stats.destinations.retain(|destination| destination.name != COPIER);
         }
 
         let mut all = vec![(tables.remove(0), own)];
         for table in tables {
-            let stats = table.named(table.admin.stats(cap).await)?;
-            all.push((table, stats));
+            let counts = table.named(backend::counts(&*table.admin, cap).await)?;
+            all.push((table, counts));
         }
         Ok(all)
     }

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 
 use super::grants::{GrantRequest, Role};
 use super::history::{FailedAttempt, HistoryEntry};
+use super::ops::Counts;
 use super::partitions::{PartitionChanges, PartitionRequest, Period};
 use super::pending::PendingIndexes;
 use super::schema::{ScriptOptions, Survey};
@@ -87,6 +88,9 @@ pub trait Backend: Branching + Any {
     async fn history(&self, _id: MessageId) -> Result<Option<Vec<HistoryEntry>>, Error> {
         Ok(None)
     }
+
+    /// As [`Admin::stats`], but it also tells why the waiting messages wait.
+    async fn counts(&self, cap: Option<u64>) -> Result<Counts, Error>;
 
     /// As [`Admin::oldest_overdue_age`], but it also tells whether the age is a lower bound. Unless `has_blocked` is
     /// set, it may leave out the unscheduled messages. It leaves out those that are due after the `window`.
@@ -245,6 +249,14 @@ pub fn of_store(store: &dyn Store) -> Option<Arc<dyn Backend>> {
 /// As [`of_store`], for the administrative interface.
 pub fn of_admin(admin: &dyn Admin) -> Option<Arc<dyn Backend>> {
     unwrap(admin.branching()?)
+}
+
+/// The [counts](Backend::counts) of any store.
+pub(crate) async fn counts(admin: &dyn Admin, cap: Option<u64>) -> Result<Counts, Error> {
+    match of_admin(admin) {
+        Some(backend) => backend.counts(cap).await,
+        None => admin.stats(cap).await.map(Counts::unexplained),
+    }
 }
 
 /// The store, if it has this type.

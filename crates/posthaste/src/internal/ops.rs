@@ -27,9 +27,49 @@ pub fn check_destination(name: &str, known: &[String]) -> Result<(), Error> {
     if known.iter().any(|known| known == name) { Ok(()) } else { Err(unknown_destination(name, known)) }
 }
 
+/// What a filter calls the outbox's own table, in place of a destination. No user can choose this name.
+pub const OWN_TABLE: &str = "(outbox)";
+
+/// Whether a filter by destination selects the branch of a destination, or with `None` the outbox's own table.
+pub fn selects_table(wanted: Option<&str>, branch: Option<&str>) -> bool {
+    wanted.is_none_or(|wanted| wanted == branch.unwrap_or(OWN_TABLE))
+}
+
 /// A count that is limited to `cap`. `is_partial` means that some rows were not examined.
 pub fn capped(count: u64, is_partial: bool, cap: u64) -> Count {
     Count { count: count.min(cap), capped: is_partial || count > cap }
+}
+
+/// The statistics of a table, and why its waiting messages wait.
+#[derive(Debug, Clone, Default)]
+pub struct Counts {
+    pub stats: Stats,
+    pub waiting: Waiting,
+}
+
+/// The waiting messages by their reason. Each message has one, so a message that is not due does not count as blocked.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Waiting {
+    /// Due, but behind an earlier message of the key.
+    pub blocked: Count,
+    /// Tried, and not yet due again.
+    pub backoff: Count,
+    /// Delayed by the producer, and not yet due.
+    pub scheduled: Count,
+    /// Those of a store that does not give the reason.
+    pub unexplained: Count,
+}
+
+impl Counts {
+    /// The counts of a store that has only the public interface.
+    pub(crate) fn unexplained(stats: Stats) -> Self {
+        let others =
+            Count { count: stats.waiting.count.saturating_sub(stats.blocked.count), ..stats.waiting };
+        let unknown = Count { count: 0, capped: others != Count::default() };
+        let waiting =
+            Waiting { blocked: stats.blocked, backoff: unknown, scheduled: unknown, unexplained: others };
+        Self { stats, waiting }
+    }
 }
 
 /// How many rows of one kind a count has examined, and how many of those are blocked.
@@ -46,14 +86,18 @@ pub struct CountedRows {
     pub scheduled: Examined,
     /// Those of `scheduled` that can be delivered.
     pub scheduled_ready: u64,
+    /// Those of `scheduled` that are not due.
+    pub later: u64,
+    /// Those of `later` that have been tried.
+    pub backing_off: u64,
     /// The scheduled rows whose time has come. They are needed only if `scheduled` exceeds the cap.
     pub due: Examined,
     pub dead: u64,
 }
 
-/// The message counts of [`Stats`].
-pub fn message_counts(cap: Option<u64>, counted: CountedRows) -> Stats {
-    let CountedRows { unscheduled, scheduled, scheduled_ready, due, dead } = counted;
+/// Adds the counts of messages to the other statistics.
+pub fn message_counts(cap: Option<u64>, counted: CountedRows, others: Stats) -> Counts {
+    let CountedRows { unscheduled, scheduled, scheduled_ready, later, backing_off, due, dead } = counted;
     let cap = cap.unwrap_or(u64::MAX);
     let has_more_scheduled = scheduled.rows > cap;
 
@@ -62,13 +106,22 @@ pub fn message_counts(cap: Option<u64>, counted: CountedRows) -> Stats {
     let may_miss_ready = unscheduled.rows > cap || (has_more_scheduled && due.rows > cap);
     // Only a scheduled or dead row can block others.
     let may_miss_waiting = has_more_scheduled || (unscheduled.rows > cap && scheduled.rows + dead > 0);
-    Stats {
+    let stats = Stats {
         ready: capped(ready, may_miss_ready, cap),
         waiting: capped(unscheduled.blocked + scheduled.rows - scheduled_ready, may_miss_waiting, cap),
         blocked: capped(unscheduled.blocked + scheduled.blocked, may_miss_waiting, cap),
         dead: capped(dead, false, cap),
-        ..Stats::default()
-    }
+        ..others
+    };
+
+    let due_blocked = if has_more_scheduled { due.blocked } else { scheduled.rows - scheduled_ready - later };
+    let waiting = Waiting {
+        blocked: capped(unscheduled.blocked + due_blocked, may_miss_ready && may_miss_waiting, cap),
+        backoff: capped(backing_off, has_more_scheduled, cap),
+        scheduled: capped(later - backing_off, has_more_scheduled, cap),
+        ..Waiting::default()
+    };
+    Counts { stats, waiting }
 }
 
 /// How many of the oldest rows to examine to count the processed ones.

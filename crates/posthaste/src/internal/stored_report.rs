@@ -142,6 +142,7 @@ impl Encoder {
             "published": destination.published,
             "failed": destination.failed,
             "dead": destination.dead,
+            "event_type_targets": destination.has_event_type_targets,
             "sink": destination.is_sink,
             "refusals": destination.refusals.as_ref().filter(|_| self.listed > 0),
         })
@@ -204,6 +205,7 @@ fn read_destination(json: &Value) -> Option<DestinationReport> {
         published: number("published"),
         failed: number("failed"),
         dead: number("dead"),
+        has_event_type_targets: json["event_type_targets"] == true,
         is_sink: json["sink"].as_bool(),
         refusals: Deserialize::deserialize(&json["refusals"]).ok().flatten(),
     })

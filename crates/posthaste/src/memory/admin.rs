@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::health::StoredReport;
 use crate::id::MessageId;
 use crate::internal::backend;
+use crate::internal::ops::{Counts, Waiting};
 use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use crate::ops::{self, Action};
 use crate::support::FanOutSupport;
@@ -40,7 +41,7 @@ impl Admin for MemoryStore {
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        Ok(stats(&self.table(), cap, self.clock.now()))
+        Ok(counts(&self.table(), cap, self.clock.now()).stats)
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
@@ -135,9 +136,10 @@ impl Admin for MemoryStore {
     }
 }
 
-fn stats(table: &Table, cap: Option<u64>, now: SystemTime) -> Stats {
+pub(super) fn counts(table: &Table, cap: Option<u64>, now: SystemTime) -> Counts {
     let blockers = table.blockers();
     let mut stats = Stats { lanes_total: table.revisions.len(), ..Stats::default() };
+    let mut waiting = Waiting::default();
     for row in table.rows.values() {
         match row.state(&blockers, now) {
             State::Ready => {
@@ -151,6 +153,12 @@ fn stats(table: &Table, cap: Option<u64>, now: SystemTime) -> Stats {
                 if row.blocked_at(&blockers).is_some() {
                     add(&mut stats.blocked, cap);
                 }
+                let reason = match row.next_attempt_at.filter(|at| *at > now) {
+                    None => &mut waiting.blocked,
+                    Some(_) if row.is_withdrawable(now) => &mut waiting.scheduled,
+                    Some(_) => &mut waiting.backoff,
+                };
+                add(reason, cap);
             }
             State::Dead => add(&mut stats.dead, cap),
             State::Processed => {}
@@ -159,7 +167,7 @@ fn stats(table: &Table, cap: Option<u64>, now: SystemTime) -> Stats {
     stats.lanes_leased = table.leases.lanes_leased(now);
     stats.relays = table.leases.relay_infos(now);
     stats.destinations = table.leases.destination_infos(now);
-    stats
+    Counts { stats, waiting }
 }
 
 impl MemoryStore {

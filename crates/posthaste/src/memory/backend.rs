@@ -5,16 +5,22 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 
 use super::MemoryStore;
+use super::admin::counts;
 use super::row::{Row, Status};
 use crate::admin::{Admin, Overdue};
 use crate::error::Error;
 use crate::internal::backend::{Backend, DueRange, FailedIds};
+use crate::internal::ops::Counts;
 
 #[async_trait]
 impl Backend for MemoryStore {
     async fn shorten_leases(&self, _own_period: Duration) -> Result<(), Error> {
         self.table().leases.shorten(self.clock.now());
         Ok(())
+    }
+
+    async fn counts(&self, cap: Option<u64>) -> Result<Counts, Error> {
+        Ok(counts(&self.table(), cap, self.clock.now()))
     }
 
     async fn overdue(

@@ -6,6 +6,7 @@ use crate::admin::{Count, DestinationInfo, MessageInfo, Stats};
 use crate::fan_out::Table;
 use crate::health::StoredReport;
 use crate::id::MessageId;
+use crate::internal::ops::Waiting;
 
 /// What orders the messages of different tables.
 pub(super) type Age = (SystemTime, MessageId);
@@ -27,6 +28,13 @@ pub(super) fn by_age(lists: &[Vec<Age>], newest_first: bool) -> impl Iterator<It
 
 pub(super) fn add(total: &mut Count, count: Count) {
     *total = Count { count: total.count + count.count, capped: total.capped || count.capped };
+}
+
+pub(super) fn add_waiting(total: &mut Waiting, waiting: Waiting) {
+    add(&mut total.blocked, waiting.blocked);
+    add(&mut total.backoff, waiting.backoff);
+    add(&mut total.scheduled, waiting.scheduled);
+    add(&mut total.unexplained, waiting.unexplained);
 }
 
 /// The sum of [`Tables::stats`](crate::fan_out::Tables::stats).

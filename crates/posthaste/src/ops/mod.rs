@@ -57,12 +57,14 @@ pub use self::sent_id::SentIds;
 #[doc(hidden)]
 pub use self::status::backlog::Backlog;
 #[doc(hidden)]
-pub use self::status::counts::{CountLimit, Recount};
+pub use self::status::counts::CountLimit;
 #[doc(hidden)]
 pub use self::status::destination::DestinationReading;
 pub use self::status::enqueue_rate::EnqueueCounter;
 #[doc(hidden)]
-pub use self::status::failures::{FailureGroup, Failures};
+pub use self::status::failing::Failing;
+#[doc(hidden)]
+pub use self::status::failures::{FailureGroup, Failures, event_type_pattern};
 #[doc(hidden)]
 pub use self::status::health::{DeliveryState, DestinationHealth, Health, Incident};
 #[doc(hidden)]

@@ -221,6 +221,13 @@ pub(super) struct DestinationConfig {
     pub(super) targets: Targets,
 }
 
+impl DestinationConfig {
+    /// Whether each target is an event type, as for typed handlers and for a webhook that isolates event types.
+    pub(super) fn has_event_type_targets(&self) -> bool {
+        self.has_own_limit || self.has_one_endpoint
+    }
+}
+
 /// The only part of a publisher that the engine may call: it names targets, and does no I/O.
 pub(super) struct Targets(Arc<dyn Publisher>);
 

@@ -25,7 +25,13 @@ pub(super) async fn run(
         // Programs take every line of JSON for a group of dead letters.
         None => (true, !json),
         Some(StateFilter::Dead | StateFilter::Cancelled) => (true, false),
-        Some(StateFilter::Failed | StateFilter::Pending | StateFilter::Waiting) => (false, true),
+        Some(
+            StateFilter::Failed
+            | StateFilter::Pending
+            | StateFilter::Waiting
+            | StateFilter::Backlog
+            | StateFilter::Backoff,
+        ) => (false, true),
         Some(state) => {
             return Err(Failure::bad_input(format!("{state} messages cannot be grouped by error"))
                 .hint("use --state dead or --state failed"));

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use posthaste::fan_out::Table;
 use posthaste::internal::follow::{Arrival, Existing, Polled, Started};
+use posthaste::internal::ops::selects_table;
 use posthaste::ops::Entry;
 use posthaste::ops::store::unsupported;
 use posthaste::{Error, ErrorKind, MessageDetails, MessageId};
@@ -140,7 +141,7 @@ impl Feed {
     fn enqueue(&mut self, branch: Option<&String>, rows: Vec<Arrival>) {
         let followed = &self.tables[&branch.cloned()];
         let old_until = (followed.existing == Existing::Report).then_some(followed.started.head);
-        let is_wanted = self.destination.is_none() || self.destination.as_ref() == branch;
+        let is_wanted = selects_table(self.destination.as_deref(), branch.map(String::as_str));
         let Some(Followed { started: outbox, .. }) = self.tables.get_mut(&None) else { return };
 
         for Arrival { id, position, origin } in rows {

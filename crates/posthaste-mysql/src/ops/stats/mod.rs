@@ -6,7 +6,7 @@ use std::time::Duration;
 use mysql_async::Row;
 use posthaste::internal::backend::{DueRange, FailedIds};
 use posthaste::internal::ops::{
-    CountedRows, Examined, Overdue, message_counts, processed_count, rows_to_examine,
+    CountedRows, Counts, Examined, Overdue, message_counts, processed_count, rows_to_examine,
 };
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, Error, MessageId, RelayInfo, Stats};
@@ -39,7 +39,7 @@ struct CountResults {
     lane_heads: Vec<Row>,
 }
 
-pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
+pub(crate) async fn counts(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Counts, Error> {
     let sql = Sql::new(&table.name);
     let error = |failure| table.error(OPERATION, failure);
     let lanes = query(table, &sql.lanes.text()).await?;
@@ -67,7 +67,7 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
             results.lane_heads.extend(lane_heads(table, order, kind, &all, max_rows).await?);
         }
     }
-    Ok(Stats { relays, destinations, ..results.decode(cap).map_err(error)? })
+    results.decode(cap, Stats { relays, destinations, ..Stats::default() }).map_err(error)
 }
 
 pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayInfo>, Error> {
@@ -240,7 +240,7 @@ async fn query(table: &Table, sql: &str) -> Result<Vec<Row>, Error> {
 }
 
 impl CountResults {
-    fn decode(&self, cap: Option<u64>) -> Result<Stats, Failure> {
+    fn decode(&self, cap: Option<u64>, others: Stats) -> Result<Counts, Failure> {
         let examined = |rows: &[Row]| {
             Ok::<_, Failure>(Examined { rows: first(rows, "scanned")?, blocked: first(rows, "blocked")? })
         };
@@ -248,6 +248,8 @@ impl CountResults {
             unscheduled: examined(&self.unscheduled)?,
             scheduled: examined(&self.scheduled)?,
             scheduled_ready: first(&self.scheduled, "due")?,
+            later: first(&self.scheduled, "later")?,
+            backing_off: first(&self.scheduled, "backing_off")?,
             dead: first(&self.dead, "dead")?,
             due: examined(&self.due)?,
         };
@@ -258,12 +260,13 @@ impl CountResults {
         for row in &self.lanes {
             lanes_leased += usize::from(get::<bool>(row, "leased")?);
         }
-        Ok(Stats {
+        let others = Stats {
             oldest_ready_age: ages.into_iter().flatten().max().map(duration),
             lanes_total: self.lanes.len(),
             lanes_leased,
-            ..message_counts(cap, counted)
-        })
+            ..others
+        };
+        Ok(message_counts(cap, counted, others))
     }
 }
 

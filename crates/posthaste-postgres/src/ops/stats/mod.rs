@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use posthaste::internal::backend::{DueRange, FailedIds};
 use posthaste::internal::ops::{
-    CountedRows, Examined, Overdue, message_counts, processed_count, rows_to_examine,
+    CountedRows, Counts, Examined, Overdue, message_counts, processed_count, rows_to_examine,
 };
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, MessageId, RelayInfo, Stats};
@@ -23,11 +23,11 @@ statements! { stats, overdue, failed_ids, bitmap_ready, relays, destinations, co
 
 const OPERATION: &str = "counting";
 
-pub(crate) async fn stats(
+pub(crate) async fn counts(
     table: &Table,
     row_security: &RowSecurity,
     cap: Option<u64>,
-) -> Result<Stats, Error> {
+) -> Result<Counts, Error> {
     let sql = Sql::new(table.name());
     let session = table.session(Purpose::Other, OPERATION).await?;
     let visible = session.within(row_security.check(session.client(), &[""], &["SELECT"])).await;
@@ -42,17 +42,20 @@ pub(crate) async fn stats(
         unscheduled: Examined { rows: get("ready_examined"), blocked: get("ready_blocked") },
         scheduled: Examined { rows: get("scheduled_examined"), blocked: get("scheduled_blocked") },
         scheduled_ready: get("scheduled_ready"),
+        later: get("later"),
+        backing_off: get("backing_off"),
         due: Examined { rows: get("due_examined"), blocked: get("due_blocked") },
         dead: get("dead"),
     };
-    Ok(Stats {
+    let others = Stats {
         oldest_ready_age: age_of_oldest(row),
         lanes_total: count(row.get("lanes")),
         lanes_leased: count(row.get("leased")),
         relays,
         destinations: destinations.iter().map(to_destination).collect(),
-        ..message_counts(cap, counted)
-    })
+        ..Stats::default()
+    };
+    Ok(message_counts(cap, counted, others))
 }
 
 pub(crate) async fn relays(table: &Table, purpose: Purpose) -> Result<Vec<RelayInfo>, Error> {

@@ -13,9 +13,9 @@ WITH lanes AS MATERIALIZED (
           SELECT seq, aggregate_type, aggregate_id, created_at FROM {outbox}
           WHERE id = ANY ($2) AND (status = 0 AND next_attempt_at IS NULL) IS TRUE) r
 ), scheduled AS MATERIALIZED (
-    SELECT h.next_attempt_at, h.next_attempt_at <= now() AS due, {blocker:h} IS NOT NULL AS blocked
-    FROM (SELECT seq, aggregate_type, aggregate_id, next_attempt_at FROM {outbox}
-          WHERE status = 0 AND next_attempt_at IS NOT NULL LIMIT $1) h
+    SELECT h.next_attempt_at, h.next_attempt_at <= now() AS due, h.was_tried, {blocker:h} IS NOT NULL AS blocked
+    FROM (SELECT seq, aggregate_type, aggregate_id, next_attempt_at, last_error IS NOT NULL OR attempts > 0 AS was_tried
+          FROM {outbox} WHERE status = 0 AND next_attempt_at IS NOT NULL LIMIT $1) h
 ), due AS MATERIALIZED (
     SELECT h.next_attempt_at, {blocker:h} IS NOT NULL AS blocked FROM lanes l CROSS JOIN LATERAL (
         SELECT seq, aggregate_type, aggregate_id, next_attempt_at FROM {outbox} t
@@ -36,6 +36,8 @@ SELECT (SELECT count(*) FROM ready) AS ready_examined,
        (SELECT count(*) FROM scheduled) AS scheduled_examined,
        (SELECT count(*) FROM scheduled WHERE blocked) AS scheduled_blocked,
        (SELECT count(*) FROM scheduled WHERE due AND NOT blocked) AS scheduled_ready,
+       (SELECT count(*) FROM scheduled WHERE NOT due) AS later,
+       (SELECT count(*) FROM scheduled WHERE NOT due AND was_tried) AS backing_off,
        (SELECT count(*) FROM due) AS due_examined,
        (SELECT count(*) FROM due WHERE blocked) AS due_blocked,
        (SELECT count(*) FROM (SELECT FROM {outbox} WHERE status = -1 LIMIT $1) d) AS dead,

@@ -4,7 +4,11 @@
 AND (?5 IS NULL OR CAST(idempotency_key AS TEXT) = ?5) AND (?6 IS NULL OR instr(event_type, ?6) > 0)
 AND (?7 IS NULL OR created_at >= ?7) AND (?8 IS NULL OR created_at <= ?8)
 AND (NOT ?9 OR status = 1) AND (NOT ?10 OR last_error IS NOT NULL) AND (?11 IS NULL OR status <> 0 AND status_at < ?11)
-AND CASE WHEN ?12 IS NULL THEN 1 WHEN ?12 <> 'blocked' AND next_attempt_at > ?13 THEN ?12 = 'waiting'
+AND CASE WHEN ?12 IS NULL THEN 1
+    WHEN ?12 <> 'blocked' AND next_attempt_at > ?13 THEN
+        CASE WHEN last_error IS NOT NULL OR attempts > 0 THEN ?12 IN ('waiting', 'backoff', 'backlog')
+             ELSE ?12 IN ('waiting', 'scheduled') END
+    WHEN ?12 IN ('scheduled', 'backoff', 'backlog') THEN ?12 = 'backlog'
     ELSE (?12 <> 'ready') = (r.aggregate_id <> '' AND EXISTS (
         SELECT 1 FROM main.{outbox} b INDEXED BY {outbox_held}
         WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id AND b.aggregate_id <> ''

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::internal::backend::{DueRange, FailedIds};
-use posthaste::internal::ops::{Overdue, capped, processed_count, rows_to_examine};
+use posthaste::internal::ops::{Counts, Overdue, Waiting, capped, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::Row;
@@ -34,7 +34,7 @@ impl Statistics {
     }
 
     /// Counts at most `cap` rows of each kind, in one snapshot.
-    pub(crate) fn stats(&self, session: &mut Session, cap: Option<u64>) -> Result<Stats, Error> {
+    pub(crate) fn counts(&self, session: &mut Session, cap: Option<u64>) -> Result<Counts, Error> {
         let cap = cap.unwrap_or(u64::MAX);
         self.table.read(session, OPERATION, |tx| {
             let has_blockers = tx.has_blockers()?;
@@ -47,6 +47,7 @@ impl Statistics {
             let scheduled =
                 tally(tx.prepare(&self.sql.scheduled_rows)?, cap, blockers.as_mut(), tx.now.millis)?;
             let relays = self.relays(tx)?;
+
             // The scheduled rows are in due order, so none is due after the first that is not.
             let is_partial = unscheduled.capped || (scheduled.capped && scheduled.not_due == 0);
             let is_leased = relays.iter().any(|relay| relay.lease_left.is_some() && relay.lanes > 0);
@@ -54,7 +55,7 @@ impl Statistics {
             let waiting_capped = scheduled.capped || (unscheduled.capped && has_blockers);
             let blocked = unscheduled.blocked + scheduled.blocked;
             let oldest = [unscheduled.oldest, scheduled.oldest].into_iter().flatten().min();
-            Ok(Stats {
+            let stats = Stats {
                 ready: capped(unscheduled.ready + scheduled.ready, is_partial, cap),
                 waiting: capped(blocked + scheduled.not_due, waiting_capped, cap),
                 blocked: capped(blocked + scheduled.not_due_and_blocked, waiting_capped, cap),
@@ -64,7 +65,15 @@ impl Statistics {
                 lanes_leased: usize::from(is_leased),
                 relays,
                 destinations: self.destinations(tx)?,
-            })
+            };
+
+            let waiting = Waiting {
+                blocked: capped(blocked, is_partial && has_blockers, cap),
+                backoff: capped(scheduled.backing_off, scheduled.capped, cap),
+                scheduled: capped(scheduled.not_due - scheduled.backing_off, scheduled.capped, cap),
+                ..Waiting::default()
+            };
+            Ok(Counts { stats, waiting })
         })
     }
 
@@ -83,13 +92,14 @@ impl Statistics {
                 tx.prepare(&self.sql.overdue)?.query_row(
                     [tx.now.millis, scheduled, unscheduled, until],
                     |row| {
-                        let since = Some(row.get_ref(0)?).filter(|it| *it != ValueRef::Null).map(integer);
+                        let since =
+                            Some(row.get_ref("since")?).filter(|it| *it != ValueRef::Null).map(integer);
                         let age = since.map(|since| tx.now.since(since));
-                        let count = |column: usize| row.get(column).map(i64::unsigned_abs);
+                        let count = |column: &str| row.get(column).map(i64::unsigned_abs);
                         Ok(Overdue {
-                            delayed: count(2)?,
-                            backing_off: count(3)?,
-                            ..Overdue::of_rows(are_scheduled, age, count(1)?, rows.into())
+                            delayed: count("delayed")?,
+                            backing_off: count("backing_off")?,
+                            ..Overdue::of_rows(are_scheduled, age, count("examined")?, rows.into())
                         })
                     },
                 )
@@ -128,7 +138,8 @@ impl Statistics {
         cap: Option<u64>,
     ) -> Result<Option<Count>, Error> {
         self.table.read(session, OPERATION, |tx| {
-            let decode = |row: &Row<'_>| Ok(processed_count(cap, row.get(0)?, row.get(1)?));
+            let decode =
+                |row: &Row<'_>| Ok(processed_count(cap, row.get("processed")?, row.get("examined")?));
             tx.first(&self.sql.count_processed, [rows_to_examine(cap)], decode)
         })
     }
@@ -149,14 +160,14 @@ impl Statistics {
 
     fn relays(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<RelayInfo>> {
         tx.all(&self.sql.relays, [tx.now.millis], |row| {
-            let destinations: String = row.get(4)?;
+            let destinations: String = row.get("destinations")?;
             Ok(RelayInfo {
-                id: row.get(0)?,
-                name: row.get(1)?,
-                lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
-                lease_left: tx.now.until(row.get(2)?),
+                id: row.get("id")?,
+                name: row.get("name")?,
+                lanes: row.get::<_, i64>("lanes")?.try_into().unwrap_or(0),
+                lease_left: tx.now.until(row.get("leased_until")?),
                 destinations: destinations.trim_matches(',').split(',').map(str::to_owned).collect(),
-                unrouted: row.get::<_, i64>(5)?.try_into().unwrap_or(0),
+                unrouted: row.get::<_, i64>("unrouted")?.try_into().unwrap_or(0),
             })
         })
     }
@@ -164,10 +175,10 @@ impl Statistics {
     fn destinations(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<DestinationInfo>> {
         tx.all(&self.sql.destinations, [tx.now.millis], |row| {
             Ok(DestinationInfo {
-                name: row.get(0)?,
-                paused_for: row.get::<_, Option<i64>>(1)?.map(|at| tx.now.since(at)),
-                relays: row.get::<_, i64>(2)?.try_into().unwrap_or(0),
-                lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
+                name: row.get("name")?,
+                paused_for: row.get::<_, Option<i64>>("paused_at")?.map(|at| tx.now.since(at)),
+                relays: row.get::<_, i64>("relays")?.try_into().unwrap_or(0),
+                lanes: row.get::<_, i64>("lanes")?.try_into().unwrap_or(0),
             })
         })
     }
@@ -182,6 +193,8 @@ struct Tally {
     not_due: u64,
     /// The part of `not_due` that is also blocked.
     not_due_and_blocked: u64,
+    /// The part of `not_due` that has been tried.
+    backing_off: u64,
     /// The earliest due time of a ready row.
     oldest: Option<i64>,
     capped: bool,
@@ -214,6 +227,7 @@ fn tally(
             (false, _) => {
                 tally.not_due += 1;
                 tally.not_due_and_blocked += u64::from(blocked);
+                tally.backing_off += u64::from(row.get::<_, bool>("was_tried")?);
             }
         }
     }

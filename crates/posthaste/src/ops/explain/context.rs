@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::effect::{Effect, effects};
 use crate::admin::{Action, Entry};
 use crate::fan_out::{Branches, COPIER, is_mover, stranded_fix};
 use crate::internal::text::clamp_time;
@@ -12,7 +13,9 @@ use crate::ops::search::filter::Filter;
 use crate::ops::status::health::{Health, resume, unsettled};
 use crate::ops::status::leftover::display_name;
 use crate::ops::status::problems::start_relay;
-use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, Route, State, Stats};
+use crate::{
+    Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, MessageInfo, Route, State, Stats,
+};
 
 pub(crate) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
     let id = entry.info.id;
@@ -157,11 +160,13 @@ impl<'a> Context<'a> {
             let destination = if self.health.uncommitted.is_some() {
                 "An open transaction holds many uncommitted messages, which slow all delivery down."
             } else if self.health.is_complete {
-                "No relay reports an outage, so if it stays ready, there is a backlog."
+                "No relay reports an outage that affects it, so it waits only for its turn in the backlog."
             } else {
                 "The state of its destination is unknown, because a relay stores no report."
             };
-            let summary = format!("Message {} is ready and may be in flight. {destination}", entry.info.id);
+            let state =
+                if entry.has_failed() { "has failed, and its retry is due. It" } else { "is ready and" };
+            let summary = format!("Message {} {state} may be in flight. {destination}", entry.info.id);
             findings.push(
                 Finding::new(Cause::Ready, summary, "doctor").quoting(entry.info.last_error.as_deref()),
             );
@@ -178,13 +183,13 @@ impl<'a> Context<'a> {
                 && headers.is_none_or(|headers| route.matches_headers(headers))
         });
         match (destination, route) {
-            (Some(name), _) => findings.extend(self.destination_causes(name, "")),
+            (Some(name), _) => findings.extend(self.destination_causes(name, info, "")),
             (None, Some(route)) if route.has_headers() && headers.is_none() => {}
             (None, Some(route)) => {
                 let is_copied =
                     route.to.len() > 1 || route.to.iter().any(|name| self.branches.contains(name));
                 let name = route.to.first().filter(|_| !is_copied).map_or(COPIER, String::as_str);
-                findings.extend(self.destination_causes(name, ""));
+                findings.extend(self.destination_causes(name, info, ""));
             }
             (None, None) if !self.routes.is_empty() => {
                 let summary = format!(
@@ -193,21 +198,22 @@ impl<'a> Context<'a> {
                 );
                 findings.push(Finding::new(Cause::NoRoute, summary, &format!("cancel {}", info.id)));
             }
-            (None, None) => findings.extend(self.possible_causes()),
+            (None, None) => findings.extend(self.possible_causes(info)),
         }
         findings.extend(self.no_relay());
         findings
     }
 
     /// The causes that may apply if the routes are unknown, so that any destination may be the message's.
-    fn possible_causes(&self) -> Vec<Finding> {
+    fn possible_causes(&self, info: &MessageInfo) -> Vec<Finding> {
         const CAVEAT: &str =
             " Whether that affects this message depends on the routes in the relay's configuration file.";
         let Stats { destinations, relays, .. } = &self.stats;
         let caveat = if destinations.len() > 1 { CAVEAT } else { "" };
         // The state of a destination with a branch holds up only that branch.
         let direct = destinations.iter().filter(|it| !self.branches.contains(&it.name));
-        let mut findings: Vec<_> = direct.flat_map(|it| self.destination_causes(&it.name, caveat)).collect();
+        let mut findings: Vec<_> =
+            direct.flat_map(|it| self.destination_causes(&it.name, info, caveat)).collect();
         if relays.iter().any(|relay| relay.unrouted > 0) {
             let summary = format!("A relay reports messages with no route.{CAVEAT}");
             findings.push(Finding::new(Cause::NoRoute, summary, "status"));
@@ -215,24 +221,21 @@ impl<'a> Context<'a> {
         findings
     }
 
-    fn destination_causes(&self, name: &str, caveat: &str) -> Vec<Finding> {
+    /// The causes at a destination. A `caveat` says that the message may be for another.
+    fn destination_causes(&self, name: &str, info: &MessageInfo, caveat: &str) -> Vec<Finding> {
         let mut findings = self.operator_causes(name, caveat);
-        let Some(destination) = self.health.destination(name) else { return findings };
-        // The table records neither a message's target nor its relay.
-        for mut finding in destination.findings() {
-            let condition = match finding.cause {
-                Cause::FailingTarget if destination.outage.is_some() => continue,
-                Cause::FailingTarget => " This message waits if it has such a target.",
-                Cause::FailingRelay => " This message waits if that relay still holds its lane.",
-                _ => "",
-            };
-            finding.summary = if findings.iter().any(|earlier| earlier.cause == finding.cause) {
-                format!("Destination {}.", finding.summary)
-            } else {
-                format!("Destination {}.{condition}{caveat}", finding.summary)
-            };
-            findings.push(finding);
+        if let Some(destination) = self.health.destination(name) {
+            for (part, effect) in effects(destination, info) {
+                let mut finding = destination.in_a_sentence(part);
+                if findings.iter().all(|earlier| earlier.cause != finding.cause) {
+                    finding.summary.extend([effect.sentence(), caveat]);
+                }
+                finding.facts.is_uncertain = matches!(effect, Effect::IfSentThere | Effect::IfInItsLanes);
+                findings.push(finding);
+            }
         }
+
+        findings.iter_mut().for_each(|finding| finding.facts.is_uncertain |= !caveat.is_empty());
         findings
     }
 

@@ -1,5 +1,6 @@
 //! Why a message or a key is not published.
 
 pub(super) mod context;
+mod effect;
 pub(super) mod explanation;
 pub(super) mod ranking;

@@ -55,6 +55,7 @@ pub struct Plan {
     skipped: Vec<Skipped>,
     in_flight: u64,
     still_blocked: u64,
+    /// For a retry, the messages that have not failed. For a cancellation, those that their producer has delayed.
     scheduled: u64,
     is_by_id: bool,
     retries_if_due: bool,
@@ -146,7 +147,7 @@ impl Plan {
                 }
                 warnings
             }
-            (Action::Replay, [own]) if repair.filter.destination.is_some() => {
+            (Action::Replay, [own]) if repair.filter.destination.is_some() && own.destination().is_some() => {
                 Vec::from_iter(omissions::only_in_other_branches(own, others, routes, limits, repair).await)
             }
             _ => Vec::new(),
@@ -230,7 +231,10 @@ impl Plan {
         self.targets.push(Selected::new(self.action, &entry));
         self.dead += usize::from(entry.info.state == State::Dead);
         self.in_flight += u64::from(self.action == Action::Cancel && entry.info.state == State::Ready);
-        self.scheduled += u64::from(self.action == Action::Retry && !entry.has_failed());
+        self.scheduled += u64::from(match self.action {
+            Action::Retry => !entry.has_failed(),
+            _ => entry.is_scheduled(),
+        });
         if let Some(blocker) = entry.blocked_by.filter(|_| self.action == Action::Retry || !entry.is_delayed)
         {
             *blocked.entry(blocker).or_default() += 1;
@@ -305,7 +309,7 @@ impl Plan {
 
     /// How many messages to retry have not failed, but were scheduled for later.
     pub fn scheduled(&self) -> u64 {
-        self.scheduled
+        if self.action == Action::Retry { self.scheduled } else { 0 }
     }
 
     /// After a slow scan, the [`Addition`](crate::Addition) that would find the messages faster.
@@ -321,13 +325,7 @@ impl Plan {
             let count = messages(self.in_flight);
             warnings.push(format!("{count} may already be in flight and could still be delivered"));
         }
-        if self.scheduled > 0 && !self.is_by_id {
-            let scheduled = counted(self.scheduled, "scheduled message");
-            let failed = counted(self.total() - self.scheduled, "failed message");
-            warnings.push(format!(
-                "this sends {scheduled} early, and retries {failed}; to retry only failed messages, select them with --state failed"
-            ));
-        }
+        warnings.extend(self.scheduled_warning());
         if self.still_blocked > 0 {
             let count = messages(self.still_blocked);
             warnings.push(format!(
@@ -353,6 +351,27 @@ impl Plan {
             ].map(str::to_owned));
         }
         warnings
+    }
+
+    /// Counts the scheduled messages separately, because a filter can select them by surprise.
+    fn scheduled_warning(&self) -> Option<String> {
+        if self.scheduled == 0 || self.is_by_id {
+            return None;
+        }
+
+        let scheduled = counted(self.scheduled, "scheduled message");
+        let others = self.total() - self.scheduled;
+        Some(match (self.action, others) {
+            (Action::Retry, _) => format!(
+                "this sends {scheduled} early, and retries {}; to retry only failed messages, select them with --state failed",
+                counted(others, "failed message")
+            ),
+            (_, 0) => format!("this cancels {scheduled}, and none in the backlog"),
+            _ => format!(
+                "this cancels {scheduled}, and {} in the backlog; to keep the scheduled ones, select the others with --state backlog",
+                counted(others, "message")
+            ),
+        })
     }
 
     /// The number of messages that the batches so far have covered.

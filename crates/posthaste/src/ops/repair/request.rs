@@ -73,7 +73,7 @@ impl Repair {
         if self.retries_if_due() && entry.has_failed() {
             return true;
         }
-        self.eligible().any(|state| state.matches(entry))
+        self.eligible().any(|state| state.posthaste_matches(entry))
             && (self.action != Action::Retry || entry.is_delayed)
     }
 

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use uuid::Uuid;
 
 use crate::admin::Entry;
+use crate::internal::ops::selects_table;
 use crate::internal::text::clamp_time;
 use crate::ops::command::{format_aggregate, shell_quote};
 use crate::{Error, Glob, Key, MessageId, State};
@@ -33,14 +34,15 @@ pub struct Filter {
     pub error: Option<String>,
     /// The whole last error, compared exactly. An empty string selects messages without an error.
     pub exact_error: Option<String>,
-    /// Only the copies in this destination's [branch](crate::fan_out).
+    /// Only the copies in this destination's [branch](crate::fan_out). The name `(outbox)` selects the messages that are in
+    /// no branch.
     pub destination: Option<String>,
 }
 
 impl Filter {
     /// Whether it can match messages in the table of this destination, or with `None` in the outbox's own.
     pub(crate) fn covers(&self, destination: Option<&str>) -> bool {
-        self.destination.is_none() || self.destination.as_deref() == destination
+        selects_table(self.destination.as_deref(), destination)
     }
 
     /// Selects messages by id. Without any id it selects nothing, unlike an empty [`ids`](Self::ids) field.
@@ -128,7 +130,7 @@ impl Filter {
         let key_as_id = self.key_as_id();
         move |entry| {
             let info = &entry.info;
-            self.state.is_none_or(|state| state.matches(entry))
+            self.state.is_none_or(|state| state.posthaste_matches(entry))
                 && self.aggregate.as_ref().is_none_or(|key| *key == entry.aggregate())
                 && self.event_type.as_ref().is_none_or(|glob| glob.matches(&info.event_type))
                 && self.idempotency_key.as_ref().is_none_or(|wanted| {
@@ -165,10 +167,18 @@ pub enum StateFilter {
     Processed,
     /// Pending after a failed attempt, whether or not its retry is due.
     Failed,
+    /// Delayed by its producer, and not yet due.
+    Scheduled,
+    /// Pending, but not [scheduled](Self::Scheduled).
+    Backlog,
+    /// Waiting for the time of its retry.
+    Backoff,
+    /// Blocked, and otherwise due.
+    BlockedDue,
 }
 
 impl StateFilter {
-    /// Every value except [`Failed`](Self::Failed).
+    /// Every value before [`Failed`](Self::Failed).
     pub const ALL: [Self; 7] = [
         Self::Ready,
         Self::Waiting,
@@ -182,7 +192,13 @@ impl StateFilter {
     /// Every value. The length of [`ALL`](Self::ALL) is part of its type, so that cannot grow.
     #[doc(hidden)]
     pub fn posthaste_values() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain([Self::Failed])
+        Self::ALL.into_iter().chain([
+            Self::Failed,
+            Self::Scheduled,
+            Self::Backlog,
+            Self::Backoff,
+            Self::BlockedDue,
+        ])
     }
 
     /// The name on the command line.
@@ -196,23 +212,41 @@ impl StateFilter {
             Self::Cancelled => "cancelled",
             Self::Processed => "processed",
             Self::Failed => "failed",
+            Self::Scheduled => "scheduled",
+            Self::Backlog => "backlog",
+            Self::Backoff => "backoff",
+            Self::BlockedDue => "blocked-due",
         }
     }
 
     /// The stored status that includes this state: pending, dead or processed.
     pub(crate) fn status(self) -> Self {
         match self {
-            Self::Ready | Self::Waiting | Self::Blocked | Self::Pending | Self::Failed => Self::Pending,
+            Self::Ready
+            | Self::Waiting
+            | Self::Blocked
+            | Self::Pending
+            | Self::Failed
+            | Self::Scheduled
+            | Self::Backlog
+            | Self::Backoff
+            | Self::BlockedDue => Self::Pending,
             Self::Dead | Self::Cancelled => Self::Dead,
             Self::Processed => Self::Processed,
         }
     }
 
-    pub(crate) fn matches(self, entry: &Entry) -> bool {
+    /// Whether a message is in this state.
+    #[doc(hidden)]
+    pub fn posthaste_matches(self, entry: &Entry) -> bool {
         match self {
             Self::Blocked => entry.blocked_by.is_some(),
             Self::Pending => entry.is_pending(),
             Self::Failed => entry.has_failed(),
+            Self::Scheduled => entry.is_scheduled(),
+            Self::Backlog => entry.is_pending() && !entry.is_scheduled(),
+            Self::Backoff => entry.is_delayed && !entry.is_scheduled(),
+            Self::BlockedDue => entry.blocked_by.is_some() && !entry.is_delayed,
             Self::Cancelled => entry.is_cancelled(),
             _ => self == entry.info.state.into(),
         }

@@ -47,10 +47,11 @@ impl IndexPass {
         let census = indexes.census(Entries { unscheduled: 0, due: many, later: many }).await?;
         let mut pass = Self {
             parts: match state {
-                StateFilter::Blocked if !census.has_blockers => &[],
+                StateFilter::Blocked | StateFilter::BlockedDue if !census.has_blockers => &[],
                 StateFilter::Waiting if !census.has_blockers => &[Part::Scheduled],
+                StateFilter::Scheduled | StateFilter::Backoff => &[Part::Scheduled],
                 _ if only_scheduled => &[Part::Scheduled],
-                StateFilter::Ready => &[Part::Unscheduled, Part::Due],
+                StateFilter::Ready | StateFilter::BlockedDue => &[Part::Unscheduled, Part::Due],
                 _ => &[Part::Unscheduled, Part::Scheduled],
             },
             lanes: (0..census.lanes).map(Lane).collect(),
@@ -71,7 +72,8 @@ impl IndexPass {
         }
 
         // The steps of such a store read each row once, so only a due backlog makes them wasteful.
-        let wants_delayed = matches!(state, StateFilter::Pending | StateFilter::Waiting);
+        let wants_delayed =
+            matches!(state, StateFilter::Pending | StateFilter::Waiting | StateFilter::Scheduled);
         let suits_steps = wants_delayed && indexes.scans_by_id();
         if !pass.parts.contains(&Part::Unscheduled) {
             let prefers_steps = suits_steps
@@ -80,7 +82,7 @@ impl IndexPass {
                 && indexes.count_unscheduled(many).await? < many;
             return Ok((!prefers_steps).then_some(pass));
         }
-        if state == StateFilter::Blocked
+        if matches!(state, StateFilter::Blocked | StateFilter::BlockedDue)
             && let Some(lanes) = lanes_with_blockers(indexes).await?
             && lanes.len() <= pass.lanes.len() / 2
         {

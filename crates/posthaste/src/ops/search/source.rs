@@ -125,7 +125,10 @@ pub(super) fn scan_request(filter: &Filter, rows: usize) -> ScanRequest {
         only_retries,
         pending_state: filter
             .state
-            .filter(|state| matches!(state, StateFilter::Ready | StateFilter::Waiting | StateFilter::Blocked))
+            .filter(|state| {
+                state.status() == StateFilter::Pending
+                    && ![StateFilter::Pending, StateFilter::Failed].contains(state)
+            })
             .map(StateFilter::as_str),
         only_failed: only_retries
             || filter.error.is_some()

@@ -1,6 +1,7 @@
 //! The size of a backlog, which shows the progress of a drain beyond the cap of the other counts.
 
 use super::lag::TableLag;
+use crate::internal::ops::Waiting;
 use crate::internal::pending::{Entries, LaneSpan, PendingIndexes};
 use crate::ops::budgets::counts::{MAX_COUNTED, MIN_LANE_SAMPLE, SAMPLE_ROWS};
 use crate::{Error, Stats};
@@ -15,25 +16,36 @@ pub struct Backlog {
     pub capped: bool,
     /// Whether it is extrapolated from a sample.
     pub is_estimate: bool,
+    /// Whether a few retries may hide among scheduled messages that were not examined.
+    pub may_lack_retries: bool,
 }
 
 impl Backlog {
-    /// What the statistics of a table show.
-    pub(super) fn of(stats: &Stats, seen: &TableLag) -> Self {
-        let waiting = stats
-            .waiting
-            .count
-            .saturating_sub(seen.delayed.count)
-            .max(seen.backing_off.min(stats.waiting.count));
-        Self {
-            count: stats.ready.count + waiting,
-            capped: stats.ready.capped || stats.waiting.capped,
+    /// The sum of the counts of a table. If those are lower bounds, it uses the [measured](Self::measure_due) due messages.
+    pub(super) fn of(stats: &Stats, waiting: Waiting, seen: &TableLag, measured: Option<Self>) -> Self {
+        let Waiting { blocked, backoff, unexplained, .. } = waiting;
+        let counted = stats.ready.count + blocked.count + unexplained.count;
+        let due = match measured.filter(|_| Self::needs_measuring(stats, waiting)) {
+            Some(measured) => Self { count: measured.count.max(counted), ..measured },
+            None => Self { count: counted, capped: Self::needs_measuring(stats, waiting), ..Self::default() },
+        };
+
+        let has_more_retries = backoff.capped && (seen.distant.has_more_ids || backoff.count >= MAX_COUNTED);
+        let may_lack_retries = backoff.capped && unexplained.count == 0;
+        due.plus(Self {
+            count: backoff.count,
+            capped: has_more_retries,
             is_estimate: false,
-        }
+            may_lack_retries,
+        })
     }
 
-    /// Counts or estimates it from the indexes alone.
-    pub(super) async fn measure(indexes: &dyn PendingIndexes, seen: &TableLag) -> Result<Self, Error> {
+    pub(super) fn needs_measuring(stats: &Stats, waiting: Waiting) -> bool {
+        stats.ready.capped || waiting.blocked.capped || waiting.unexplained.capped
+    }
+
+    /// Counts or estimates the messages that are due, from the indexes alone.
+    pub(super) async fn measure_due(indexes: &dyn PendingIndexes) -> Result<Self, Error> {
         let limit = MAX_COUNTED + 1;
         let census = indexes.census(Entries { unscheduled: limit, due: limit, later: 0 }).await?;
         let Entries { unscheduled, due, .. } = census.entries;
@@ -45,14 +57,11 @@ impl Backlog {
             estimate = spans.and_then(|spans| spans.iter().map(|span| extrapolate(span, rows)).sum());
         }
 
-        let has_more_retries =
-            seen.distant.has_more_ids || (seen.lag.capped && seen.backing_off >= MAX_COUNTED);
         Ok(Self {
-            count: estimate.unwrap_or(0).max(unscheduled.min(MAX_COUNTED))
-                + due.min(MAX_COUNTED)
-                + seen.backing_off,
-            capped: due == limit || has_more_retries || (unscheduled == limit && estimate.is_none()),
+            count: estimate.unwrap_or(0).max(unscheduled.min(MAX_COUNTED)) + due.min(MAX_COUNTED),
+            capped: due == limit || (unscheduled == limit && estimate.is_none()),
             is_estimate: estimate.is_some(),
+            may_lack_retries: false,
         })
     }
 
@@ -61,6 +70,7 @@ impl Backlog {
             count: self.count.saturating_add(other.count),
             capped: self.capped || other.capped,
             is_estimate: self.is_estimate || other.is_estimate,
+            may_lack_retries: self.may_lack_retries || other.may_lack_retries,
         }
     }
 }

@@ -1,12 +1,10 @@
 //! Message counts for display.
 
-use std::collections::BTreeMap;
-
 use super::lag::TableLag;
 use crate::fan_out::Table;
-use crate::internal::backend::Backend;
-use crate::internal::ops::capped;
-use crate::internal::pending::{Entries, PendingIndexes};
+use crate::internal::backend::{self, Backend};
+use crate::internal::ops::{Counts, Waiting, capped};
+use crate::internal::pending::{Census, Entries, PendingIndexes};
 use crate::ops::budgets::counts::{FIRST_CAP, MAY_HIDE_OLDEST, SECOND_CAP};
 use crate::ops::search::blocked;
 use crate::{Count, Error, Stats};
@@ -20,120 +18,124 @@ pub struct CountLimit {
     pub max_rows: u64,
 }
 
-/// Counts that go further than those of a reading.
-#[derive(Debug, Clone)]
-pub struct Recount {
-    pub(super) limit: CountLimit,
-    /// The statistics and the deliberately delayed messages of each table, by destination.
-    pub(super) tables: BTreeMap<Option<String>, (Stats, Count)>,
+/// What the indexes could not determine.
+enum Remainder {
+    Nothing,
+    /// It is worth examining this many rows.
+    Rows(u64),
 }
 
 impl CountLimit {
-    /// Completes the statistics of a table that were read with a cap. If that fails, they remain lower bounds.
+    /// Completes the counts of a table that were read with a cap. If that fails, they remain lower bounds.
     ///
     /// A store limits the rows that it examines, not the counts. Ready and blocked messages share an index, so a store can
     /// stop before either count has reached the cap. Only then are more messages counted.
-    pub(super) async fn complete(self, table: &Table, stats: &mut Stats, seen: &TableLag) {
+    pub(super) async fn complete(self, table: &Table, counts: &mut Counts, seen: &TableLag) {
         if self.max_rows > self.cap
-            && let Err(error) = self.count_further(table, stats, seen).await
+            && let Err(error) = self.count_further(table, counts, seen).await
         {
             tracing::debug!(%error, "cannot count more messages, so the counts are lower bounds");
         }
-        self.clamp(stats);
+        self.clamp(&mut counts.stats);
+
+        if table.backend().is_some() {
+            complete_reasons(counts, seen);
+        }
     }
 
-    /// Repeats a count that had a small cap. Also returns the number of deliberately delayed messages.
-    pub(super) async fn repeat(self, table: &Table, seen: &TableLag) -> Result<(Stats, Count), Error> {
-        let mut stats = table.named(table.admin.stats(Some(FIRST_CAP.min(self.cap))).await)?;
-        self.complete(table, &mut stats, seen).await;
+    /// Repeats a count that had a small cap.
+    pub(super) async fn repeat(self, table: &Table, seen: &TableLag) -> Result<Counts, Error> {
+        let mut counts = table.named(backend::counts(&*table.admin, Some(FIRST_CAP.min(self.cap))).await)?;
+        self.complete(table, &mut counts, seen).await;
 
-        let mut delayed = seen.delayed;
-        if delayed.capped
+        let Waiting { scheduled, backoff, .. } = &mut counts.waiting;
+        if scheduled.capped
             && !seen.distant.has_more_ids
             && let Some(indexes) = table.backend().as_deref().and_then(Backend::pending_indexes)
             && let Ok(census) =
-                indexes.census(Entries { later: self.cap + seen.backing_off + 1, ..Entries::default() }).await
+                indexes.census(Entries { later: self.cap + backoff.count + 1, ..Entries::default() }).await
         {
-            let later = census.entries.later.saturating_sub(seen.backing_off);
+            let untried = census.entries.later.saturating_sub(backoff.count);
             // If the search saw only retries, the rows beyond it are no evidence of a deliberate delay.
-            if delayed.count > 0 || later == 0 {
-                delayed = capped(later, false, self.cap);
+            if scheduled.count > 0 || untried == 0 {
+                improve(scheduled, capped(untried, false, self.cap));
             }
         }
-        Ok((stats, delayed))
+        Ok(counts)
     }
 
-    async fn count_further(self, table: &Table, stats: &mut Stats, seen: &TableLag) -> Result<(), Error> {
-        let mut rows = self.lacks_pending(stats).then_some(self.max_rows);
-        if rows.is_some()
-            && let Some(indexes) = table.backend().as_deref().and_then(Backend::pending_indexes)
-        {
-            rows = Box::pin(self.count_from_indexes(indexes, stats, seen)).await?;
-        }
-        if self.is_short(stats.dead) {
-            rows = rows.max(Some(self.cap));
-        }
+    async fn count_further(self, table: &Table, counts: &mut Counts, seen: &TableLag) -> Result<(), Error> {
+        let backend = table.backend();
+        let remainder = match backend.as_deref().and_then(Backend::pending_indexes) {
+            _ if !self.lacks_pending(&counts.stats) => Remainder::Nothing,
+            Some(indexes) => Box::pin(self.count_from_indexes(indexes, counts, seen)).await?,
+            None => Remainder::Rows(self.max_rows),
+        };
+        let rows = match (remainder, self.is_short(counts.stats.dead)) {
+            (Remainder::Nothing, false) => return Ok(()),
+            (Remainder::Nothing, true) => self.cap,
+            (Remainder::Rows(rows), false) => rows,
+            (Remainder::Rows(rows), true) => rows.max(self.cap),
+        };
 
-        if rows.is_some() {
-            let again = table.admin.stats(rows).await?;
-            stats.oldest_ready_age = again.oldest_ready_age;
-            for (own, other) in counts_mut(stats).into_iter().zip(counts(&again)) {
-                if !other.capped || other.count > own.count {
-                    *own = other;
-                }
-            }
+        let mut again = backend::counts(&*table.admin, Some(rows)).await?;
+        counts.stats.oldest_ready_age = again.stats.oldest_ready_age;
+        for (own, other) in all_counts(counts).zip(all_counts(&mut again)) {
+            improve(own, *other);
         }
         Ok(())
     }
 
-    /// Completes the counts that the indexes determine, which is much cheaper than examining every row. Returns how many
-    /// rows are still worth examining.
+    /// Completes the counts that the indexes determine, which is much cheaper than examining every row.
     async fn count_from_indexes(
         self,
         indexes: &dyn PendingIndexes,
-        stats: &mut Stats,
+        counts: &mut Counts,
         seen: &TableLag,
-    ) -> Result<Option<u64>, Error> {
+    ) -> Result<Remainder, Error> {
+        let lacks_waiting = self.is_short(counts.stats.waiting);
         let limit = self.cap + 1;
-        let later = if self.is_short(stats.waiting) { limit } else { 0 };
-        let census = indexes.census(Entries { unscheduled: 0, due: limit, later }).await?;
-        let due = census.entries.due;
-        if later > 0 && (!census.has_blockers || census.entries.later > stats.waiting.count) {
-            stats.waiting = capped(census.entries.later, census.has_blockers, self.cap);
+        let limits = Entries { unscheduled: 0, due: limit, later: if lacks_waiting { limit } else { 0 } };
+        let Census { entries: Entries { due, later, .. }, has_blockers, .. } = indexes.census(limits).await?;
+
+        // Without blockers, exactly the rows that are not due wait.
+        if lacks_waiting {
+            improve(&mut counts.stats.waiting, Count { capped: has_blockers, count: later });
+            counts.stats.waiting = self.limit(counts.stats.waiting);
+        }
+        if !has_blockers {
+            self.count_without_blockers(indexes, counts, due).await?;
+            return Ok(Remainder::Nothing);
+        }
+        if !counts.stats.ready.capped {
+            return Ok(self.remainder_of_scheduled(&counts.stats, seen));
         }
 
-        if !census.has_blockers {
-            stats.blocked = Count::default();
-            if self.is_short(stats.ready) {
-                stats.ready = capped(indexes.count_unscheduled(limit).await? + due, false, self.cap);
-            }
-            return Ok(None);
+        if lacks_waiting && due + later <= FIRST_CAP.min(self.cap) {
+            self.count_behind_blockers(indexes, counts, due + later).await?;
         }
-        if !stats.ready.capped {
-            // Only messages that are not due would be added. Too many of them rule out an exact count.
-            let is_futile = seen.distant.is_partial || seen.not_due > self.max_rows;
-            return Ok((!is_futile || self.is_short(stats.waiting)).then_some(self.max_rows));
-        }
+        self.remainder_of_backlog(indexes, &counts.stats).await
+    }
 
-        let scheduled = due + census.entries.later;
-        if later > 0 && scheduled <= FIRST_CAP.min(self.cap) {
-            self.count_behind_blockers(indexes, stats, scheduled).await?;
+    async fn count_without_blockers(
+        self,
+        indexes: &dyn PendingIndexes,
+        Counts { stats, waiting }: &mut Counts,
+        due: u64,
+    ) -> Result<(), Error> {
+        stats.blocked = Count::default();
+        waiting.blocked = Count::default();
+        if self.is_short(stats.ready) {
+            stats.ready = capped(indexes.count_unscheduled(self.cap + 1).await? + due, false, self.cap);
         }
-        if !self.lacks_pending(stats) && stats.blocked.count < MAY_HIDE_OLDEST {
-            return Ok(None);
-        }
-
-        // A larger table keeps lower bounds, so it is not worth the full effort.
-        let may_be_exact = self.max_rows <= SECOND_CAP
-            || indexes.count_unscheduled(self.max_rows + 1).await? <= self.max_rows;
-        Ok(Some(if may_be_exact { self.max_rows } else { SECOND_CAP }))
+        Ok(())
     }
 
     /// Completes the counts of a backlog whose `scheduled` rows were all examined. Any further waiting row is blocked.
     async fn count_behind_blockers(
         self,
         indexes: &dyn PendingIndexes,
-        stats: &mut Stats,
+        Counts { stats, waiting: reasons }: &mut Counts,
         scheduled: u64,
     ) -> Result<(), Error> {
         let blocked = blocked::total(indexes).await?;
@@ -141,14 +143,44 @@ impl CountLimit {
             return Ok(());
         }
 
-        let waiting = stats.waiting.count.saturating_sub(stats.blocked.count) + blocked.count;
-        stats.waiting = Count { count: waiting, ..blocked };
+        let with_further = |known: Count| Count {
+            count: (known.count + blocked.count).saturating_sub(stats.blocked.count),
+            ..blocked
+        };
+        (stats.waiting, reasons.blocked) = (with_further(stats.waiting), with_further(reasons.blocked));
         stats.blocked = blocked;
+
         if !blocked.capped && self.is_short(stats.ready) {
+            let waiting = stats.waiting.count;
             let pending = indexes.count_unscheduled(self.cap + 1 + waiting).await? + scheduled;
             stats.ready = capped(pending.saturating_sub(waiting), false, self.cap);
         }
         Ok(())
+    }
+
+    /// Only messages that are not due remain to be counted. Too many of them rule out an exact count.
+    fn remainder_of_scheduled(self, stats: &Stats, seen: &TableLag) -> Remainder {
+        let is_futile = seen.distant.is_partial || seen.not_due > self.max_rows;
+        if is_futile && !self.is_short(stats.waiting) {
+            Remainder::Nothing
+        } else {
+            Remainder::Rows(self.max_rows)
+        }
+    }
+
+    async fn remainder_of_backlog(
+        self,
+        indexes: &dyn PendingIndexes,
+        stats: &Stats,
+    ) -> Result<Remainder, Error> {
+        if !self.lacks_pending(stats) && stats.blocked.count < MAY_HIDE_OLDEST {
+            return Ok(Remainder::Nothing);
+        }
+
+        // A larger table keeps lower bounds, so it is not worth the full effort.
+        let may_be_exact = self.max_rows <= SECOND_CAP
+            || indexes.count_unscheduled(self.max_rows + 1).await? <= self.max_rows;
+        Ok(Remainder::Rows(if may_be_exact { self.max_rows } else { SECOND_CAP }))
     }
 
     fn lacks_pending(self, stats: &Stats) -> bool {
@@ -160,21 +192,43 @@ impl CountLimit {
         count.capped && count.count < self.cap
     }
 
+    fn limit(self, count: Count) -> Count {
+        capped(count.count, count.capped, self.cap)
+    }
+
     pub(super) fn clamp(self, stats: &mut Stats) {
-        for count in counts_mut(stats) {
-            *count = capped(count.count, count.capped, self.cap);
+        for count in [&mut stats.ready, &mut stats.waiting, &mut stats.blocked, &mut stats.dead] {
+            *count = self.limit(*count);
         }
     }
 }
 
-fn counts(stats: &Stats) -> [Count; 4] {
-    [stats.ready, stats.waiting, stats.blocked, stats.dead]
+/// Completes the reasons of a count that has not examined every scheduled row. The search for the lag has seen more.
+fn complete_reasons(Counts { stats, waiting }: &mut Counts, seen: &TableLag) {
+    if waiting.backoff.capped {
+        let is_partial = seen.lag.capped || seen.distant.has_more_ids;
+        waiting.backoff = Count { count: waiting.backoff.count.max(seen.backing_off), capped: is_partial };
+    }
+    if !waiting.scheduled.capped {
+        return;
+    }
+
+    improve(&mut waiting.scheduled, seen.delayed);
+    if !waiting.blocked.capped && !waiting.backoff.capped && !stats.waiting.capped {
+        let count = stats.waiting.count.saturating_sub(waiting.blocked.count + waiting.backoff.count);
+        waiting.scheduled = Count { count, capped: false };
+    }
 }
 
-fn counts_mut(stats: &mut Stats) -> [&mut Count; 4] {
-    [&mut stats.ready, &mut stats.waiting, &mut stats.blocked, &mut stats.dead]
+/// Replaces a count with another of the same messages, if that is exact or a higher lower bound.
+fn improve(count: &mut Count, other: Count) {
+    if !other.capped || other.count > count.count {
+        *count = other;
+    }
 }
 
-pub(super) fn has_lower_bounds(stats: &Stats) -> bool {
-    counts(stats).iter().any(|count| count.capped)
+fn all_counts(Counts { stats, waiting }: &mut Counts) -> impl Iterator<Item = &mut Count> {
+    let Stats { ready, waiting: all_waiting, blocked: all_blocked, dead, .. } = stats;
+    let Waiting { blocked, backoff, scheduled, unexplained } = waiting;
+    [ready, all_waiting, all_blocked, dead, blocked, backoff, scheduled, unexplained].into_iter()
 }

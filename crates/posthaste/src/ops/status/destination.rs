@@ -53,21 +53,14 @@ impl DestinationReading {
         self.own.due.plus(self.shared.due)
     }
 
-    /// Whether those include messages that may be for another destination.
-    pub fn is_due_shared(&self) -> bool {
-        self.shared.due.count > 0
+    /// The parts of [`due`](Self::due): its own messages, and those that may be for another destination.
+    pub fn due_parts(&self) -> (Backlog, Backlog) {
+        (self.own.due, self.shared.due)
     }
 
-    /// The part of [`backlog`](Self::backlog) that is delayed on purpose, and not yet due.
-    pub fn scheduled(&self) -> Count {
-        let mut scheduled = self.own.scheduled;
-        merge::add(&mut scheduled, self.shared.scheduled);
-        scheduled
-    }
-
-    /// Whether those include messages that may be for another destination.
-    pub fn is_scheduled_shared(&self) -> bool {
-        self.shared.scheduled.count > 0
+    /// The same parts of its messages that are delayed on purpose, and not yet due.
+    pub fn scheduled_parts(&self) -> (Count, Count) {
+        (self.own.scheduled, self.shared.scheduled)
     }
 
     /// Whether the backlog includes messages that may be for another destination.

@@ -178,20 +178,24 @@ impl FailureGroup {
 
     /// The filter that selects its messages.
     pub fn filter(&self) -> Filter {
-        // A pattern cannot escape a wildcard, and the dashboard trims it. `?` is the narrowest replacement.
-        let mut pattern = self.event_type.replace('*', "?");
-        if pattern.trim() != pattern {
-            pattern = pattern.replace(char::is_whitespace, "?");
-        }
-
         Filter {
             state: Some(StateFilter::Failed),
-            event_type: Some(Glob::new(pattern)),
+            event_type: Some(event_type_pattern(&self.event_type)),
             exact_error: (self.other_errors == 0).then(|| self.error.clone()),
             destination: self.destination.clone(),
             ..Filter::default()
         }
     }
+}
+
+/// The narrowest pattern that matches an event type.
+pub fn event_type_pattern(event_type: &str) -> Glob {
+    // A pattern cannot escape a wildcard, and the dashboard trims it. `?` is the narrowest replacement.
+    let mut pattern = event_type.replace('*', "?");
+    if pattern.trim() != pattern {
+        pattern = pattern.replace(char::is_whitespace, "?");
+    }
+    Glob::new(pattern)
 }
 
 /// The failed messages among those that are due soonest, and whether some may be missing.

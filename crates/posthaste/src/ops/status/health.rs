@@ -10,7 +10,7 @@ use super::reading::{Reading, sample_uncommitted};
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
 use crate::internal::error_advice::ErrorCause;
-use crate::internal::text::{clamp_time, counted};
+use crate::internal::text::clamp_time;
 use crate::ops::command::shell_quote;
 use crate::ops::finding::{Cause, Finding};
 use crate::ops::merge;
@@ -64,6 +64,8 @@ pub struct DestinationHealth {
     pub failing_targets: usize,
     /// The targets that have failed for longest.
     pub targets: Vec<(String, Incident)>,
+    /// Whether its relays say that each target is an event type.
+    pub has_event_type_targets: bool,
 }
 
 /// The summary of a [`DestinationHealth`].
@@ -120,19 +122,27 @@ impl Incident {
             since: clamp_time(now.checked_sub(duration).unwrap_or(SystemTime::UNIX_EPOCH)),
         }
     }
+
+    /// When it began, why, and when the next try is: `since 01:39 UTC: connection refused`.
+    pub(super) fn since_and_reason(&self) -> String {
+        let Outage { reason, duration, retry_in, .. } = &self.outage;
+        let timestamp = humantime::format_rfc3339_seconds(self.since).to_string().replace('T', " ");
+        let start = if *duration < Duration::from_hours(12) { "2026-01-31 ".len() } else { 0 };
+        let next_try = match retry_in.as_secs() / 60 {
+            0 => String::new(),
+            minutes => format!(" (next try in {minutes} min)"),
+        };
+        format!("since {} UTC: {reason}{next_try}", &timestamp[start.."2026-01-31 12:00".len()])
+    }
+
+    pub(super) fn state(&self) -> &'static str {
+        if self.outage.throttled { "throttled" } else { "unavailable" }
+    }
 }
 
 impl fmt::Display for Incident {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Outage { reason, throttled, duration, retry_in } = &self.outage;
-        let state = if *throttled { "throttled" } else { "unavailable" };
-        let timestamp = humantime::format_rfc3339_seconds(self.since).to_string().replace('T', " ");
-        let start = if *duration < Duration::from_hours(12) { "2026-01-31 ".len() } else { 0 };
-        write!(f, "{state} since {} UTC: {reason}", &timestamp[start.."2026-01-31 12:00".len()])?;
-        match retry_in.as_secs() / 60 {
-            0 => Ok(()),
-            minutes => write!(f, " (next try in {minutes} min)"),
-        }
+        write!(f, "{} {}", self.state(), self.since_and_reason())
     }
 }
 
@@ -240,7 +250,12 @@ impl Health {
     /// Every reported failure, followed by a note if a relay does not report.
     pub fn findings(&self) -> Vec<Finding> {
         let failures = self.destinations.iter().flat_map(DestinationHealth::findings);
-        failures.chain(self.unsettled.iter().map(unsettled)).chain(self.unreported()).collect()
+        failures.chain(self.other_findings()).collect()
+    }
+
+    /// The findings that are not about a destination.
+    pub fn other_findings(&self) -> impl Iterator<Item = Finding> {
+        self.unsettled.iter().map(unsettled).chain(self.unreported())
     }
 
     /// The note that a relay does not report, in the format of `doctor`.
@@ -382,41 +397,15 @@ impl DestinationHealth {
             None if reports.len() < serving().count() => DeliveryState::Unknown,
             None => DeliveryState::Running,
         };
-        Self { name: info.name.clone(), state, outage, failing_relays, failing_targets, targets }
-    }
-
-    /// Its failures, one line each. Every summary starts with its name and a space.
-    pub fn findings(&self) -> Vec<Finding> {
-        let name = &self.name;
-        // `resume` ends a backoff. It is not suggested if an operator or the destination has asked for the wait.
-        let finding = |cause, summary: String, Incident { outage, .. }: &Incident| {
-            let mut finding = match outage.retry_in.as_secs() {
-                60.. if self.state != DeliveryState::Paused && !outage.throttled => {
-                    Finding::new(cause, summary, &resume(name))
-                }
-                _ => Finding::without_command(cause, summary),
-            };
-            finding.facts.error_cause = match outage.throttled {
-                // The move into the branches has none of a destination's settings.
-                _ if name == COPIER => None,
-                true => Some(ErrorCause::Throttling),
-                false => ErrorCause::of(&outage.reason),
-            };
-            finding
-        };
-        let outage = self.outage.iter().map(|incident| {
-            let cause = if incident.outage.throttled { Cause::Throttled } else { Cause::Unavailable };
-            finding(cause, format!("{name} {incident}"), incident)
-        });
-        let relays = self.failing_relays.iter().map(|(relay, incident)| {
-            finding(Cause::FailingRelay, format!("{name} for relay {relay} only, {incident}"), incident)
-        });
-        let targets = self.targets.iter().map(|(target, incident)| {
-            finding(Cause::FailingTarget, format!("{name} target {target} {incident}"), incident)
-        });
-        let more = self.failing_targets - self.targets.len();
-        let summary = format!("{name} has {}", counted(more as u64, "more failing target"));
-        let more = (more > 0).then_some(Finding::without_command(Cause::FailingTarget, summary));
-        outage.chain(relays).chain(targets).chain(more).collect()
+        let has_event_type_targets = reports.iter().any(|(.., report)| report.has_event_type_targets);
+        Self {
+            name: info.name.clone(),
+            state,
+            outage,
+            failing_relays,
+            failing_targets,
+            targets,
+            has_event_type_targets,
+        }
     }
 }

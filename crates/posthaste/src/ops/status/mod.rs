@@ -4,6 +4,7 @@ pub(super) mod backlog;
 pub(super) mod counts;
 pub(super) mod destination;
 pub(super) mod enqueue_rate;
+pub(super) mod failing;
 pub(super) mod failures;
 pub(super) mod health;
 pub(super) mod lag;

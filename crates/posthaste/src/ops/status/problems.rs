@@ -24,6 +24,8 @@ pub struct Problem {
     pub label: String,
     /// Its description and its fix.
     pub finding: Finding,
+    /// For a failure of a destination, its description as a full sentence.
+    pub sentence: Option<String>,
 }
 
 /// The kinds of [`Problem`], the most serious first.
@@ -88,14 +90,16 @@ struct Problems<'a> {
 }
 
 impl<'a> Problems<'a> {
-    fn add(&mut self, kind: ProblemKind, label: impl Into<String>, finding: Finding) {
+    fn add(&mut self, kind: ProblemKind, label: impl Into<String>, finding: Finding) -> &mut Problem {
         use ProblemKind::{NoRelay, Unavailable, Unsettled, WaitingRelay};
         let urgency = match kind {
             NoRelay if self.stats.ready.count + self.stats.waiting.count == 0 => Urgency::Latent,
             NoRelay | WaitingRelay | Unavailable | Unsettled => Urgency::Failing,
             _ => Urgency::Degraded,
         };
-        self.found.push(Problem { kind, urgency, label: label.into(), finding });
+        self.found.push(Problem { kind, urgency, label: label.into(), finding, sentence: None });
+        let last = self.found.len() - 1;
+        &mut self.found[last]
     }
 
     fn live_relays(&self) -> impl Iterator<Item = &'a RelayInfo> + use<'a> {
@@ -160,7 +164,8 @@ impl<'a> Problems<'a> {
             self.add(ProblemKind::Unserved, format!("no relay for {name}"), finding);
         }
 
-        for finding in destination.findings() {
+        for part in destination.failing() {
+            let finding = destination.in_a_line(part);
             let (kind, condition) = match finding.cause {
                 Cause::Unavailable => (ProblemKind::Unavailable, "unavailable"),
                 Cause::Throttled => (ProblemKind::Degraded, "throttled"),
@@ -168,7 +173,8 @@ impl<'a> Problems<'a> {
                 Cause::FailingTarget if destination.state == DeliveryState::Unavailable => continue,
                 _ => (ProblemKind::Degraded, "degraded"),
             };
-            self.add(kind, format!("{name} {condition}"), diagnosis(finding).about(name));
+            let problem = self.add(kind, format!("{name} {condition}"), diagnosis(finding).about(name));
+            problem.sentence = Some(destination.in_a_sentence(part).summary);
         }
     }
 

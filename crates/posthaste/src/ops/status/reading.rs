@@ -6,16 +6,17 @@ use std::collections::BTreeMap;
 
 pub use self::attribution::DelayedMove;
 use super::backlog::Backlog;
-use super::counts::{CountLimit, Recount, has_lower_bounds};
+use super::counts::CountLimit;
 use super::destination::{DestinationReading, Undelivered};
 use super::failures::{Effort, Failures};
 use super::lag::{self, Lag, TableLag};
 use super::retries::RetryMemory;
 use crate::fan_out::{Table, Tables};
 use crate::internal::backend::{self, Backend};
+use crate::internal::ops::Waiting;
 use crate::ops::merge;
 use crate::ops::search::reader::Limits;
-use crate::{Admin, Count, Error, Stats};
+use crate::{Admin, Error, Stats};
 
 /// The statistics that the metrics, the dashboard and `status` present.
 #[derive(Debug, Clone, Default)]
@@ -27,8 +28,8 @@ pub struct Reading {
     pub lag: Lag,
     /// The pending messages of all tables, without the scheduled ones.
     pub due: Backlog,
-    /// The messages that are delayed on purpose, and not yet due.
-    pub scheduled: Count,
+    /// The waiting messages of all tables, by their reason.
+    pub waiting: Waiting,
     /// Why the lags cover only the ready messages.
     pub lag_error: Option<String>,
     /// The destinations by name. It has at least those of [`Stats::destinations`].
@@ -36,11 +37,19 @@ pub struct Reading {
     pub(super) tables: Vec<(Table, Stats)>,
     /// The names that the outbox only remembers.
     pub(super) unused: Vec<String>,
-    /// The lag and the backlog of each of `tables`.
-    measured: Vec<(TableLag, Backlog)>,
+    /// The further figures of each of `tables`.
+    measured: Vec<Measured>,
     /// `None` if every message was examined.
     limit: Option<CountLimit>,
     defined: Option<Vec<String>>,
+}
+
+#[derive(Debug, Clone)]
+struct Measured {
+    waiting: Waiting,
+    seen: TableLag,
+    /// The due messages, if they were measured in the indexes.
+    due: Option<Backlog>,
 }
 
 impl Reading {
@@ -69,20 +78,19 @@ impl Reading {
         defined: Option<&[String]>,
         memory: &RetryMemory,
     ) -> Result<Self, Error> {
-        let tables = tables.stats(limit.map(|limit| limit.cap)).await?;
-        let mut reading = Self { tables, limit, defined: defined.map(<[_]>::to_vec), ..Self::default() };
-        for (table, stats) in &mut reading.tables {
-            let seen = lag::of_table(table, stats, limit.is_none(), memory).await;
+        let mut reading = Self { limit, defined: defined.map(<[_]>::to_vec), ..Self::default() };
+        for (table, mut counts) in tables.counts(limit.map(|limit| limit.cap)).await? {
+            let seen = lag::of_table(&table, &counts.stats, limit.is_none(), memory).await;
             let mut seen = table.named(seen).unwrap_or_else(|error| {
                 reading.lag_error = Some(error.to_string());
-                TableLag::unexplained(Lag::after_error(stats), stats)
+                TableLag::unexplained(Lag::after_error(&counts.stats), &counts.stats)
             });
             if let Some(limit) = limit {
-                limit.complete(table, stats, &seen).await;
-                seen.lag = seen.lag.max(Lag::of_ready(stats));
+                limit.complete(&table, &mut counts, &seen).await;
+                seen.lag = seen.lag.max(Lag::of_ready(&counts.stats));
             }
-            let due = Backlog::of(stats, &seen);
-            reading.measured.push((seen, due));
+            reading.measured.push(Measured { waiting: counts.waiting, seen, due: None });
+            reading.tables.push((table, counts.stats));
         }
 
         reading.summarize();
@@ -91,11 +99,11 @@ impl Reading {
 
     /// Measures [`due`](Self::due) beyond the cap. If that fails, it remains a lower bound.
     pub async fn measure_backlog(&mut self) {
-        for ((table, _), (seen, due)) in self.tables.iter().zip(&mut self.measured) {
-            let backend = table.backend().filter(|_| due.capped);
+        for ((table, stats), measured) in self.tables.iter().zip(&mut self.measured) {
+            let backend = table.backend().filter(|_| Backlog::needs_measuring(stats, measured.waiting));
             let Some(indexes) = backend.as_deref().and_then(Backend::pending_indexes) else { continue };
-            match Backlog::measure(indexes, seen).await {
-                Ok(measured) => *due = measured,
+            match Backlog::measure_due(indexes).await {
+                Ok(due) => measured.due = Some(due),
                 Err(error) => tracing::debug!(%error, "cannot measure the backlog"),
             }
         }
@@ -109,58 +117,60 @@ impl Reading {
 
     /// Whether a count has stopped at the cap.
     pub fn has_lower_bounds(&self) -> bool {
-        has_lower_bounds(&self.stats)
+        let Stats { ready, waiting, blocked, dead, .. } = self.stats;
+        [ready, waiting, blocked, dead].iter().any(|count| count.capped)
     }
 
-    /// Counts the tables again whose counts have stopped at the cap.
+    /// The same reading, with its messages counted again up to a higher limit.
     ///
     /// # Errors
     /// The store's error.
-    pub async fn recount(&self, limit: CountLimit) -> Result<Recount, Error> {
-        let mut tables = BTreeMap::new();
-        for ((table, stats), (seen, _)) in self.tables.iter().zip(&self.measured) {
-            if has_lower_bounds(stats) {
-                tables.insert(table.destination().map(str::to_owned), limit.repeat(table, seen).await?);
-            }
+    pub async fn recount(mut self, limit: CountLimit) -> Result<Self, Error> {
+        for ((table, stats), measured) in self.tables.iter_mut().zip(&mut self.measured) {
+            let counts = limit.repeat(table, &measured.seen).await?;
+            copy_counts(&counts.stats, stats);
+            measured.waiting = counts.waiting;
         }
-        Ok(Recount { limit, tables })
+
+        self.limit = Some(limit);
+        self.summarize();
+        Ok(self)
     }
 
-    /// Replaces its lower bounds with the counts of a recount, which may be that of an earlier reading.
-    pub fn apply(&mut self, recount: &Recount) {
-        for ((table, stats), (seen, _)) in self.tables.iter_mut().zip(&mut self.measured) {
-            let Some((again, delayed)) = recount.tables.get(&table.destination().map(str::to_owned)) else {
-                continue;
-            };
-            for (own, other) in [
-                (&mut stats.ready, again.ready),
-                (&mut stats.waiting, again.waiting),
-                (&mut stats.blocked, again.blocked),
-                (&mut stats.dead, again.dead),
-                (&mut seen.delayed, *delayed),
-            ] {
-                if own.capped && other.count >= own.count {
-                    *own = other;
-                }
-            }
+    /// Takes every figure about messages from the [recount](Self::recount) of an earlier reading, so that they agree with
+    /// each other. It keeps the relays and the destinations. Returns `false` if the outbox had other tables then.
+    pub fn take_figures(&mut self, recount: &Self) -> bool {
+        if !self.branches().eq(recount.branches()) {
+            return false;
         }
-        self.limit = Some(recount.limit);
+
+        for ((_, stats), (_, recounted)) in self.tables.iter_mut().zip(&recount.tables) {
+            copy_counts(recounted, stats);
+        }
+        self.measured.clone_from(&recount.measured);
+        self.limit = recount.limit;
         self.summarize();
+        true
+    }
+
+    /// The destinations whose branch is in use.
+    pub fn branches(&self) -> impl Iterator<Item = &str> {
+        self.tables.iter().filter_map(|(table, _)| table.destination())
     }
 
     /// Derives the totals and the destinations from the tables.
     fn summarize(&mut self) {
         let mut undelivered = Vec::new();
-        self.scheduled = Count::default();
-        for ((_, stats), (seen, due)) in self.tables.iter().zip(&self.measured) {
+        self.waiting = Waiting::default();
+        for ((_, stats), Measured { waiting, seen, due }) in self.tables.iter().zip(&self.measured) {
+            merge::add_waiting(&mut self.waiting, *waiting);
             let mut pending = stats.ready;
             merge::add(&mut pending, stats.waiting);
-            merge::add(&mut self.scheduled, seen.delayed);
             undelivered.push(Undelivered {
                 lag: seen.lag,
                 pending,
-                due: *due,
-                scheduled: seen.delayed,
+                due: Backlog::of(stats, *waiting, seen, *due),
+                scheduled: waiting.scheduled,
                 dead: stats.dead,
             });
         }
@@ -189,7 +199,7 @@ impl Reading {
     /// # Errors
     /// The store's error.
     pub async fn failures(&self) -> Result<Failures, Error> {
-        let distant: Vec<_> = self.measured.iter().map(|(seen, _)| seen.distant.clone()).collect();
+        let distant: Vec<_> = self.measured.iter().map(|it| it.seen.distant.clone()).collect();
         // A failed message is overdue, so an outbox without lag needs no search.
         if self.lag.age.is_zero() {
             let is_partial = self.lag.capped || distant.iter().any(|it| it.is_partial);
@@ -201,6 +211,10 @@ impl Reading {
             if self.limit.is_none() { Effort::Scan(Limits::UNTIMED) } else { Effort::Bounded(&distant) };
         Failures::summarize(&tables, effort).await
     }
+}
+
+fn copy_counts(from: &Stats, to: &mut Stats) {
+    (to.ready, to.waiting, to.blocked, to.dead) = (from.ready, from.waiting, from.blocked, from.dead);
 }
 
 /// As [`Admin::uncommitted_backlog`], but it reads the backlog only if a small sample has an uncommitted row.

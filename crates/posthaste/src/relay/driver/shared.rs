@@ -276,6 +276,7 @@ impl Shared {
             destination.name.clone_from(&self.config.destinations[dest].name);
             let address = self.publishers[dest].posthaste_address();
             destination.address = address.as_deref().map(crate::internal::address::of_publisher);
+            destination.has_event_type_targets = self.config.destinations[dest].has_event_type_targets();
             destination.is_sink = Some(matches!(address.as_deref(), Some("stdout:" | "null:")));
             destination.in_flight =
                 observations.status.destinations.get(dest).map_or(0, |status| status.in_flight);
