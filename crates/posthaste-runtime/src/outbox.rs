@@ -36,13 +36,13 @@ pub fn default_idle_poll(outboxes: usize) -> Duration {
 
 /// What the supervisor asks of an outbox.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum Command {
     Stop(Stop),
     /// The outbox's table is gone, or now belongs to an outbox that is configured by name.
     Discard,
 }
 
-const RUN: Order = Order::Stop(Stop::No);
+const RUN: Command = Command::Stop(Stop::No);
 
 /// What the relays of all outboxes share.
 pub(crate) struct Context<'a, S> {
@@ -111,7 +111,7 @@ impl<'a, S: Source> Context<'a, S> {
         name: &str,
         outbox: &S::Outbox,
         retries: bool,
-        mut orders: watch::Receiver<Order>,
+        mut commands: watch::Receiver<Command>,
     ) -> Ended<S::Failure> {
         let mut failures = 0_u32;
         let mut last = None::<S::Failure>;
@@ -125,8 +125,8 @@ impl<'a, S: Source> Context<'a, S> {
             };
             let opened = tokio::select! {
                 biased;
-                order = orders.wait_for(|order| *order != RUN).map(|order| order.ok().map(|order| *order)) => {
-                    if order == Some(Order::Discard) {
+                command = commands.wait_for(|command| *command != RUN).map(|command| command.ok().map(|command| *command)) => {
+                    if command == Some(Command::Discard) {
                         log_discarded();
                     }
                     // A signal is not a failure, but every outbox is expected to be served within a time limit.
@@ -134,12 +134,12 @@ impl<'a, S: Source> Context<'a, S> {
                 }
                 opened = opening => opened,
             };
-            let failure = match async { self.publish(name, opened?, &mut orders).await }.await {
+            let failure = match async { self.publish(name, opened?, &mut commands).await }.await {
                 Ok(ended) => return ended,
                 Err(failure) => failure,
             };
             // Without other outboxes to serve, it is better to exit than to wait for an operator.
-            if !retries || *orders.borrow() != RUN || self.is_single() && !failure.is_transient() {
+            if !retries || *commands.borrow() != RUN || self.is_single() && !failure.is_transient() {
                 return Ended::unstarted(Some(failure));
             }
             let retry_in = *delay.insert(exponential(MIN_RETRY_DELAY, failures, MAX_RETRY_DELAY));
@@ -173,7 +173,7 @@ impl<'a, S: Source> Context<'a, S> {
         &self,
         name: &str,
         Opened { relay, admin, close }: Opened,
-        orders: &mut watch::Receiver<Order>,
+        commands: &mut watch::Receiver<Command>,
     ) -> Result<Ended<S::Failure>, S::Failure> {
         let relay = if self.is_single() { relay } else { relay.posthaste_default_group(&self.group) };
         let ended = async {
@@ -181,7 +181,7 @@ impl<'a, S: Source> Context<'a, S> {
             self.monitor.running(name, &relay, admin);
             self.started.get_or_init(Instant::now);
             self.source.status("running");
-            self.run(relay, orders).await
+            self.run(relay, commands).await
         };
         let ended = ended.await;
         close.await;
@@ -191,7 +191,7 @@ impl<'a, S: Source> Context<'a, S> {
     async fn run(
         &self,
         relay: Relay,
-        orders: &mut watch::Receiver<Order>,
+        commands: &mut watch::Receiver<Command>,
     ) -> Result<Ended<S::Failure>, S::Failure> {
         let mut shutdown = Shutdown::new(relay.handle());
         let mut running = match self.options.until {
@@ -205,13 +205,13 @@ impl<'a, S: Source> Context<'a, S> {
         let summary = loop {
             tokio::select! {
                 summary = &mut running => break summary?,
-                Ok(()) = orders.changed() => match *orders.borrow() {
-                    Order::Stop(stop) => {
+                Ok(()) = commands.changed() => match *commands.borrow() {
+                    Command::Stop(stop) => {
                         problem = problem.or_else(|| self.time_limit().and_then(|_| never_read(&shutdown.handle)));
                         shutdown.request(stop);
                     }
-                    Order::Discard if shutdown.handle.discard() => log_discarded(),
-                    Order::Discard => {}
+                    Command::Discard if shutdown.handle.discard() => log_discarded(),
+                    Command::Discard => {}
                 },
                 text = &mut failing, if !self.keeps_running() && problem.is_none() => {
                     problem = Some(text);

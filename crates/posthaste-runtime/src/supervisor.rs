@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
 use crate::monitor::Monitor;
-use crate::outbox::{Context, DOCTOR, Ended, Order};
+use crate::outbox::{Command, Context, DOCTOR, Ended};
 use crate::source::{Failure, Options, Source};
 use crate::stop::Stop;
 
@@ -93,7 +93,7 @@ struct Current {
     /// Distinguishes the outbox's task from the task of a dropped outbox with the same name.
     task: u64,
     is_named: bool,
-    orders: watch::Sender<Order>,
+    commands: watch::Sender<Command>,
 }
 
 impl<'a, S: Source> Relays<'a, S> {
@@ -125,10 +125,10 @@ impl<'a, S: Source> Relays<'a, S> {
 
     fn start(&mut self, name: String, outbox: S::Outbox, is_named: bool) {
         let context = self.context;
-        let (orders, received) = watch::channel(Order::Stop(Stop::No));
+        let (commands, received) = watch::channel(Command::Stop(Stop::No));
         self.tasks_started += 1;
         let task = self.tasks_started;
-        self.current.insert(name.clone(), Current { task, is_named, orders });
+        self.current.insert(name.clone(), Current { task, is_named, commands });
         context.count.store(self.current.len(), Ordering::Relaxed);
         let Some(destinations) = context.source.destinations(&name, &outbox) else {
             return tracing::info!(outbox = name, "other relays serve the destinations of this outbox");
@@ -188,7 +188,7 @@ impl<'a, S: Source> Relays<'a, S> {
         for (name, dropped) in
             self.current.extract_if(.., |name, it| !it.is_named && !found.contains_key(name))
         {
-            dropped.orders.send_replace(Order::Discard);
+            dropped.commands.send_replace(Command::Discard);
             self.context.monitor.remove(&name);
         }
         for (name, outbox) in found {
@@ -234,7 +234,7 @@ impl<'a, S: Source> Relays<'a, S> {
             self.is_searching = false;
             self.context.monitor.health.stopping();
             self.context.source.stopping();
-            self.current.values().for_each(|relay| _ = relay.orders.send_replace(Order::Stop(stop)));
+            self.current.values().for_each(|relay| _ = relay.commands.send_replace(Command::Stop(stop)));
         }
     }
 

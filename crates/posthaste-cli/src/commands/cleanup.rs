@@ -7,7 +7,7 @@ use posthaste::{Cleaner, CleanerReport, Error, ErrorKind};
 use serde_json::{Value, json};
 
 use super::CommandFuture;
-use super::periodic::{Pass, Schedule, Stopped};
+use super::periodic::{RunOutput, Schedule, Stopped};
 use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
 use crate::database::{Database, Kind, Target};
@@ -87,8 +87,8 @@ impl Args {
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         args.logs.start();
-        let work = async |outbox: &Outbox, stopped: &Stopped, pass: &mut Pass| {
-            clean(&outbox.target, &args, config, stopped, pass).await
+        let work = async |outbox: &Outbox, stopped: &Stopped, run_output: &mut RunOutput| {
+            clean(&outbox.target, &args, config, stopped, run_output).await
         };
         // A job for the outboxes of a pattern must not begin to clean other schemas.
         let is_for_inboxes = args.retention.is_none() || config.sources.is_on_command_line("keep_inbox");
@@ -97,13 +97,13 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     })
 }
 
-/// Runs one pass. Returns `false` if it was postponed because another cleanup was running.
+/// Runs one cleanup. Returns `false` if it was postponed because another cleanup was running.
 async fn clean(
     target: &Target,
     args: &Args,
     config: &Configuration,
     stopped: &Stopped,
-    pass: &mut Pass,
+    run_output: &mut RunOutput,
 ) -> Result<bool, Failure> {
     let database = target.open_unchecked()?;
     let is_mysql = database.kind == Kind::MySql;
@@ -126,13 +126,13 @@ async fn clean(
         if !is_mysql {
             target.check_migrated(&database).await?;
         }
-        result = clean_messages(&cleaner(&database, args, retention), args, stopped, pass).await;
+        result = clean_messages(&cleaner(&database, args, retention), args, stopped, run_output).await;
     } else {
-        pass.fields = fields(&CleanerReport::default(), args);
+        run_output.fields = fields(&CleanerReport::default(), args);
     }
 
     if let Some(period) = inbox_period(args, config).filter(|_| cleans_inbox) {
-        let cleaned = clean_inbox(&database, period, args, stopped, pass).await;
+        let cleaned = clean_inbox(&database, period, args, stopped, run_output).await;
         result = result.and_then(|is_done| cleaned.map(|()| is_done));
     }
     result
@@ -149,13 +149,13 @@ async fn clean_inbox(
     period: Duration,
     args: &Args,
     stopped: &Stopped,
-    pass: &mut Pass,
+    run_output: &mut RunOutput,
 ) -> Result<(), Failure> {
     let mut deleted = 0;
     while !stopped.initialized() {
         let batch = database.backend.expire_inbox(period, BATCH_ROWS).await.map_err(inbox_failure)?;
         deleted += batch;
-        pass.fields["inbox_entries"] = json!(deleted);
+        run_output.fields["inbox_entries"] = json!(deleted);
         // A batch can be short because rows are locked.
         if batch == 0 {
             break;
@@ -165,7 +165,9 @@ async fn clean_inbox(
 
     if deleted > 0 || args.schedule.once {
         let entries = if deleted == 1 { "entry" } else { "entries" };
-        pass.lines.push(format!("deleted {deleted} inbox {entries} older than {}", durations::human(period)));
+        run_output
+            .lines
+            .push(format!("deleted {deleted} inbox {entries} older than {}", durations::human(period)));
     }
     Ok(())
 }
@@ -206,19 +208,19 @@ async fn clean_messages(
     cleaner: &Cleaner,
     args: &Args,
     stopped: &Stopped,
-    pass: &mut Pass,
+    run_output: &mut RunOutput,
 ) -> Result<bool, Failure> {
     let is_once = args.schedule.once;
     let (report, error) = cleaner.run_pass(async { *stopped.wait().await }).await?;
-    pass.fields = fields(&report, args);
+    run_output.fields = fields(&report, args);
 
     let CleanerReport { processed, dead, locked, yielded, has_more, .. } = report;
     let deleted = processed + dead;
     if deleted > 0 || (is_once && error.is_none() && !yielded) {
-        pass.lines.push(format!("deleted {} ({dead} dead)", messages(deleted)));
+        run_output.lines.push(format!("deleted {} ({dead} dead)", messages(deleted)));
     }
     if locked > 0 {
-        pass.lines.push(skipped_as_locked(locked));
+        run_output.lines.push(skipped_as_locked(locked));
     }
     if has_more {
         warn(&format!(

@@ -6,7 +6,7 @@ use posthaste::internal::partitions::{Keep, PartitionChanges, PartitionRequest};
 use serde_json::json;
 
 use super::CommandFuture;
-use super::periodic::{Pass, Schedule, Stopped};
+use super::periodic::{RunOutput, Schedule, Stopped};
 use super::repair::report::skipped_as_locked;
 use crate::config::Configuration;
 use crate::database::{Database, Kind, Period, Target};
@@ -95,9 +95,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
     Box::pin(async move {
         args.logs.start();
         // Cancelling is safe, because each change is atomic.
-        let work = async |outbox: &Outbox, stopped: &Stopped, pass: &mut Pass| {
+        let work = async |outbox: &Outbox, stopped: &Stopped, run_output: &mut RunOutput| {
             tokio::select! {
-                result = maintain(&outbox.target, &args, outboxes.is_many(), pass) => result,
+                result = maintain(&outbox.target, &args, outboxes.is_many(), run_output) => result,
                 () = stopped.wait() => Ok(true),
             }
         };
@@ -110,15 +110,15 @@ async fn maintain(
     target: &Target,
     args: &Args,
     is_one_of_many: bool,
-    pass: &mut Pass,
+    run_output: &mut RunOutput,
 ) -> Result<bool, Failure> {
-    describe(&PartitionChanges::default(), pass);
+    describe(&PartitionChanges::default(), run_output);
     let mut skip = |failure: Failure| {
         if !is_one_of_many {
             return Err(failure);
         }
         diagnostic("note", &format!("skipped: {}", failure.text()));
-        pass.fields["skipped"] = json!(failure.text());
+        run_output.fields["skipped"] = json!(failure.text());
         Ok(true)
     };
     let Database { backend, kind, .. } = target.open().await?;
@@ -149,7 +149,7 @@ async fn maintain(
     if changes.copies.report.yielded {
         changes.postponed.push("deleting expired copies".to_owned());
     }
-    describe(&changes, pass);
+    describe(&changes, run_output);
     if let Some(error) = changes.copies.error.take() {
         if args.schedule.once {
             return Err(error.into());
@@ -157,8 +157,8 @@ async fn maintain(
         // The command must go on creating partitions.
         warn(&format!("cannot delete expired copies: {error}"));
     }
-    if args.schedule.once && pass.lines.is_empty() {
-        pass.lines.push("nothing to do".to_owned());
+    if args.schedule.once && run_output.lines.is_empty() {
+        run_output.lines.push("nothing to do".to_owned());
     }
     if args.schedule.once && !changes.postponed.is_empty() {
         return Err(postponed(&changes));
@@ -169,10 +169,10 @@ async fn maintain(
     Ok(changes.postponed.is_empty())
 }
 
-fn describe(changes: &PartitionChanges, pass: &mut Pass) {
+fn describe(changes: &PartitionChanges, run_output: &mut RunOutput) {
     let copies = &changes.copies.report;
     let deleted = copies.processed + copies.dead;
-    pass.fields =
+    run_output.fields =
         json!({ "deleted": deleted, "dead": copies.dead, "locked": copies.locked, "skipped": null });
     let parts = [
         ("created", &changes.created, ""),
@@ -181,18 +181,18 @@ fn describe(changes: &PartitionChanges, pass: &mut Pass) {
         ("postponed", &changes.postponed, ""),
     ];
     for (verb, names, reason) in parts {
-        pass.fields[verb] = json!(names);
-        pass.lines.extend(names.iter().map(|name| format!("{verb} {name}{reason}")));
+        run_output.fields[verb] = json!(names);
+        run_output.lines.extend(names.iter().map(|name| format!("{verb} {name}{reason}")));
     }
     if deleted > 0 {
-        pass.lines.push(format!(
+        run_output.lines.push(format!(
             "deleted {} ({} dead) from tables without partitions",
             messages(deleted),
             copies.dead
         ));
     }
     if copies.locked > 0 {
-        pass.lines.push(skipped_as_locked(copies.locked));
+        run_output.lines.push(skipped_as_locked(copies.locked));
     }
 }
 

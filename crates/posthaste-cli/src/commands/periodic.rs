@@ -50,14 +50,14 @@ pub(super) type Stopped = SetOnce<()>;
 impl Schedule {
     /// Runs `work` on every outbox at each interval, until a signal arrives. Each run searches for outboxes again.
     ///
-    /// `work` fills in the [`Pass`], and returns `false` to ask for an early retry. A failure of the first run ends the
+    /// `work` fills in the [`RunOutput`], and returns `false` to ask for an early retry. A failure of the first run ends the
     /// command, unless it affects only some of many outboxes.
     pub(super) async fn run(
         &self,
         outboxes: &Outboxes,
         config: &Configuration,
         missing: Missing,
-        work: impl AsyncFn(&Outbox, &Stopped, &mut Pass) -> Result<bool, Failure>,
+        work: impl AsyncFn(&Outbox, &Stopped, &mut RunOutput) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
         let mut requests = StopRequests::listen()?;
         let stopped = Stopped::new();
@@ -75,9 +75,9 @@ impl Schedule {
             if stopped.initialized() {
                 return Ok(true);
             }
-            let mut pass = Pass { lines: Vec::new(), fields: json!({}) };
-            let result = work(outbox, &stopped, &mut pass).await;
-            pass.print(self.json, result.as_ref().err())?;
+            let mut run_output = RunOutput { lines: Vec::new(), fields: json!({}) };
+            let result = work(outbox, &stopped, &mut run_output).await;
+            run_output.print(self.json, result.as_ref().err())?;
             result
         };
         let runs = async {
@@ -112,13 +112,13 @@ impl Schedule {
 }
 
 /// The result of one run on one outbox, as lines of text and as JSON.
-pub(super) struct Pass {
+pub(super) struct RunOutput {
     pub(super) lines: Vec<String>,
     /// A JSON object.
     pub(super) fields: Value,
 }
 
-impl Pass {
+impl RunOutput {
     fn print(mut self, json: bool, failure: Option<&Failure>) -> std::io::Result<()> {
         if !json {
             return self

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mysql_async::Row;
 use posthaste::Error;
-use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, Position, SettledRows, position_at};
+use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, PrimaryKey, SettledRows, primary_key_at};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, first, get, get_uuid};
@@ -50,7 +50,7 @@ impl SettledRows for Settled {
         format!("{}.{}", self.table.database, self.table.name.derived(""))
     }
 
-    async fn scan(&self, after: Position, retention: Duration, max_rows: usize) -> Result<Page, Error> {
+    async fn scan(&self, after: PrimaryKey, retention: Duration, max_rows: usize) -> Result<Page, Error> {
         let values = [
             ("status", int(self.status)),
             ("after", after_id(Uuid::from_u128(after))),
@@ -60,19 +60,19 @@ impl SettledRows for Settled {
         self.query(&self.sql.settled_rows.bind(&values), summarize).await
     }
 
-    async fn recent(&self, retention: Duration) -> Result<Range<Position>, Error> {
+    async fn recent(&self, retention: Duration) -> Result<Range<PrimaryKey>, Error> {
         let now: i64 = self.query(NOW_MILLIS, |rows| first(rows, "now")).await?;
         let values = [
             ("status", int(self.status)),
-            ("now", uuid(Uuid::from_u128(position_at(now)))),
+            ("now", uuid(Uuid::from_u128(primary_key_at(now)))),
             ("limit", limit(NEWEST_ROWS)),
         ];
         let sql = self.sql.newest_settled.bind(&values);
         let last = self.query(&sql, |rows| rows.first().map(|row| get_uuid(row, "id")).transpose()).await?;
-        Ok(position_at(now - micros(retention) / 1_000)..last.unwrap_or_default().as_u128())
+        Ok(primary_key_at(now - micros(retention) / 1_000)..last.unwrap_or_default().as_u128())
     }
 
-    async fn delete(&self, rows: &[Position], retention: Duration) -> Result<Deleted, Error> {
+    async fn delete(&self, rows: &[PrimaryKey], retention: Duration) -> Result<Deleted, Error> {
         let mut deleted = Deleted::default();
         for chunk in rows.chunks(MAX_ROWS_PER_STATEMENT) {
             let values = [

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::Error;
-use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, Position, SettledRows, position_at};
+use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, PrimaryKey, SettledRows, primary_key_at};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -37,7 +37,7 @@ impl SettledRows for ProcessedRows {
         self.table.name().to_string()
     }
 
-    async fn scan(&self, after: Position, retention: Duration, max_rows: usize) -> Result<Page, Error> {
+    async fn scan(&self, after: PrimaryKey, retention: Duration, max_rows: usize) -> Result<Page, Error> {
         let after = Uuid::from_u128(after);
         let params: Params<'_> =
             &[(&after, Type::UUID), (&micros(retention), Type::INT8), (&limit(max_rows), Type::INT8)];
@@ -52,13 +52,13 @@ impl SettledRows for ProcessedRows {
         })
     }
 
-    async fn recent(&self, retention: Duration) -> Result<Range<Position>, Error> {
+    async fn recent(&self, retention: Duration) -> Result<Range<PrimaryKey>, Error> {
         let params: Params<'_> = &[(&micros(retention), Type::INT8), (&limit(NEWEST_ROWS), Type::INT8)];
         let row = self.table.query_one(Purpose::Other, SEARCHING, &self.sql.recent_ids, params).await?;
-        Ok(position_at(row.get("start"))..last(&row))
+        Ok(primary_key_at(row.get("start"))..last(&row))
     }
 
-    async fn delete(&self, rows: &[Position], retention: Duration) -> Result<Deleted, Error> {
+    async fn delete(&self, rows: &[PrimaryKey], retention: Duration) -> Result<Deleted, Error> {
         let ids: Vec<_> = rows.iter().copied().map(Uuid::from_u128).collect();
         let params: Params<'_> = &[(&ids, Type::UUID_ARRAY), (&micros(retention), Type::INT8)];
         let row = self.table.query_one(Purpose::Other, PURGING, &self.sql.purge_processed, params).await?;
@@ -66,6 +66,6 @@ impl SettledRows for ProcessedRows {
     }
 }
 
-fn last(row: &Row) -> Position {
+fn last(row: &Row) -> PrimaryKey {
     row.get::<_, Option<Uuid>>("last").unwrap_or_default().as_u128()
 }

@@ -1,7 +1,7 @@
 //! Scans of the two indexes of scheduled rows.
 //!
 //! The waiting index cannot seek among rows with the same due time, and one statement can insert millions of them. A
-//! group that exceeds a batch therefore takes two passes. The first takes rows in index order, which is cheap and
+//! group that exceeds a batch therefore takes two phases. The first takes rows in index order, which is cheap and
 //! usually complete. The second aggregates what remains of the group by key, which misses nothing.
 
 use std::collections::HashMap;
@@ -20,36 +20,36 @@ use crate::table::{Timestamp, statements};
 
 statements! { due_by_time, scheduled_by_key }
 
-/// The number of consecutive entries that the first pass may skip before the second pass takes over.
+/// The number of consecutive entries that the first phase may skip before the second phase takes over.
 const MAX_SKIPPED: usize = 4_096;
 
 /// How the rows with the cursor's time are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pass {
+enum Phase {
     /// They fit into one batch, as far as is known.
     Single,
     IndexOrder,
     Grouped,
 }
 
-/// The progress of a scan by due time. All earlier times are done, and `pass` is done up to the position `after`.
+/// The progress of a scan by due time. All earlier times are done, and `phase` is done up to the position `after`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cursor {
     pub(super) time: Timestamp,
     after: i64,
-    pass: Pass,
+    phase: Phase,
 }
 
 impl Cursor {
-    fn at(time: Timestamp, pass: Pass) -> Self {
-        Self { time, after: i64::MIN, pass }
+    fn at(time: Timestamp, phase: Phase) -> Self {
+        Self { time, after: i64::MIN, phase }
     }
 
     fn start_of(range: &DueRange<Self>) -> Self {
         match range.after {
-            None => Self::at(Timestamp::NEGATIVE_INFINITY, Pass::Single),
-            Some(Self { time, pass: Pass::IndexOrder, .. }) if range.skipped >= MAX_SKIPPED => {
-                Self::at(time, Pass::Grouped)
+            None => Self::at(Timestamp::NEGATIVE_INFINITY, Phase::Single),
+            Some(Self { time, phase: Phase::IndexOrder, .. }) if range.skipped >= MAX_SKIPPED => {
+                Self::at(time, Phase::Grouped)
             }
             Some(cursor) => cursor,
         }
@@ -90,31 +90,31 @@ impl<'a> Schedule<'a> {
     /// Turns up to `range.limit + 1` rows of `due_by_time.sql` into a batch.
     fn batch(&mut self, range: &DueRange<Cursor>, mut rows: Vec<Row>) -> DueBatch<Cursor, Uuid> {
         let time = |row: &Row| row.get::<_, Timestamp>(1);
-        let Cursor { time: start, mut pass, .. } = Cursor::start_of(range);
+        let Cursor { time: start, mut phase, .. } = Cursor::start_of(range);
         self.saw_rows |= !rows.is_empty();
-        rows.retain(|row| pass == Pass::Single || time(row) == start);
+        rows.retain(|row| phase == Phase::Single || time(row) == start);
         rows.sort_by_cached_key(|row| (time(row), row.get::<_, i64>(2)));
 
         let has_more = rows.len() > range.limit;
         let last = rows.last().map(time);
-        let next = match (pass, has_more) {
-            (Pass::Single, false) => last.map(|last| Cursor::at(last.successor(), Pass::Single)),
-            (Pass::Single, true) if rows.first().map(time) == last => {
-                pass = Pass::IndexOrder;
+        let next = match (phase, has_more) {
+            (Phase::Single, false) => last.map(|last| Cursor::at(last.successor(), Phase::Single)),
+            (Phase::Single, true) if rows.first().map(time) == last => {
+                phase = Phase::IndexOrder;
                 None
             }
-            (Pass::Single, true) => {
+            (Phase::Single, true) => {
                 // The limit may have cut off rows with the last time.
                 rows.retain(|row| Some(time(row)) < last);
-                last.map(|last| Cursor::at(last, Pass::Single))
+                last.map(|last| Cursor::at(last, Phase::Single))
             }
-            (Pass::IndexOrder, false) => Some(Cursor::at(start, Pass::Grouped)),
-            (Pass::Grouped, false) => Some(Cursor::at(start.successor(), Pass::Single)),
-            (Pass::IndexOrder | Pass::Grouped, true) => None,
+            (Phase::IndexOrder, false) => Some(Cursor::at(start, Phase::Grouped)),
+            (Phase::Grouped, false) => Some(Cursor::at(start.successor(), Phase::Single)),
+            (Phase::IndexOrder | Phase::Grouped, true) => None,
         };
 
         let entry = |row: &Row| {
-            let cursor = Cursor { time: time(row), after: row.get(2), pass };
+            let cursor = Cursor { time: time(row), after: row.get(2), phase };
             let id = row.get::<_, Option<Uuid>>(4).unwrap_or_default();
             let first = ScheduledRow::new(id, range.lane, Position::from_sequence(cursor.after), true);
             let key = self.decode([row.get(5), row.get(6)]);
@@ -122,7 +122,7 @@ impl<'a> Schedule<'a> {
             DueEntry::new(first, key, cursor.time.0, cursor).through(last_position)
         };
         let entries = rows.iter().map(entry).collect();
-        let is_last_batch = pass == Pass::Single && !has_more;
+        let is_last_batch = phase == Phase::Single && !has_more;
         DueBatch::new(entries, is_last_batch).resume_at(next)
     }
 
@@ -155,7 +155,7 @@ impl ScheduleIndex for Schedule<'_> {
         let limits: Vec<_> = ranges.iter().map(|range| limit(range.limit) + 1).collect();
         let starts = ranges.iter().map(Cursor::start_of);
         let (times, after, grouped): (Vec<_>, Vec<_>, Vec<_>) =
-            starts.map(|cursor| (cursor.time, cursor.after, cursor.pass == Pass::Grouped)).collect();
+            starts.map(|cursor| (cursor.time, cursor.after, cursor.phase == Phase::Grouped)).collect();
         let excluded = sequences(&self.selection.read.in_hand);
         let params: Params<'_> = &[
             (&lanes, Type::INT2_ARRAY),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::Error;
-use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, Position, SettledRows};
+use posthaste::internal::sweep::{Deleted, NEWEST_ROWS, Page, PrimaryKey, SettledRows};
 use posthaste::internal::value::limit;
 
 use crate::connection::Purpose;
@@ -53,7 +53,7 @@ impl SettledRows for Settled {
         self.table.name().as_str().to_owned()
     }
 
-    async fn scan(&self, after: Position, retention: Duration, max_rows: usize) -> Result<Page, Error> {
+    async fn scan(&self, after: PrimaryKey, retention: Duration, max_rows: usize) -> Result<Page, Error> {
         let kind = self.kind;
         self.read(move |sql, tx| {
             let cutoff = tx.now.minus(retention);
@@ -63,7 +63,7 @@ impl SettledRows for Settled {
             let mut page = Page::default();
             while let Some(row) = rows.next()? {
                 page.rows += 1;
-                page.last = to_position(row.get(0)?);
+                page.last = to_primary_key(row.get(0)?);
                 page.has_old_rows |= integer(row.get_ref(3)?) < cutoff;
                 if kind == Kind::Dead || row.get(1)? {
                     let settled_at = integer(row.get_ref(2)?);
@@ -76,12 +76,12 @@ impl SettledRows for Settled {
         .await
     }
 
-    async fn recent(&self, _retention: Duration) -> Result<Range<Position>, Error> {
+    async fn recent(&self, _retention: Duration) -> Result<Range<PrimaryKey>, Error> {
         let last = self.read(|sql, tx| tx.first(&sql.newest, [limit(NEWEST_ROWS)], |row| row.get(0))).await?;
-        Ok(0..last.map_or(0, to_position))
+        Ok(0..last.map_or(0, to_primary_key))
     }
 
-    async fn delete(&self, rows: &[Position], retention: Duration) -> Result<Deleted, Error> {
+    async fn delete(&self, rows: &[PrimaryKey], retention: Duration) -> Result<Deleted, Error> {
         let rows: Vec<_> = rows.iter().copied().map(to_seq).collect();
         let sql = self.sql.clone();
         let kind = self.kind;
@@ -115,12 +115,12 @@ fn delete_dead(sql: &Sql, tx: &Transaction<'_>, rows: &[i64], cutoff: i64) -> ru
     Ok(deleted)
 }
 
-fn to_position(seq: i64) -> Position {
+fn to_primary_key(seq: i64) -> PrimaryKey {
     seq.abs_diff(i64::MIN).into()
 }
 
-fn to_seq(position: Position) -> i64 {
-    i64::MIN.saturating_add_unsigned(u64::try_from(position).unwrap_or(u64::MAX))
+fn to_seq(primary_key: PrimaryKey) -> i64 {
+    i64::MIN.saturating_add_unsigned(u64::try_from(primary_key).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -147,7 +147,7 @@ mod tests {
         fill.await.unwrap();
         for (kind, outdated) in [(Kind::Processed, [1, 4]), (Kind::Dead, [2, 3])] {
             let rows = Settled::new(table.clone(), kind);
-            let deleted = rows.delete(&outdated.map(to_position), Duration::from_secs(1)).await.unwrap();
+            let deleted = rows.delete(&outdated.map(to_primary_key), Duration::from_secs(1)).await.unwrap();
             assert_eq!(deleted.rows, 0);
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 pub use super::sweep::Deleted;
-use super::sweep::{Pass, SettledRows, Sweeper};
+use super::sweep::{SettledRows, SweepState, Sweeper};
 use super::text::human;
 use crate::admin::{Purge, PurgeReport, Purged};
 use crate::error::Error;
@@ -81,7 +81,7 @@ struct Exhausted {
 /// What a relay's cleanup keeps between two steps.
 #[derive(Debug, Clone, Copy, Default)]
 struct Progress {
-    pass: Pass,
+    pass: SweepState,
     has_warned: bool,
     /// The cleanups that must end before the next pass, because the last one examined many rows that stay.
     rests: usize,
@@ -197,7 +197,7 @@ impl<R: Retention> Maintenance<R> {
         if pass.is_complete {
             let earned = pass.deleted.rows.saturating_mul(EXAMINED_PER_DELETED);
             rests = pass.examined.saturating_sub(earned) / EXAMINED_PER_CLEANUP;
-            pass = Pass::default();
+            pass = SweepState::default();
             has_warned = false;
         }
         *self.progress() = Progress { pass, has_warned, rests };

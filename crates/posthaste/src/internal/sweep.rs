@@ -12,7 +12,7 @@ use crate::error::Error;
 const PAGE_ROWS: usize = 5_000;
 /// The pages that one step examines at most.
 const PAGES_PER_STEP: usize = 10;
-/// The number of positions at which recent rows are sampled before they are skipped.
+/// The number of primary keys at which recent rows are sampled before they are skipped.
 const SAMPLES: u128 = 32;
 /// The rows of one sample.
 const SAMPLE_ROWS: usize = 100;
@@ -20,11 +20,11 @@ const SAMPLE_ROWS: usize = 100;
 pub const NEWEST_ROWS: usize = 4_000;
 
 /// A row's primary key as a number. Zero precedes the first row.
-pub type Position = u128;
+pub type PrimaryKey = u128;
 
-/// The position before every version 7 UUID of a time, given in milliseconds since the Unix epoch.
-pub fn position_at(millis: i64) -> Position {
-    Position::try_from(millis).unwrap_or_default() << 80
+/// The primary key before every version 7 UUID of a time, given in milliseconds since the Unix epoch.
+pub fn primary_key_at(millis: i64) -> PrimaryKey {
+    PrimaryKey::try_from(millis).unwrap_or_default() << 80
 }
 
 /// The result of deleting expired rows without waiting for locks.
@@ -55,10 +55,10 @@ impl AddAssign for Deleted {
 pub struct Page {
     /// The number of rows.
     pub rows: usize,
-    /// The position of the last row.
-    pub last: Position,
+    /// The primary key of the last row.
+    pub last: PrimaryKey,
     /// The rows to delete, in order.
-    pub expired: Vec<Position>,
+    pub expired: Vec<PrimaryKey>,
     /// Whether any row was enqueued before the retention period, whatever its state.
     pub has_old_rows: bool,
     /// The longest time since one of the rows that can expire was settled.
@@ -71,15 +71,15 @@ pub trait SettledRows: Send + Sync {
     /// The table's name, for the log.
     fn table(&self) -> String;
 
-    /// Examines up to `max_rows` rows after a position, and locks none. Rows of other kinds may be among them.
-    async fn scan(&self, after: Position, retention: Duration, max_rows: usize) -> Result<Page, Error>;
+    /// Examines up to `max_rows` rows after a primary key, and locks none. Rows of other kinds may be among them.
+    async fn scan(&self, after: PrimaryKey, retention: Duration, max_rows: usize) -> Result<Page, Error>;
 
-    /// The positions at which a recent row implies that the following ones are recent too. The range ends [`NEWEST_ROWS`]
+    /// The primary keys at which a recent row implies that the following ones are recent too. The range ends [`NEWEST_ROWS`]
     /// rows before the newest of them.
-    async fn recent(&self, retention: Duration) -> Result<Range<Position>, Error>;
+    async fn recent(&self, retention: Duration) -> Result<Range<PrimaryKey>, Error>;
 
     /// Deletes those of the rows that are still expired, and skips locked ones.
-    async fn delete(&self, rows: &[Position], retention: Duration) -> Result<Deleted, Error>;
+    async fn delete(&self, rows: &[PrimaryKey], retention: Duration) -> Result<Deleted, Error>;
 }
 
 /// Which rows a pass examines.
@@ -93,11 +93,11 @@ enum Coverage {
 
 /// The progress of one pass over a table.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Pass {
+pub(super) struct SweepState {
     coverage: Coverage,
-    after: Position,
-    /// Every row up to this position must be examined.
-    no_skip_before: Position,
+    after: PrimaryKey,
+    /// Every row up to this primary key must be examined.
+    no_skip_before: PrimaryKey,
     /// Whether the last page had more expired rows than its step could delete.
     pub(super) has_more: bool,
     pub(super) is_complete: bool,
@@ -111,7 +111,7 @@ pub(super) struct Pass {
 pub struct Sweeper {
     rows: Box<dyn SettledRows>,
     /// The pass that the last purge left at its limit, with its retention.
-    unfinished: Mutex<Option<(Duration, Pass)>>,
+    unfinished: Mutex<Option<(Duration, SweepState)>>,
 }
 
 impl Sweeper {
@@ -150,9 +150,11 @@ impl Sweeper {
         let unfinished = self.unfinished().take();
         let resumed = unfinished.filter(|(earlier, pass)| *earlier == retention && pass.coverage == coverage);
         let mut deleted = Deleted::default();
-        // A new pass follows a resumed one, because rows before its position may have expired meanwhile.
-        for mut pass in
-            resumed.map(|(_, pass)| pass).into_iter().chain([Pass { coverage, ..Pass::default() }])
+        // A new pass follows a resumed one, because rows before its primary key may have expired meanwhile.
+        for mut pass in resumed
+            .map(|(_, pass)| pass)
+            .into_iter()
+            .chain([SweepState { coverage, ..SweepState::default() }])
         {
             while !pass.is_complete && deleted.rows < limit {
                 deleted.rows += self.step(&mut pass, retention, limit - deleted.rows).await?;
@@ -171,7 +173,7 @@ impl Sweeper {
     /// # Errors
     /// The first error of a statement.
     pub async fn has_expired(&self, retention: Duration) -> Result<bool, Error> {
-        let mut pass = Pass::default();
+        let mut pass = SweepState::default();
         while !pass.is_complete && !pass.has_more {
             self.step(&mut pass, retention, 0).await?;
         }
@@ -192,8 +194,8 @@ impl Sweeper {
         }
         let mut oldest = page.oldest;
         let end = self.rows.recent(Duration::MAX).await?.end;
-        for position in samples(page.last, end.max(page.last)) {
-            oldest = oldest.max(self.rows.scan(position, Duration::MAX, SAMPLE_ROWS).await?.oldest);
+        for primary_key in samples(page.last, end.max(page.last)) {
+            oldest = oldest.max(self.rows.scan(primary_key, Duration::MAX, SAMPLE_ROWS).await?.oldest);
         }
         Ok(oldest.max(self.rows.scan(end, Duration::MAX, PAGE_ROWS).await?.oldest))
     }
@@ -201,7 +203,7 @@ impl Sweeper {
     /// Advances a pass by a bounded number of rows. Returns how many it deleted, which is at most `limit`.
     pub(super) async fn step(
         &self,
-        pass: &mut Pass,
+        pass: &mut SweepState,
         retention: Duration,
         limit: usize,
     ) -> Result<usize, Error> {
@@ -234,8 +236,8 @@ impl Sweeper {
     /// Deletes expired rows up to the limit. Locked rows do not count towards it.
     async fn delete(
         &self,
-        pass: &mut Pass,
-        mut expired: &[Position],
+        pass: &mut SweepState,
+        mut expired: &[PrimaryKey],
         retention: Duration,
         limit: usize,
     ) -> Result<usize, Error> {
@@ -253,15 +255,15 @@ impl Sweeper {
     }
 
     /// Moves past the recent rows, unless a sample shows expired ones among them, as after an import.
-    async fn skip_recent(&self, pass: &mut Pass, retention: Duration) -> Result<(), Error> {
+    async fn skip_recent(&self, pass: &mut SweepState, retention: Duration) -> Result<(), Error> {
         let recent = self.rows.recent(retention).await?;
         if pass.after < recent.start {
             pass.no_skip_before = recent.start;
             return Ok(());
         }
         if pass.after < recent.end {
-            for position in samples(pass.after, recent.end) {
-                let sample = self.rows.scan(position, retention, SAMPLE_ROWS).await?;
+            for primary_key in samples(pass.after, recent.end) {
+                let sample = self.rows.scan(primary_key, retention, SAMPLE_ROWS).await?;
                 if !sample.expired.is_empty() {
                     pass.no_skip_before = sample.last;
                     return Ok(());
@@ -269,11 +271,11 @@ impl Sweeper {
             }
             pass.after = recent.end;
         }
-        pass.no_skip_before = Position::MAX;
+        pass.no_skip_before = PrimaryKey::MAX;
         Ok(())
     }
 
-    fn unfinished(&self) -> MutexGuard<'_, Option<(Duration, Pass)>> {
+    fn unfinished(&self) -> MutexGuard<'_, Option<(Duration, SweepState)>> {
         self.unfinished.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -284,8 +286,8 @@ impl std::fmt::Debug for Sweeper {
     }
 }
 
-/// Evenly spaced positions after `start`, of which the last is `end`.
-fn samples(start: Position, end: Position) -> impl Iterator<Item = Position> {
+/// Evenly spaced primary keys after `start`, of which the last is `end`.
+fn samples(start: PrimaryKey, end: PrimaryKey) -> impl Iterator<Item = PrimaryKey> {
     let distance = (end - start) / SAMPLES;
     (0..SAMPLES).rev().map(move |remaining| end - remaining * distance)
 }

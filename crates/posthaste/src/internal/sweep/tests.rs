@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::*;
 
 pub(in crate::internal) const WEEK: Duration = Duration::from_hours(7 * 24);
-/// The positions of the ids of the retention period.
-const PERIOD: Range<Position> = 1_000_000..2_000_000;
+/// The primary keys of the ids of the retention period.
+const PERIOD: Range<PrimaryKey> = 1_000_000..2_000_000;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(in crate::internal) enum Row {
@@ -18,13 +18,13 @@ pub(in crate::internal) enum Row {
 
 #[derive(Default)]
 pub(in crate::internal) struct Table {
-    rows: Mutex<BTreeMap<Position, Row>>,
+    rows: Mutex<BTreeMap<PrimaryKey, Row>>,
     examined: AtomicUsize,
 }
 
 impl Table {
-    /// Each run has its first position, its length, and the kind of its rows.
-    pub(in crate::internal) fn with(runs: &[(Position, u128, Row)]) -> Arc<Self> {
+    /// Each run has its first primary key, its length, and the kind of its rows.
+    pub(in crate::internal) fn with(runs: &[(PrimaryKey, u128, Row)]) -> Arc<Self> {
         let rows =
             runs.iter().flat_map(|&(first, count, row)| (first..first + count).map(move |at| (at, row)));
         Arc::new(Self { rows: Mutex::new(rows.collect()), ..Self::default() })
@@ -41,32 +41,32 @@ impl SettledRows for Arc<Table> {
         "outbox".to_owned()
     }
 
-    async fn scan(&self, after: Position, _: Duration, max_rows: usize) -> Result<Page, Error> {
+    async fn scan(&self, after: PrimaryKey, _: Duration, max_rows: usize) -> Result<Page, Error> {
         let mut page = Page::default();
-        for (&position, &row) in self.rows.lock().unwrap().range(after + 1..).take(max_rows) {
+        for (&primary_key, &row) in self.rows.lock().unwrap().range(after + 1..).take(max_rows) {
             page.rows += 1;
-            page.last = position;
+            page.last = primary_key;
             page.has_old_rows |= row != Row::Recent;
-            page.expired.extend(matches!(row, Row::Expired | Row::Locked).then_some(position));
+            page.expired.extend(matches!(row, Row::Expired | Row::Locked).then_some(primary_key));
         }
         self.examined.fetch_add(page.rows, Ordering::Relaxed);
         Ok(page)
     }
 
-    async fn recent(&self, _: Duration) -> Result<Range<Position>, Error> {
+    async fn recent(&self, _: Duration) -> Result<Range<PrimaryKey>, Error> {
         let end = self.rows.lock().unwrap().range(PERIOD).nth_back(NEWEST_ROWS).map_or(0, |(at, _)| *at);
         Ok(PERIOD.start..end)
     }
 
-    async fn delete(&self, positions: &[Position], _: Duration) -> Result<Deleted, Error> {
+    async fn delete(&self, primary_keys: &[PrimaryKey], _: Duration) -> Result<Deleted, Error> {
         let mut rows = self.rows.lock().unwrap();
         let before = rows.len();
-        for position in positions {
-            if rows[position] == Row::Expired {
-                rows.remove(position);
+        for primary_key in primary_keys {
+            if rows[primary_key] == Row::Expired {
+                rows.remove(primary_key);
             }
         }
-        Ok(Deleted::out_of(positions.len(), before - rows.len()))
+        Ok(Deleted::out_of(primary_keys.len(), before - rows.len()))
     }
 }
 

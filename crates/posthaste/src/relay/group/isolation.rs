@@ -28,9 +28,9 @@ pub(crate) enum Want {
 
 /// The order of suspects in one recovery. It varies, so that no message can keep a poison message from being tested.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Order(u64);
+pub(crate) struct SuspectOrder(u64);
 
-impl Order {
+impl SuspectOrder {
     /// The precedence of a suspect. One that has been rescheduled may be slow, so it comes last in two of three recoveries.
     pub(crate) fn want(self, record: &Record) -> Want {
         let prefers_rescheduled = self.0.is_multiple_of(3);
@@ -63,7 +63,7 @@ pub(crate) struct Isolation(Mutex<State>);
 struct State {
     /// When the last relay's recovery ends.
     until: Option<Instant>,
-    order: Order,
+    order: SuspectOrder,
     /// By a random number, so that each restart serves the relays in another order.
     relays: BTreeMap<u64, Entry>,
     /// The relay whose suspect runs alone, and since when.
@@ -145,7 +145,7 @@ pub(crate) struct Participant {
     reported: Option<(Want, usize, bool)>,
     /// When its suspect stops waiting for the publishes in flight.
     pub(crate) starts_at: Option<Instant>,
-    pub(crate) order: Order,
+    pub(crate) order: SuspectOrder,
 }
 
 impl Participant {
@@ -157,7 +157,7 @@ impl Participant {
             want: Want::Nothing,
             reported: None,
             starts_at: None,
-            order: Order::default(),
+            order: SuspectOrder::default(),
         }
     }
 
@@ -167,7 +167,7 @@ impl Participant {
         state.until = state.until.max(Some(until));
         state.quiet_at = Some(now + PATIENCE);
         if state.relays.is_empty() {
-            state.order = Order(random);
+            state.order = SuspectOrder(random);
         }
         self.order = state.order;
 

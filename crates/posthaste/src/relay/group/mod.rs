@@ -16,7 +16,7 @@ use self::budget::Budget;
 pub(super) use self::budget::Claim;
 pub(super) use self::evidence::{Blame, Evidence, Failure};
 use self::isolation::Isolation;
-pub(super) use self::isolation::{Order, PATIENCE, Participant, Want};
+pub(super) use self::isolation::{PATIENCE, Participant, SuspectOrder, Want};
 pub(super) use self::ledger::{Ledger, RequestedPause};
 pub(super) use self::turns::Place;
 use self::turns::Turns;

@@ -19,7 +19,7 @@ use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
-use crate::relay::group::Order;
+use crate::relay::group::SuspectOrder;
 use crate::relay::scope::Scope;
 
 /// Which of the waiting records to start.
@@ -791,7 +791,7 @@ impl Buffer {
     }
 
     /// Marks the ready records for whose lane `choose` returns `true` as suspects, and puts those first.
-    pub(super) fn mark_suspects(&mut self, order: Order, mut choose: impl FnMut(Lane) -> bool) {
+    pub(super) fn mark_suspects(&mut self, order: SuspectOrder, mut choose: impl FnMut(Lane) -> bool) {
         for share in &mut self.shares {
             for id in &share.ready {
                 if let Some(entry) = self.entries.get_mut(id) {

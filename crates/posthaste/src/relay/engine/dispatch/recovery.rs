@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::record::Lane;
 use crate::relay::engine::buffer::{Buffer, Waiting};
 use crate::relay::engine::protocol::{Attempt, Ticket};
-use crate::relay::group::{Member, Order, PATIENCE, Participant, Want};
+use crate::relay::group::{Member, PATIENCE, Participant, SuspectOrder, Want};
 
 const MAX_DURATION: Duration = Duration::from_secs(10);
 /// This long after its first suspect, a recovery judges whether it can test them all. It is a quarter of its time.
@@ -88,7 +88,7 @@ impl Recovery {
         self.wanted = 0;
     }
 
-    pub(crate) fn order(&self) -> Order {
+    pub(crate) fn order(&self) -> SuspectOrder {
         self.participant.order
     }
 

@@ -7,7 +7,7 @@ use super::circuits::Circuits;
 use super::decision::{
     Charge, Decision, FAILURES_FOR_OUTAGE, Impact, MessageFacts, Policy, TargetFacts, decide,
 };
-use super::failure::Incident;
+use super::failure::FailedRequest;
 use super::history::{Histories, History};
 use super::refusals::{Occurrence, RefusalLog};
 use crate::id::MessageId;
@@ -79,30 +79,30 @@ impl Judge {
     /// Records and judges a failure. `in_batch` is the start of an earlier batch that failed with this record in it.
     pub(super) fn failed(
         &mut self,
-        incident: Incident<'_>,
+        request: FailedRequest<'_>,
         in_batch: Option<u64>,
         circuits: &Circuits,
         policy: Policy<'_>,
     ) -> Judgement {
-        let Incident { attempt, error, number, now, .. } = incident;
-        if !incident.needs_evidence() {
+        let FailedRequest { attempt, error, number, now, .. } = request;
+        if !request.needs_evidence() {
             self.messages.touch(attempt.record.id, number);
             let message = MessageFacts::default();
             let decision = decide(error, message, TargetFacts::default(), policy);
             return Judgement { decision, message, rules_out_overload: false };
         }
 
-        let (message, latest) = self.add_evidence(incident, in_batch);
-        let decision = decide(error, message, self.target_facts(incident, circuits), policy);
+        let (message, latest) = self.add_evidence(request, in_batch);
+        let decision = decide(error, message, self.target_facts(request, circuits), policy);
 
         let failures = message.failures.saturating_add(1);
-        let charge = if incident.is_batch() { Charge::Target } else { decision.charge };
+        let charge = if request.is_batch() { Charge::Target } else { decision.charge };
         let may_be_quota = matches!(error.hint(), Some(FailureHint::Quota(_)));
         let over_quota_since = may_be_quota.then(|| self.messages.over_quota_since(attempt.record.id, now));
         let history =
-            History { scope: incident.part(), failures, latest, charge, ended: number, over_quota_since };
+            History { scope: request.part(), failures, latest, charge, ended: number, over_quota_since };
         self.messages.insert(attempt.record.id, history);
-        if !incident.is_batch() {
+        if !request.is_batch() {
             let accepted = self.evidence.newest_accepted();
             let occurrence = Occurrence { number, accepted, is_first: failures == 1, at: now };
             self.refusals.failed(&attempt.record, error, occurrence);
@@ -120,10 +120,10 @@ impl Judge {
     /// Adds a failure to the evidence of the destination and of its scope. Also returns how both have judged it.
     fn add_evidence(
         &mut self,
-        incident: Incident<'_>,
+        request: FailedRequest<'_>,
         in_batch: Option<u64>,
     ) -> (MessageFacts, [Failure; 2]) {
-        let Incident { attempt, scope, error, number, now } = incident;
+        let FailedRequest { attempt, scope, error, number, now } = request;
         // For a denial, accepted records of the same request also count as having overtaken it.
         let began = attempt.start.number - u64::from(error.hint() == Some(FailureHint::Denied));
         let earlier = self.messages.get(attempt.record.id);
@@ -149,9 +149,9 @@ impl Judge {
         (message, [by_whole, blame].map(failure))
     }
 
-    fn target_facts(&mut self, incident: Incident<'_>, circuits: &Circuits) -> TargetFacts {
-        let Incident { attempt, scope, error, now, .. } = incident;
-        let part = incident.part();
+    fn target_facts(&mut self, request: FailedRequest<'_>, circuits: &Circuits) -> TargetFacts {
+        let FailedRequest { attempt, scope, error, now, .. } = request;
+        let part = request.part();
         let (unexplained, since) = self
             .ledger
             .with_evidence(scope, now, |evidence| (evidence.unexplained(), evidence.failing_since(now)));

@@ -7,7 +7,7 @@ use super::breaker::{Basis, Blocks, Breaker, Trip};
 use super::circuit::Circuit;
 use super::concurrency::{Bounds, Congestion, Role};
 use super::decision::{Decision, FAILURES_FOR_OUTAGE, Impact, congestion_of};
-use super::failure::Incident;
+use super::failure::FailedRequest;
 use super::shedding::{Hint, Shedding};
 use super::targets::Targets;
 use crate::health::{DestinationReport, Outage};
@@ -251,7 +251,7 @@ impl Circuits {
     }
 
     /// Adapts the destination's concurrency to overload that no single target shows.
-    pub(super) fn shed_load(&mut self, Incident { attempt, error, now, .. }: Incident<'_>) {
+    pub(super) fn shed_load(&mut self, FailedRequest { attempt, error, now, .. }: FailedRequest<'_>) {
         let concurrency = &mut self.whole.concurrency;
         match self.shedding.throttled(attempt) {
             Hint::Busy => concurrency.on_refusal(attempt.start, congestion_of(error), now),
@@ -267,9 +267,9 @@ impl Circuits {
         }
     }
 
-    fn reduce_load(&mut self, incident: Incident<'_>, decision: Decision) {
-        let Incident { attempt, error, now, .. } = incident;
-        let part = incident.part();
+    fn reduce_load(&mut self, request: FailedRequest<'_>, decision: Decision) {
+        let FailedRequest { attempt, error, now, .. } = request;
+        let part = request.part();
         let is_timeout =
             decision.class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
 
@@ -293,25 +293,25 @@ impl Circuits {
     /// Applies the decision about a failure. `name` is that of the part that has failed.
     pub(super) fn failed(
         &mut self,
-        incident: Incident<'_>,
+        request: FailedRequest<'_>,
         decision: Decision,
         name: String,
         random: &mut fastrand::Rng,
     ) {
-        let Incident { attempt, error, number, now, .. } = incident;
+        let FailedRequest { attempt, error, number, now, .. } = request;
         let Decision { class, impact, .. } = decision;
         let has_answered = impact != Impact::Destination && class != FailureClass::Unavailable;
         if has_answered && self.is_unreachable() {
             self.close(Scope::Destination, attempt.start.number, now);
         }
 
-        self.reduce_load(incident, decision);
+        self.reduce_load(request, decision);
 
         let trip =
             |basis, blocks| Trip { attempt, error, class, basis, blocks, min_pause: Duration::ZERO, number };
         match impact {
             Impact::Key => {}
-            Impact::Target(basis, blocks) => self.open_part(incident, &trip(basis, blocks), name, random),
+            Impact::Target(basis, blocks) => self.open_part(request, &trip(basis, blocks), name, random),
             Impact::Destination => {
                 self.trip(Scope::Destination, &trip(Basis::Destination, Blocks::All), now, random);
             }
@@ -320,13 +320,13 @@ impl Circuits {
 
     fn open_part(
         &mut self,
-        incident: Incident<'_>,
+        request: FailedRequest<'_>,
         trip: &Trip<'_>,
         name: String,
         random: &mut fastrand::Rng,
     ) {
-        let Incident { scope, now, .. } = incident;
-        let part = incident.part();
+        let FailedRequest { scope, now, .. } = request;
+        let part = request.part();
         self.group.ledger.with_evidence(scope, now, |evidence| {
             if part == scope || evidence.unexplained() > 1 {
                 evidence.extend_outage(now);

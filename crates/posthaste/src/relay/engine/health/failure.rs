@@ -25,7 +25,7 @@ pub(crate) enum Verdict {
 
 /// A request that failed.
 #[derive(Clone, Copy)]
-pub(super) struct Incident<'a> {
+pub(super) struct FailedRequest<'a> {
     pub(super) attempt: &'a Attempt,
     /// The scope that has the evidence.
     pub(super) scope: Scope,
@@ -35,7 +35,7 @@ pub(super) struct Incident<'a> {
     pub(super) now: Instant,
 }
 
-impl Incident<'_> {
+impl FailedRequest<'_> {
     /// What has failed: the whole scope, or the part of it that only the record's key uses.
     pub(super) fn part(self) -> Scope {
         self.attempt.group.scope

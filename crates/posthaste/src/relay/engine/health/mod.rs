@@ -35,7 +35,7 @@ use self::circuits::Circuits;
 use self::concurrency::Bounds;
 use self::decision::{Impact, Policy, may_be_busy};
 use self::endpoint::concerns_endpoint;
-use self::failure::Incident;
+use self::failure::FailedRequest;
 pub(super) use self::failure::Verdict;
 use self::repeats::RepeatOrder;
 use self::slots::SharedSlots;
@@ -376,28 +376,28 @@ impl HealthTracker {
         let number = self.ledger.next_event();
         let scope = self.charge(Scope::of(name.as_deref()), attempt, error, now);
         attempt.group.scope = self.failed_part(scope, &attempt.record, error, now);
-        let incident = Incident { attempt, scope, error, number, now };
+        let request = FailedRequest { attempt, scope, error, number, now };
 
         let config = self.config();
         let policy =
             Policy { retry, grace_period: config.grace_period, is_adaptive: config.latency_limit.is_some() };
-        let in_batch = self.split_batch(incident);
+        let in_batch = self.split_batch(request);
         let Judgement { decision, message, rules_out_overload } =
-            self.judge.failed(incident, in_batch, &self.circuits, policy);
+            self.judge.failed(request, in_batch, &self.circuits, policy);
 
         if may_be_busy(error, policy) {
-            self.circuits.shed_load(incident);
+            self.circuits.shed_load(request);
         }
-        if incident.needs_evidence() && decision.impact == Impact::Key {
-            self.circuits.explain_outage(incident.part(), usize::from(message.blame == Blame::None), now);
+        if request.needs_evidence() && decision.impact == Impact::Key {
+            self.circuits.explain_outage(request.part(), usize::from(message.blame == Blame::None), now);
         }
         if rules_out_overload {
             self.circuits.rule_out_overload(scope, now);
         }
         let name = error.key_target().map(str::to_owned).or(name).unwrap_or_default();
-        self.circuits.failed(incident, decision, name, random);
+        self.circuits.failed(request, decision, name, random);
 
-        incident.verdict(decision, message.failures.saturating_add(1), retry, random)
+        request.verdict(decision, message.failures.saturating_add(1), retry, random)
     }
 
     /// Decides whether a failure is charged to its own scope, or to an endpoint that all targets share.
@@ -432,9 +432,9 @@ impl HealthTracker {
     }
 
     /// Splits a batch that has failed. For a single record, returns the start of the failed batch that it explains.
-    fn split_batch(&mut self, incident: Incident<'_>) -> Option<u64> {
-        let Incident { attempt, scope, error, now, .. } = incident;
-        if !incident.is_batch() {
+    fn split_batch(&mut self, request: FailedRequest<'_>) -> Option<u64> {
+        let FailedRequest { attempt, scope, error, now, .. } = request;
+        if !request.is_batch() {
             return self.batches.explain(scope, &attempt.record);
         }
 
