@@ -36,7 +36,7 @@ use self::health::{Verdict as Failure, requested_delay};
 use self::idle::IdleFlag;
 use self::linger::Linger;
 use self::ownership::Ownership;
-use self::protocol::{Action, Attempt, AttemptResult, Goal, Group, Input, Notice, Status, Ticket};
+use self::protocol::{Action, Attempt, AttemptResult, Goal, Input, Notice, QueueKey, Status, Ticket};
 use self::settle::{Settler, Unsettled};
 use super::config::Config;
 use super::group::PATIENCE;
@@ -285,11 +285,13 @@ impl Engine {
         let timeout = self.config.settings.drain_timeout;
         let is_rejected = self.settler.rejected_since().is_some_and(|since| now >= since + timeout);
         let is_paused = |dest| self.dispatcher.is_paused(dest);
-        let is_down = |dest, group| self.dispatcher.health(dest).circuits().is_blocked(group);
+        let is_down = |dest, queue_key| self.dispatcher.health(dest).circuits().is_blocked(queue_key);
         match self.lifecycle {
             Lifecycle::Draining(_) | Lifecycle::Round(_) if is_rejected => self.stop(now),
             Lifecycle::Draining(_) if self.destinations().all(is_paused) => self.stop(now + timeout),
-            Lifecycle::Round(0) if self.is_quiet(|dest, group| is_paused(dest) || is_down(dest, group)) => {
+            Lifecycle::Round(0)
+                if self.is_quiet(|dest, queue_key| is_paused(dest) || is_down(dest, queue_key)) =>
+            {
                 self.stop(now);
             }
             _ => {}
@@ -306,11 +308,11 @@ impl Engine {
         }
     }
 
-    /// Whether nothing is in flight, unsettled or ready, apart from the groups of records to `ignore`.
-    fn is_quiet(&self, ignore: impl Fn(usize, Group) -> bool) -> bool {
+    /// Whether nothing is in flight, unsettled or ready, apart from the queues of records to `ignore`.
+    fn is_quiet(&self, ignore: impl Fn(usize, QueueKey) -> bool) -> bool {
         let is_idle = |dest| {
-            (!self.buffer.has_ready(dest) || ignore(dest, Group::default()))
-                && self.buffer.held(dest).all(|(group, _)| ignore(dest, group))
+            (!self.buffer.has_ready(dest) || ignore(dest, QueueKey::default()))
+                && self.buffer.held(dest).all(|(queue_key, _)| ignore(dest, queue_key))
         };
         self.buffer.in_flight() + self.settler.len() == 0 && self.destinations().all(is_idle)
     }
@@ -501,7 +503,7 @@ impl Engine {
         let scope =
             Scope { round_rows: None, may_poll: true, sample_rows: self.dispatcher.recovery().wanted() };
         let is_quiet = matches!(self.lifecycle, Lifecycle::Draining(_))
-            && self.is_quiet(|dest, group| is_left_by_drain(&self.dispatcher, dest, group));
+            && self.is_quiet(|dest, queue_key| is_left_by_drain(&self.dispatcher, dest, queue_key));
 
         match &mut self.lifecycle {
             Lifecycle::Running => self.fetcher.start(&self.buffer, &self.dispatcher, scope, now),
@@ -576,8 +578,8 @@ impl Engine {
         let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
         let is_served = |record: &Record| {
             let Routed::To(dest) = self.config.routing.of(record) else { return false };
-            let group = self.dispatcher.group(dest, record);
-            !is_left_by_drain(&self.dispatcher, dest, group)
+            let queue_key = self.dispatcher.queue_key(dest, record);
+            !is_left_by_drain(&self.dispatcher, dest, queue_key)
         };
 
         match drain.receive(fetched, is_served, now) {
@@ -767,7 +769,7 @@ impl Engine {
                 self.buffer.finish(ticket.id);
                 self.fetcher.retire(ticket, RowState::Unknown);
             }
-            Some(_) => self.buffer.requeue(ticket.id, |dest, record| self.dispatcher.group(dest, record)),
+            Some(_) => self.buffer.requeue(ticket.id, |dest, record| self.dispatcher.queue_key(dest, record)),
             None => {}
         }
     }
@@ -873,7 +875,7 @@ impl Engine {
     }
 }
 
-/// Whether a drain may end while a group has records. It waits for an outage, but not for a pause or for failed attempts.
-fn is_left_by_drain(dispatcher: &Dispatcher, dest: usize, group: Group) -> bool {
-    dispatcher.is_paused(dest) || dispatcher.health(dest).circuits().is_refused(group)
+/// Whether a drain may end while a queue has records. It waits for an outage, but not for a pause or for failed attempts.
+fn is_left_by_drain(dispatcher: &Dispatcher, dest: usize, queue_key: QueueKey) -> bool {
+    dispatcher.is_paused(dest) || dispatcher.health(dest).circuits().is_refused(queue_key)
 }

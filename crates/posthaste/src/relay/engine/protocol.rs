@@ -75,9 +75,9 @@ pub(crate) struct Ticket {
     pub(crate) serial: u64,
 }
 
-/// Records of one destination that start under the same conditions.
+/// Identifies one of a destination's queues. The records of a queue start under the same conditions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(crate) struct Group {
+pub(crate) struct QueueKey {
     /// The smallest scope whose circuit they must pass.
     pub(crate) scope: Scope,
     /// The records have failed before, so they are weaker evidence of an outage than the others.
@@ -103,7 +103,7 @@ pub(crate) struct Attempt {
     pub(crate) admitted_at: Instant,
     /// The record may have crashed a relay, so the attempt is persisted before it is made.
     pub(crate) suspect: bool,
-    pub(crate) group: Group,
+    pub(crate) queue_key: QueueKey,
     pub(crate) start: Start,
     /// The other records of its batch, which have the same start and no followers.
     pub(crate) followers: Vec<Self>,
@@ -115,7 +115,7 @@ impl Attempt {
         let record = crate::record::test_record(1);
         let start = Start { number, at: crate::clock::test_instant() };
         let ticket = Ticket { id: record.id, serial: number };
-        let group = Group::default();
+        let queue_key = QueueKey::default();
         let record = Arc::new(record);
         let followers = Vec::new();
         Self {
@@ -125,7 +125,7 @@ impl Attempt {
             token: 1,
             admitted_at: start.at,
             suspect: false,
-            group,
+            queue_key,
             start,
             followers,
         }

@@ -17,7 +17,7 @@ impl Held {
     }
 }
 
-/// The part of a destination's share that the held records of one group may fill.
+/// The part of a destination's share that the held records of one queue may fill.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Allowance {
     pub(crate) size: Capacity,

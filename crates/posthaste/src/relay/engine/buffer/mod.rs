@@ -14,7 +14,7 @@ pub(super) use self::held::Allowance;
 use self::held::Held;
 pub(super) use self::quota::Quota;
 use super::invariant::ensure;
-use super::protocol::{Attempt, Group, Start, Ticket};
+use super::protocol::{Attempt, QueueKey, Start, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::capacity::Capacity;
@@ -35,7 +35,7 @@ enum Stage {
     Queued,
     /// In the ready queue of its destination.
     Ready,
-    /// First of its key, but waits with its group for its target.
+    /// First of its key, but waits with its queue for its target.
     Held,
     InFlight,
     /// In flight in the batch of another record, so it takes no slot.
@@ -54,7 +54,7 @@ impl Stage {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Waiting<'a> {
     pub(super) record: &'a Record,
-    pub(super) group: Group,
+    pub(super) queue_key: QueueKey,
     pub(super) is_suspect: bool,
     /// When it was admitted.
     pub(super) since: Instant,
@@ -69,7 +69,7 @@ pub(super) struct Metadata {
     pub(super) position: Position,
     pub(super) key: Option<Key>,
     pub(super) dest: usize,
-    pub(super) group: Group,
+    pub(super) queue_key: QueueKey,
     pub(super) scheduled: bool,
     /// Its lane was reset after it was admitted, so its position may now belong to another row.
     pub(super) outdated: bool,
@@ -95,10 +95,10 @@ struct Entry {
 impl Entry {
     fn waiting(&self) -> Option<Waiting<'_>> {
         let record = self.record.as_deref()?;
-        let group = self.metadata.group;
+        let queue_key = self.metadata.queue_key;
         Some(Waiting {
             record,
-            group,
+            queue_key,
             is_suspect: self.suspect,
             since: self.admitted_at,
             serial: self.serial,
@@ -140,7 +140,7 @@ struct Share {
     /// Suspects come first.
     ready: VecDeque<MessageId>,
     /// No queue is empty.
-    held: BTreeMap<Group, Held>,
+    held: BTreeMap<QueueKey, Held>,
     /// The number of requests in flight.
     in_flight: usize,
     /// The part of those requests whose records have failed before.
@@ -152,21 +152,21 @@ struct Share {
 
 impl Share {
     /// Removes a record from the queue or the count of its stage.
-    fn leave(&mut self, stage: Stage, id: MessageId, group: Group, bytes: usize) {
+    fn leave(&mut self, stage: Stage, id: MessageId, queue_key: QueueKey, bytes: usize) {
         match stage {
             Stage::Ready => remove_id(&mut self.ready, id),
             Stage::Held => {
-                let Some(held) = self.held.get_mut(&group) else { return };
+                let Some(held) = self.held.get_mut(&queue_key) else { return };
                 remove_id(&mut held.ids, id);
                 held.bytes -= bytes;
                 if held.ids.is_empty() {
-                    self.held.remove(&group);
+                    self.held.remove(&queue_key);
                 }
             }
             Stage::InFlight => {
                 self.in_flight -= 1;
-                self.repeats -= usize::from(group.is_repeat);
-                let count = self.in_flight_by_target.entry(group.scope);
+                self.repeats -= usize::from(queue_key.is_repeat);
+                let count = self.in_flight_by_target.entry(queue_key.scope);
                 count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
             }
             Stage::Batched => self.batched -= 1,
@@ -313,57 +313,66 @@ impl Buffer {
         !self.shares[dest].ready.is_empty()
     }
 
-    pub(super) fn next_ready(&self, dest: usize, pick: Pick) -> Option<(MessageId, Group)> {
+    pub(super) fn next_ready(&self, dest: usize, pick: Pick) -> Option<(MessageId, QueueKey)> {
         let ready = &self.shares[dest].ready;
         let id = if pick == Pick::Oldest { ready.front() } else { ready.back() }?;
-        Some((*id, self.entries[id].metadata.group))
+        Some((*id, self.entries[id].metadata.queue_key))
     }
 
     pub(super) fn waiting(&self, id: MessageId) -> Option<Waiting<'_>> {
         self.entries[&id].waiting()
     }
 
-    /// A ready or held record, and the records of its key that follow it for the same destination and group.
+    /// A ready or held record, and the records of its key that follow it for the same destination and queue.
     pub(super) fn run(&self, id: MessageId) -> impl Iterator<Item = Waiting<'_>> {
-        let Metadata { dest, group, ref key, .. } = self.entries[&id].metadata;
+        let Metadata { dest, queue_key, ref key, .. } = self.entries[&id].metadata;
         let rest = key.iter().flat_map(|key| self.keys[key].ids().skip(1));
         let entries = std::iter::once(id).chain(rest).map(|id| &self.entries[&id]);
         entries
-            .take_while(move |entry| entry.metadata.dest == dest && entry.metadata.group == group)
+            .take_while(move |entry| entry.metadata.dest == dest && entry.metadata.queue_key == queue_key)
             .map_while(Entry::waiting)
     }
 
-    /// The other held and ready records of a record's group, among the oldest `limit` of each queue.
+    /// The other records with the same queue key, among the oldest `limit` held ones and the oldest `limit` ready ones.
     pub(super) fn peers(&self, id: MessageId, limit: usize) -> impl Iterator<Item = Waiting<'_>> {
-        let Metadata { dest, group, .. } = self.entries[&id].metadata;
+        let Metadata { dest, queue_key, .. } = self.entries[&id].metadata;
         let share = &self.shares[dest];
-        let held = share.held.get(&group).map(|held| &held.ids);
+        let held = share.held.get(&queue_key).map(|held| &held.ids);
         let queues = held.into_iter().chain([&share.ready]);
 
         let others =
             queues.flat_map(move |queue| queue.iter().take(limit)).filter(move |other| **other != id);
-        others.filter_map(|other| self.waiting(*other)).filter(move |other| other.group == group)
+        others.filter_map(|other| self.waiting(*other)).filter(move |other| other.queue_key == queue_key)
     }
 
-    /// The held records of each group, oldest first.
-    pub(super) fn held(&self, dest: usize) -> impl ExactSizeIterator<Item = (Group, &VecDeque<MessageId>)> {
-        self.shares[dest].held.iter().map(|(group, held)| (*group, &held.ids))
+    /// The held records of each queue, oldest first.
+    pub(super) fn held(
+        &self,
+        dest: usize,
+    ) -> impl ExactSizeIterator<Item = (QueueKey, &VecDeque<MessageId>)> {
+        self.shares[dest].held.iter().map(|(queue_key, held)| (*queue_key, &held.ids))
     }
 
-    pub(super) fn held_size(&self, dest: usize, group: Group) -> Capacity {
-        self.shares[dest].held.get(&group).map_or(Capacity { rows: 0, bytes: 0 }, Held::size)
+    pub(super) fn held_size(&self, dest: usize, queue_key: QueueKey) -> Capacity {
+        self.shares[dest].held.get(&queue_key).map_or(Capacity { rows: 0, bytes: 0 }, Held::size)
     }
 
-    /// Whether a group may hold another record, if necessary in place of older ones.
-    pub(super) fn may_hold(&self, dest: usize, group: Group, record: &Record, allowance: Allowance) -> bool {
-        let held = self.held_size(dest, group);
+    /// Whether a queue may hold another record, if necessary in place of older ones.
+    pub(super) fn may_hold(
+        &self,
+        dest: usize,
+        queue_key: QueueKey,
+        record: &Record,
+        allowance: Allowance,
+    ) -> bool {
+        let held = self.held_size(dest, queue_key);
         let bytes = record.size();
         if allowance.covers(Capacity { rows: held.rows + 1, bytes: held.bytes + bytes }) {
             return true;
         }
 
         let may_replace = allowance.keeps_newest && allowance.covers(Capacity { rows: 1, bytes });
-        let oldest = || self.shares[dest].held.get(&group)?.ids.front().map(|id| self.position(*id));
+        let oldest = || self.shares[dest].held.get(&queue_key)?.ids.front().map(|id| self.position(*id));
         may_replace && oldest() < Some(record.position)
     }
 
@@ -377,32 +386,32 @@ impl Buffer {
         }
     }
 
-    /// Moves a record from the ready queue, if it is there, to the queue of its group.
+    /// Moves a record from the ready queue, if it is there, to the held records with its queue key.
     pub(super) fn hold(&mut self, id: MessageId) {
         if self.entries[&id].stage == Stage::Ready {
             self.set_stage(id, Stage::Held);
         }
     }
 
-    /// The held records beyond the allowance of their group.
+    /// The held records beyond the allowance of their queue.
     pub(super) fn overflow(
         &mut self,
-        allowance: impl Fn(&Self, usize, Group) -> Option<Allowance>,
+        allowance: impl Fn(&Self, usize, QueueKey) -> Option<Allowance>,
     ) -> Vec<(MessageId, Metadata)> {
         let mut over_limit = Vec::new();
         for dest in 0..self.shares.len() {
-            for (group, _) in self.held(dest) {
-                if let Some(allowance) = allowance(self, dest, group)
-                    && !allowance.covers(self.held_size(dest, group))
+            for (queue_key, _) in self.held(dest) {
+                if let Some(allowance) = allowance(self, dest, queue_key)
+                    && !allowance.covers(self.held_size(dest, queue_key))
                 {
-                    over_limit.push((dest, group, allowance));
+                    over_limit.push((dest, queue_key, allowance));
                 }
             }
         }
 
         let mut excess = Vec::new();
-        for (dest, group, allowance) in over_limit {
-            let Some(held) = self.shares[dest].held.get_mut(&group) else { continue };
+        for (dest, queue_key, allowance) in over_limit {
+            let Some(held) = self.shares[dest].held.get_mut(&queue_key) else { continue };
             let mut size = held.size();
             let mut ids = held.ids.make_contiguous();
             if allowance.keeps_newest {
@@ -497,10 +506,24 @@ impl Buffer {
         Some(self.entries[&last].metadata.dest)
     }
 
-    pub(super) fn insert(&mut self, record: Record, dest: usize, group: Group, token: i64, now: Instant) {
+    pub(super) fn insert(
+        &mut self,
+        record: Record,
+        dest: usize,
+        queue_key: QueueKey,
+        token: i64,
+        now: Instant,
+    ) {
         let Record { id, lane, position, held_back: scheduled, .. } = record;
-        let metadata =
-            Metadata { lane, position, key: record.key().cloned(), dest, group, scheduled, outdated: false };
+        let metadata = Metadata {
+            lane,
+            position,
+            key: record.key().cloned(),
+            dest,
+            queue_key,
+            scheduled,
+            outdated: false,
+        };
         let bytes = record.size();
         self.shares[dest].quota.add(bytes);
 
@@ -558,11 +581,11 @@ impl Buffer {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.stage != stage) else { return };
         let share = &mut self.shares[entry.metadata.dest];
         let suspect = entry.suspect;
-        let group = entry.metadata.group;
+        let queue_key = entry.metadata.queue_key;
         let bytes = entry.bytes;
 
         let previous = std::mem::replace(&mut entry.stage, stage);
-        share.leave(previous, id, group, bytes);
+        share.leave(previous, id, queue_key, bytes);
 
         match stage {
             Stage::Ready if suspect => {
@@ -571,15 +594,15 @@ impl Buffer {
             }
             Stage::Ready => share.ready.push_back(id),
             Stage::Held => {
-                let held = share.held.entry(group).or_default();
+                let held = share.held.entry(queue_key).or_default();
                 held.ids.push_back(id);
                 held.bytes += bytes;
             }
             Stage::InFlight => {
                 share.in_flight += 1;
-                share.repeats += usize::from(group.is_repeat);
-                if group.scope.is_target() {
-                    *share.in_flight_by_target.entry(group.scope).or_default() += 1;
+                share.repeats += usize::from(queue_key.is_repeat);
+                if queue_key.scope.is_target() {
+                    *share.in_flight_by_target.entry(queue_key.scope).or_default() += 1;
                 }
             }
             Stage::Batched => share.batched += 1,
@@ -611,7 +634,7 @@ impl Buffer {
             ticket,
             record: entry.record.clone()?,
             dest: entry.metadata.dest,
-            group: entry.metadata.group,
+            queue_key: entry.metadata.queue_key,
             start,
             token: entry.token,
             admitted_at: entry.admitted_at,
@@ -626,14 +649,14 @@ impl Buffer {
     }
 
     /// Returns a record that was not delivered to its queue.
-    pub(super) fn requeue(&mut self, id: MessageId, group: impl FnOnce(usize, &Record) -> Group) {
+    pub(super) fn requeue(&mut self, id: MessageId, queue_key: impl FnOnce(usize, &Record) -> QueueKey) {
         self.set_stage(id, Stage::Queued);
         if let Some(Entry { metadata, record: Some(record), .. }) = self.entries.get_mut(&id) {
-            metadata.group = group(metadata.dest, record);
+            metadata.queue_key = queue_key(metadata.dest, record);
         }
 
         self.enqueue(id);
-        if self.entries[&id].metadata.group.is_repeat {
+        if self.entries[&id].metadata.queue_key.is_repeat {
             self.hold(id);
         }
     }
@@ -873,9 +896,9 @@ mod tests {
         ] {
             let record = record(row);
             match operation {
-                "insert" => buffer.insert(record, 0, Group::default(), 1, start.at),
+                "insert" => buffer.insert(record, 0, QueueKey::default(), 1, start.at),
                 "start" => drop(buffer.start(record.id, &[], start)),
-                "requeue" => buffer.requeue(record.id, |_, _| Group::default()),
+                "requeue" => buffer.requeue(record.id, |_, _| QueueKey::default()),
                 "finish" => buffer.finish(record.id),
                 "remove" => buffer.remove(record.id),
                 _ => drop(buffer.truncate(&key("a"), record.position)),
@@ -893,13 +916,13 @@ mod tests {
         let mut buffer = Buffer::new(&Config::with_window(8));
         let record = test_record(1);
         let start = Attempt::numbered(1).start;
-        buffer.insert(record.clone(), 0, Group::default(), 7, start.at);
+        buffer.insert(record.clone(), 0, QueueKey::default(), 7, start.at);
         let ticket = buffer.start(record.id, &[], start).unwrap().ticket;
         buffer.finish(ticket.id);
         buffer.reset_lane(Lane(0));
         assert!(buffer.abandon(Lane(0), |_, _| true).is_empty());
         assert_eq!(buffer.len(), 0);
-        buffer.insert(record, 0, Group::default(), 8, start.at);
+        buffer.insert(record, 0, QueueKey::default(), 8, start.at);
         assert!(buffer.get(ticket).is_none() && buffer.has_ready(0));
         buffer.check();
     }
@@ -909,7 +932,7 @@ mod tests {
         let mut buffer = Buffer::new(&Config::with_window(8));
         let start = |number| Attempt::numbered(number).start;
         let [a, b, c] = [("a1", 0), ("b2", 1), ("c3", 0)].map(|(row, lane)| {
-            buffer.insert(Record { lane: Lane(lane), ..record(row) }, 0, Group::default(), 1, start(0).at);
+            buffer.insert(Record { lane: Lane(lane), ..record(row) }, 0, QueueKey::default(), 1, start(0).at);
             record(row).id
         });
         let batch = buffer.start(a, &[b], start(1)).unwrap();

@@ -5,40 +5,41 @@ use std::time::{Duration, Instant};
 use crate::relay::capacity::Capacity;
 use crate::relay::engine::buffer::{Allowance, Buffer};
 use crate::relay::engine::health::HealthTracker;
-use crate::relay::engine::protocol::{Group, TARGET_CURSORS};
+use crate::relay::engine::protocol::{QueueKey, TARGET_CURSORS};
 use crate::relay::scope::Scope;
 
 /// A target that has accepted nothing for this long loses its cursor to one that needs it.
 const CURSOR_IDLE: Duration = Duration::from_secs(30);
 
-/// What a group may hold in memory. `None`: only the share limits it.
+/// What a queue may hold in memory. `None`: only the share limits it.
 ///
-/// The groups that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
+/// The queues that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
 pub(super) fn allowance(
     health: &HealthTracker,
     buffer: &Buffer,
     dest: usize,
-    group: Group,
+    queue_key: QueueKey,
     now: Instant,
 ) -> Option<Allowance> {
     // If only the newest records may succeed, the oldest must not keep them from being read.
-    let keeps_newest = health.needs_newest(group);
-    if group == Group::default() && !keeps_newest {
+    let keeps_newest = health.needs_newest(queue_key);
+    if queue_key == QueueKey::default() && !keeps_newest {
         return None;
     }
 
-    let groups = buffer.held(dest).len().max(health.circuits().failing_targets()).max(2);
-    let may_delay_others = || buffer.quota(dest).is_congested() || health.circuits().is_failing(group.scope);
-    let takes_one = match health.circuits().probe_at(group) {
+    let queues = buffer.held(dest).len().max(health.circuits().failing_targets()).max(2);
+    let may_delay_others =
+        || buffer.quota(dest).is_congested() || health.circuits().is_failing(queue_key.scope);
+    let takes_one = match health.circuits().probe_at(queue_key) {
         Some(probe_at) => now >= probe_at,
-        None if keeps_newest || may_delay_others() && buffer.held_size(dest, group).rows > 0 => true,
+        None if keeps_newest || may_delay_others() && buffer.held_size(dest, queue_key).rows > 0 => true,
         None => return None,
     };
 
     let share = buffer.quota(dest).share();
-    let min_rows = usize::from(keeps_newest && groups == 2);
-    let rows = (share.rows / (4 * groups)).max(min_rows);
-    let size = Capacity { rows, bytes: share.bytes / (4 * groups) };
+    let min_rows = usize::from(keeps_newest && queues == 2);
+    let rows = (share.rows / (4 * queues)).max(min_rows);
+    let size = Capacity { rows, bytes: share.bytes / (4 * queues) };
     Some(Allowance { size, takes_one, keeps_newest })
 }
 

@@ -12,7 +12,7 @@ use self::batch::Batch;
 use self::recovery::Recovery;
 use super::buffer::{Allowance, Buffer, Metadata, Pick, Waiting};
 use super::health::HealthTracker;
-use super::protocol::{Attempt, DestinationStatus, Group, TARGET_CURSORS};
+use super::protocol::{Attempt, DestinationStatus, QueueKey, TARGET_CURSORS};
 use crate::id::MessageId;
 use crate::record::Record;
 use crate::relay::config::Config;
@@ -150,10 +150,10 @@ impl Dispatcher {
     fn choose_unpaused(&mut self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         loop {
             let id = self.choose(dest, buffer, now)?;
-            let Waiting { record, group, .. } = buffer.waiting(id)?;
+            let Waiting { record, queue_key, .. } = buffer.waiting(id)?;
             let name = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
             let health = &mut self.gates[dest].health;
-            if !health.learn_from_group(group.scope, name, now) {
+            if !health.learn_from_group(queue_key.scope, name, now) {
                 return Some(id);
             }
         }
@@ -216,16 +216,16 @@ impl Dispatcher {
     ) -> Batch {
         let health = &self.gates[dest].health;
         let limit_of = |waiting: Waiting<'_>| {
-            let is_alone = waiting.record.attempts > 0 || waiting.group.is_repeat || waiting.is_suspect;
+            let is_alone = waiting.record.attempts > 0 || waiting.queue_key.is_repeat || waiting.is_suspect;
             if is_alone { 1 } else { health.message_limit(waiting.record.id) }
         };
 
         if let Some(batching) = &self.config.destinations[dest].batching
             && self.recovery.allows_batches()
             && let Some(first) = buffer.waiting(first)
-            && !health.circuits().is_blocked(first.group)
+            && !health.circuits().is_blocked(first.queue_key)
         {
-            let limit = health.batch_limit(first.group.scope);
+            let limit = health.batch_limit(first.queue_key.scope);
             let batching = batching.max_bytes(batching.max_bytes.min(limit.bytes));
             let max_rows = |waiting: Waiting<'_>| limit_of(waiting).min(limit.rows);
             return Batch::fill(first, &batching, (buffer, dest), max_rows, limiter, now);
@@ -245,10 +245,10 @@ impl Dispatcher {
         let health = &self.gates[dest].health;
         let mut ready = None;
         if buffer.has_ready(dest)
-            && let Some(pick) = health.permit(Group::default(), buffer, now)
+            && let Some(pick) = health.permit(QueueKey::default(), buffer, now)
         {
-            while let Some((id, group)) = buffer.next_ready(dest, pick) {
-                if !health.yields(group, buffer) && health.permit(group, buffer, now) == Some(pick) {
+            while let Some((id, queue_key)) = buffer.next_ready(dest, pick) {
+                if !health.yields(queue_key, buffer) && health.permit(queue_key, buffer, now) == Some(pick) {
                     ready = Some(id);
                     break;
                 }
@@ -261,8 +261,9 @@ impl Dispatcher {
 
         let buffer = &*buffer;
         let held = |yields: bool| {
-            let groups = buffer.held(dest).filter(move |(group, _)| health.yields(*group, buffer) == yields);
-            groups.filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
+            let queues =
+                buffer.held(dest).filter(move |(queue_key, _)| health.yields(*queue_key, buffer) == yields);
+            queues.filter_map(|(queue_key, queue)| match health.permit(queue_key, buffer, now)? {
                 Pick::Oldest => queue.front().copied(),
                 Pick::Newest => queue.iter().copied().max_by_key(|id| buffer.position(*id)),
             })
@@ -282,53 +283,53 @@ impl Dispatcher {
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         let gate = &mut self.gates[attempt.dest];
         let has_backlog = gate.health.accepted(attempt, now);
-        gate.cursors.accepted(attempt.group.scope, has_backlog, now);
+        gate.cursors.accepted(attempt.queue_key.scope, has_backlog, now);
         has_backlog
     }
 
-    pub(super) fn group(&self, dest: usize, record: &Record) -> Group {
+    pub(super) fn queue_key(&self, dest: usize, record: &Record) -> QueueKey {
         let name = self.config.destinations[dest].targets.of(record);
-        self.gates[dest].health.group(Scope::of(name.as_deref()), record)
+        self.gates[dest].health.queue_key(Scope::of(name.as_deref()), record)
     }
 
     /// The held records that must return to the table.
     pub(super) fn overflow(&self, buffer: &mut Buffer, now: Instant) -> Vec<(MessageId, Metadata)> {
         for (dest, gate) in self.gates.iter().enumerate() {
-            if gate.health.needs_newest(Group::default()) {
+            if gate.health.needs_newest(QueueKey::default()) {
                 buffer.hold_ready(dest);
             }
         }
-        buffer.overflow(|buffer, dest, group| self.allowance(dest, group, buffer, now))
+        buffer.overflow(|buffer, dest, queue_key| self.allowance(dest, queue_key, buffer, now))
     }
 
-    /// What a group may hold in memory, if that is limited.
+    /// What a queue may hold in memory, if that is limited.
     pub(super) fn allowance(
         &self,
         dest: usize,
-        group: Group,
+        queue_key: QueueKey,
         buffer: &Buffer,
         now: Instant,
     ) -> Option<Allowance> {
-        allowance(&self.gates[dest].health, buffer, dest, group, now)
+        allowance(&self.gates[dest].health, buffer, dest, queue_key, now)
     }
 
-    /// The target cursor that is to read a row beyond its group's allowance. Without one, a sweep finds the row.
+    /// The target cursor that is to read a row beyond its queue's allowance. Without one, a sweep finds the row.
     pub(super) fn defer(
         &mut self,
         dest: usize,
-        group: Group,
+        queue_key: QueueKey,
         is_scheduled: bool,
         now: Instant,
     ) -> Option<usize> {
         let gate = &mut self.gates[dest];
-        if !group.is_repeat
+        if !queue_key.is_repeat
             && !is_scheduled
-            && let Some(cursor) = gate.cursors.of(group.scope)
+            && let Some(cursor) = gate.cursors.of(queue_key.scope)
         {
             return Some(dest * TARGET_CURSORS + cursor);
         }
 
-        gate.health.swept(group.scope, now);
+        gate.health.swept(queue_key.scope, now);
         None
     }
 
@@ -336,9 +337,9 @@ impl Dispatcher {
     pub(super) fn demand(&self, cursor: usize, buffer: &Buffer, now: Instant) -> usize {
         let dest = cursor / TARGET_CURSORS;
         let Some(scope) = self.gates[dest].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
-        let group = Group { scope, is_repeat: false };
-        match self.allowance(dest, group, buffer, now) {
-            Some(allowance) => allowance.demand(buffer.held_size(dest, group)),
+        let queue_key = QueueKey { scope, is_repeat: false };
+        match self.allowance(dest, queue_key, buffer, now) {
+            Some(allowance) => allowance.demand(buffer.held_size(dest, queue_key)),
             None => usize::MAX,
         }
     }

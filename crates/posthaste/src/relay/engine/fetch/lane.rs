@@ -16,7 +16,7 @@ use crate::relay::capacity::Capacity;
 use crate::relay::engine::buffer::{Buffer, Metadata};
 use crate::relay::engine::dispatch::Dispatcher;
 use crate::relay::engine::invariant::ensure;
-use crate::relay::engine::protocol::Group;
+use crate::relay::engine::protocol::QueueKey;
 use crate::relay::routing::{Routed, Routing};
 
 /// With a buffer of fewer rows than this, the tail sees too few keys at a time to get past their backlogs. Up to this many
@@ -85,8 +85,8 @@ struct Admitted {
 struct Placement {
     dest: usize,
     token: i64,
-    group: Group,
-    /// Whether it counts against an allowance of its group.
+    queue_key: QueueKey,
+    /// Whether it counts against an allowance of its queue.
     is_held: bool,
 }
 
@@ -524,7 +524,7 @@ impl LaneReader {
 
     /// Puts a record that has passed admission into the buffer.
     fn insert(&mut self, record: Record, placement: &Placement, context: &mut PageContext<'_>) {
-        let Placement { dest, token, group, is_held } = *placement;
+        let Placement { dest, token, queue_key, is_held } = *placement;
         if context.checks_order {
             ensure(!self.follows_deferred(&record), ORDER);
         }
@@ -541,7 +541,7 @@ impl LaneReader {
         context.has_hopped |= is_swept_key && self.is_shared && !is_held;
 
         let id = record.id;
-        context.buffer.insert(record, dest, group, token, context.now);
+        context.buffer.insert(record, dest, queue_key, token, context.now);
         if is_held {
             context.buffer.hold(id);
         }
@@ -596,13 +596,13 @@ impl LaneReader {
             return Err(Refusal::Deferred(cursor));
         }
 
-        let group = context.dispatcher.group(dest, record);
-        let allowance = context.dispatcher.allowance(dest, group, context.buffer, context.now);
-        if allowance.is_some_and(|allowance| !context.buffer.may_hold(dest, group, record, allowance)) {
-            let cursor = context.dispatcher.defer(dest, group, record.held_back, context.now);
+        let queue_key = context.dispatcher.queue_key(dest, record);
+        let allowance = context.dispatcher.allowance(dest, queue_key, context.buffer, context.now);
+        if allowance.is_some_and(|allowance| !context.buffer.may_hold(dest, queue_key, record, allowance)) {
+            let cursor = context.dispatcher.defer(dest, queue_key, record.held_back, context.now);
             return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
         }
-        Ok(Placement { dest, token, group, is_held: allowance.is_some() })
+        Ok(Placement { dest, token, queue_key, is_held: allowance.is_some() })
     }
 
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.

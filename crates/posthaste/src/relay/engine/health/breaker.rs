@@ -250,7 +250,7 @@ impl Breaker {
         let is_searching =
             trip.basis == Basis::Inferred && requested.is_none() && now >= self.since + SEARCH_AFTER;
         let max_first_try_pause = if is_searching { SEARCH_PAUSE } else { MAX_FIRST_TRY_PAUSE };
-        if is_searching && is_new_evidence && !attempt.group.is_repeat && is_paused {
+        if is_searching && is_new_evidence && !attempt.queue_key.is_repeat && is_paused {
             self.schedule_probe(false, now + max_first_try_pause.max(trip.min_pause));
             return None;
         }

@@ -14,7 +14,7 @@ use crate::health::{DestinationReport, Outage};
 use crate::publisher::{FailureClass, FailureScope, PublishError};
 use crate::relay::engine::buffer::Buffer;
 use crate::relay::engine::invariant::ensure;
-use crate::relay::engine::protocol::{Attempt, Group, Notice};
+use crate::relay::engine::protocol::{Attempt, Notice, QueueKey};
 use crate::relay::group::Ledger;
 use crate::relay::scope::Scope;
 
@@ -115,34 +115,34 @@ impl Circuits {
         self.get(scope)?.breaker.as_ref()
     }
 
-    fn blocker(&self, group: Group) -> Option<&Breaker> {
-        self.get(group.scope)?.blocker(group.is_repeat)
+    fn blocker(&self, queue_key: QueueKey) -> Option<&Breaker> {
+        self.get(queue_key.scope)?.blocker(queue_key.is_repeat)
     }
 
     pub(super) fn opened_at(&self, scope: Scope) -> Option<Instant> {
         self.breaker(scope).map(Breaker::since)
     }
 
-    /// When a group may probe, if an outage of its own scope makes it wait.
-    pub(crate) fn probe_at(&self, group: Group) -> Option<Instant> {
-        Some(self.blocker(group)?.probe_at(group.is_repeat))
+    /// When a queue may probe, if an outage of its own scope makes it wait.
+    pub(crate) fn probe_at(&self, queue_key: QueueKey) -> Option<Instant> {
+        Some(self.blocker(queue_key)?.probe_at(queue_key.is_repeat))
     }
 
-    /// Whether an outage makes a group wait.
-    pub(crate) fn is_blocked(&self, group: Group) -> bool {
-        self.blocker(group).is_some() || self.is_blocking_all(Scope::Destination)
+    /// Whether an outage makes a queue wait.
+    pub(crate) fn is_blocked(&self, queue_key: QueueKey) -> bool {
+        self.blocker(queue_key).is_some() || self.is_blocking_all(Scope::Destination)
     }
 
-    /// Whether a group is blocked by an outage that a drain does not wait for.
-    pub(crate) fn is_refused(&self, group: Group) -> bool {
-        [group, Group::default()]
+    /// Whether a queue is blocked by an outage that a drain does not wait for.
+    pub(crate) fn is_refused(&self, queue_key: QueueKey) -> bool {
+        [queue_key, QueueKey::default()]
             .into_iter()
-            .filter_map(|group| self.blocker(group))
+            .filter_map(|queue_key| self.blocker(queue_key))
             .any(Breaker::is_refusing)
     }
 
     pub(super) fn is_blocking_all(&self, scope: Scope) -> bool {
-        self.blocker(Group { scope, is_repeat: false }).is_some()
+        self.blocker(QueueKey { scope, is_repeat: false }).is_some()
     }
 
     pub(super) fn is_unreachable(&self) -> bool {
@@ -167,7 +167,7 @@ impl Circuits {
 
     /// `share` is this relay's part of the destination's load.
     pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, has_one_endpoint: bool, share: f64) {
-        let Group { scope, is_repeat } = attempt.group;
+        let QueueKey { scope, is_repeat } = attempt.queue_key;
         let in_flight = |scope| buffer.in_flight_at(attempt.dest, scope);
         let (own, total) = (in_flight(scope), in_flight(Scope::Destination));
 
@@ -191,7 +191,7 @@ impl Circuits {
 
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
-        let scope = attempt.group.scope;
+        let scope = attempt.queue_key.scope;
         self.group.ledger.lift(scope, attempt.start.number, now);
         if scope.is_target() && self.whole.breaker.is_some() {
             self.group.ledger.lift(Scope::Destination, attempt.start.number, now);
@@ -246,8 +246,8 @@ impl Circuits {
     /// Whether the concurrency of an attempt's scope can be lower than when it started.
     pub(super) fn can_shed(&self, attempt: &Attempt) -> bool {
         let can_reduce =
-            self.get(attempt.group.scope).is_none_or(|it| it.concurrency.can_reduce(attempt.start));
-        can_reduce && self.blocker(attempt.group).is_none()
+            self.get(attempt.queue_key.scope).is_none_or(|it| it.concurrency.can_reduce(attempt.start));
+        can_reduce && self.blocker(attempt.queue_key).is_none()
     }
 
     /// Adapts the destination's concurrency to overload that no single target shows.
@@ -255,7 +255,7 @@ impl Circuits {
         let concurrency = &mut self.whole.concurrency;
         match self.shedding.throttled(attempt) {
             Hint::Busy => concurrency.on_refusal(attempt.start, congestion_of(error), now),
-            Hint::NotBusy if attempt.group.scope.is_target() => concurrency.on_spurious_congestion(),
+            Hint::NotBusy if attempt.queue_key.scope.is_target() => concurrency.on_spurious_congestion(),
             _ => {}
         }
     }
@@ -274,7 +274,7 @@ impl Circuits {
             decision.class == FailureClass::Unavailable && error.scope() == Some(FailureScope::Unknown);
 
         // Throttling does not reduce the concurrency during an outage, because the breaker handles it.
-        let is_blocked = self.blocker(attempt.group).is_some();
+        let is_blocked = self.blocker(attempt.queue_key).is_some();
         let congestion = decision.congestion.filter(|it| !is_blocked || *it != Congestion::Throttling);
         self.entry(part, now).concurrency.on_failure(attempt, is_timeout, congestion, now);
 

@@ -313,7 +313,7 @@ impl Controller {
         }
 
         // A wider window has only let more requests hang. The newest record goes first only if the limit can be reached.
-        let is_repeat = attempt.group.is_repeat;
+        let is_repeat = attempt.queue_key.is_repeat;
         let is_timing_out = self.is_timing_out();
         if is_timing_out && !is_repeat && self.window.is_widened(now) {
             self.window.lower(self.in_flight.max(self.bounds.initial));
@@ -330,7 +330,7 @@ impl Controller {
 
     /// The receiver still works on an abandoned request, so its slot is not free. At least `slots` remain.
     fn overloaded(&mut self, attempt: &Attempt, slots: usize) {
-        let is_repeat = attempt.group.is_repeat;
+        let is_repeat = attempt.queue_key.is_repeat;
         let was_higher = slots < if is_repeat { self.repeat_limit } else { self.window.size() };
         if is_repeat {
             self.repeat_limit = self.repeat_limit.min(self.in_flight.max(slots));

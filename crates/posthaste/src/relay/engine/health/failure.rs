@@ -38,7 +38,7 @@ pub(super) struct FailedRequest<'a> {
 impl FailedRequest<'_> {
     /// What has failed: the whole scope, or the part of it that only the record's key uses.
     pub(super) fn part(self) -> Scope {
-        self.attempt.group.scope
+        self.attempt.queue_key.scope
     }
 
     pub(super) fn is_batch(self) -> bool {

@@ -41,7 +41,7 @@ use self::repeats::RepeatOrder;
 use self::slots::SharedSlots;
 use self::standby::Standby;
 use super::buffer::{Buffer, Pick};
-use super::protocol::{Attempt, Group, Notice, Start, TARGET_CURSORS};
+use super::protocol::{Attempt, Notice, QueueKey, Start, TARGET_CURSORS};
 use crate::health::{DestinationReport, Reach};
 use crate::id::MessageId;
 use crate::publisher::{FailureClass, PublishError};
@@ -104,12 +104,12 @@ impl HealthTracker {
         self.circuits.take_notices()
     }
 
-    /// The group of a record in a scope.
-    pub(super) fn group(&self, scope: Scope, record: &Record) -> Group {
+    /// The queue in which a record of a scope waits.
+    pub(super) fn queue_key(&self, scope: Scope, record: &Record) -> QueueKey {
         let failed_at = self.judge.history(record.id).map(|history| history.scope);
         // A failure that was charged to a shared endpoint is repeated at that endpoint's pace.
         let endpoint = self.shared_endpoint().filter(|endpoint| failed_at == Some(*endpoint));
-        Group {
+        QueueKey {
             scope: endpoint.unwrap_or_else(|| self.narrow(scope, record)),
             is_repeat: failed_at.is_some(),
         }
@@ -135,23 +135,24 @@ impl HealthTracker {
 
     // What may start
 
-    /// Whether only the newest records of a group may succeed.
-    pub(super) fn needs_newest(&self, group: Group) -> bool {
+    /// Whether only the newest records of a queue may succeed.
+    pub(super) fn needs_newest(&self, queue_key: QueueKey) -> bool {
         let needs_newest = |scope| self.circuits.get(scope).is_some_and(Circuit::needs_newest);
-        !group.is_repeat && (self.shared_endpoint().is_some_and(needs_newest) || needs_newest(group.scope))
+        !queue_key.is_repeat
+            && (self.shared_endpoint().is_some_and(needs_newest) || needs_newest(queue_key.scope))
     }
 
     /// Whether the destination is to be tested with the newest record of all its targets.
     pub(super) fn tests_with_newest(&self, buffer: &Buffer, now: Instant) -> bool {
         let fails_as_one = self.shared_endpoint().is_some() || self.circuits.whole().needs_newest();
-        fails_as_one && self.permit(Group::default(), buffer, now) == Some(Pick::Newest)
+        fails_as_one && self.permit(QueueKey::default(), buffer, now) == Some(Pick::Newest)
     }
 
-    /// Whether a group starts only if no other record can.
-    pub(super) fn yields(&self, group: Group, buffer: &Buffer) -> bool {
+    /// Whether a queue starts only if no other record can.
+    pub(super) fn yields(&self, queue_key: QueueKey, buffer: &Buffer) -> bool {
         match &self.slots {
-            Some(slots) => slots.prefers_healthy() && self.keeps_failing(group),
-            None => self.is_flooding(group.scope, buffer),
+            Some(slots) => slots.prefers_healthy() && self.keeps_failing(queue_key),
+            None => self.is_flooding(queue_key.scope, buffer),
         }
     }
 
@@ -164,7 +165,7 @@ impl HealthTracker {
         scope.is_target() && buffer.quota(dest).is_slow() && has_large_part()
     }
 
-    fn keeps_failing(&self, Group { scope, is_repeat }: Group) -> bool {
+    fn keeps_failing(&self, QueueKey { scope, is_repeat }: QueueKey) -> bool {
         match scope {
             Scope::Destination => is_repeat && self.circuits.is_blocking_all(scope),
             Scope::Target(_) => self.circuits.keeps_failing(scope),
@@ -193,42 +194,42 @@ impl HealthTracker {
 
     /// Whether a failing target has the oldest record that needs only a slot. It then starts on that target's next turn.
     fn is_failing_target_next(&self, buffer: &Buffer, now: Instant) -> bool {
-        let held = buffer.held(self.dest).filter_map(|(group, ids)| Some((*ids.front()?, group)));
+        let held = buffer.held(self.dest).filter_map(|(queue_key, ids)| Some((*ids.front()?, queue_key)));
         let oldest = held
             .chain(buffer.next_ready(self.dest, Pick::Oldest))
-            .filter(|(_, group)| self.needs_only_slot(*group, buffer, now))
+            .filter(|(_, queue_key)| self.needs_only_slot(*queue_key, buffer, now))
             .reduce(
                 |first, second| if buffer.earlier(first.0, second.0) == first.0 { first } else { second },
             );
-        oldest.is_some_and(|(_, group)| group.scope.is_target() && self.keeps_failing(group))
+        oldest.is_some_and(|(_, queue_key)| queue_key.scope.is_target() && self.keeps_failing(queue_key))
     }
 
-    /// Whether no breaker holds a group back.
-    fn needs_only_slot(&self, group: Group, buffer: &Buffer, now: Instant) -> bool {
+    /// Whether no breaker holds a queue back.
+    fn needs_only_slot(&self, queue_key: QueueKey, buffer: &Buffer, now: Instant) -> bool {
         let permits = |scope, is_repeat| {
             let is_in_flight = |ticket| buffer.is_in_flight(ticket);
             self.circuits.get(scope).is_none_or(|it| it.permit(is_repeat, 0, is_in_flight, now).is_some())
         };
-        !self.has_better_probe(group, buffer)
+        !self.has_better_probe(queue_key, buffer)
             && permits(Scope::Destination, false)
-            && permits(group.scope, group.is_repeat)
+            && permits(queue_key.scope, queue_key.is_repeat)
     }
 
-    /// Whether a group of repeats leaves the probe of an outage to a record that has not failed yet.
-    fn has_better_probe(&self, group: Group, buffer: &Buffer) -> bool {
+    /// Whether a queue of repeats leaves the probe of an outage to a record that has not failed yet.
+    fn has_better_probe(&self, queue_key: QueueKey, buffer: &Buffer) -> bool {
         let has_first_tries = || {
-            buffer.held_size(self.dest, Group { is_repeat: false, ..group }).rows > 0
-                || (!group.scope.is_target() && buffer.has_ready(self.dest))
+            buffer.held_size(self.dest, QueueKey { is_repeat: false, ..queue_key }).rows > 0
+                || (!queue_key.scope.is_target() && buffer.has_ready(self.dest))
         };
-        group.is_repeat && self.circuits.is_blocking_all(group.scope) && has_first_tries()
+        queue_key.is_repeat && self.circuits.is_blocking_all(queue_key.scope) && has_first_tries()
     }
 
-    /// Which record of a group may start now, if any.
-    pub(super) fn permit(&self, group: Group, buffer: &Buffer, now: Instant) -> Option<Pick> {
+    /// Which record of a queue may start now, if any.
+    pub(super) fn permit(&self, queue_key: QueueKey, buffer: &Buffer, now: Instant) -> Option<Pick> {
         let dest = self.dest;
-        let Group { scope, is_repeat } = group;
+        let QueueKey { scope, is_repeat } = queue_key;
         let has_target = scope.is_target();
-        if self.has_better_probe(group, buffer) {
+        if self.has_better_probe(queue_key, buffer) {
             return None;
         }
 
@@ -246,7 +247,7 @@ impl HealthTracker {
         if let Some(slots) = &self.slots
             && has_target
             && !slots.admits_failing(in_flight, destination.concurrency.limit())
-            && self.keeps_failing(group)
+            && self.keeps_failing(queue_key)
         {
             return None;
         }
@@ -272,9 +273,9 @@ impl HealthTracker {
         buffer: &Buffer,
         now: Instant,
     ) -> Option<MessageId> {
-        let group = buffer.waiting(next).filter(|it| it.group.is_repeat && !it.is_suspect)?.group;
+        let queue_key = buffer.waiting(next).filter(|it| it.queue_key.is_repeat && !it.is_suspect)?.queue_key;
         let compete = |scope| self.circuits.get(scope).is_some_and(|it| it.concurrency.repeats_compete());
-        let take_turns = compete(group.scope) || compete(Scope::Destination);
+        let take_turns = compete(queue_key.scope) || compete(Scope::Destination);
         let have_their_share = buffer.repeats_in_flight(self.dest) * 2 > buffer.in_flight_to(self.dest);
         if !take_turns && !have_their_share {
             return None;
@@ -283,12 +284,12 @@ impl HealthTracker {
         let queues = |is_repeat: bool| {
             let of_kind = buffer.held(self.dest).filter(move |(other, _)| other.is_repeat == is_repeat);
             of_kind
-                .filter(|(other, _)| self.yields(*other, buffer) == self.yields(group, buffer))
+                .filter(|(other, _)| self.yields(*other, buffer) == self.yields(queue_key, buffer))
                 .filter(|(other, _)| self.permit(*other, buffer, now).is_some())
                 .map(|(_, ids)| ids)
         };
 
-        let may_start = |other: Group| !other.is_repeat && self.permit(other, buffer, now).is_some();
+        let may_start = |other: QueueKey| !other.is_repeat && self.permit(other, buffer, now).is_some();
         let ready = buffer.next_ready(self.dest, Pick::Oldest).filter(|(_, other)| may_start(*other));
         let first_tries = queues(false).filter_map(|ids| ids.front().copied()).chain(ready.map(|(id, _)| id));
         let first_try = first_tries.reduce(|first, second| buffer.earlier(first, second));
@@ -321,22 +322,22 @@ impl HealthTracker {
 
     /// `share` is this relay's part of the destination's load.
     pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer, share: f64) {
-        let is_failing = self.slots.is_some() && self.keeps_failing(attempt.group);
+        let is_failing = self.slots.is_some() && self.keeps_failing(attempt.queue_key);
         if let Some(slots) = &mut self.slots {
             slots.started(is_failing);
         }
-        if attempt.group.is_repeat {
+        if attempt.queue_key.is_repeat {
             self.repeats.started();
         }
         self.circuits.started(attempt, buffer, self.shared_endpoint().is_some(), share);
     }
 
     pub(super) fn timeouts(&self, buffer: &Buffer) -> impl Iterator<Item = Instant> {
-        let groups = buffer.held(self.dest).map(|(group, _)| group).chain([Group::default()]);
-        let of_groups = groups.filter_map(move |Group { scope, is_repeat }| {
+        let queues = buffer.held(self.dest).map(|(queue_key, _)| queue_key).chain([QueueKey::default()]);
+        let of_queues = queues.filter_map(move |QueueKey { scope, is_repeat }| {
             self.circuits.get(scope)?.timeout(is_repeat, buffer.in_flight_at(self.dest, scope))
         });
-        of_groups.chain(self.standby.timeout())
+        of_queues.chain(self.standby.timeout())
     }
 
     // Results
@@ -354,7 +355,7 @@ impl HealthTracker {
 
     /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
-        let scope = self.circuits.parent(attempt.group.scope);
+        let scope = self.circuits.parent(attempt.queue_key.scope);
         self.judge.accepted([scope].into_iter().chain(self.shared_endpoint()), attempt.start.number, now);
         self.batches.accepted(scope, attempt);
         self.standby.reset_trials();
@@ -375,7 +376,7 @@ impl HealthTracker {
     ) -> Verdict {
         let number = self.ledger.next_event();
         let scope = self.charge(Scope::of(name.as_deref()), attempt, error, now);
-        attempt.group.scope = self.failed_part(scope, &attempt.record, error, now);
+        attempt.queue_key.scope = self.failed_part(scope, &attempt.record, error, now);
         let request = FailedRequest { attempt, scope, error, number, now };
 
         let config = self.config();
@@ -446,7 +447,7 @@ impl HealthTracker {
     pub(super) fn dead_lettered(&mut self, attempt: &Attempt, now: Instant) {
         self.batches.remove(attempt.record.id);
         if self.judge.dead_lettered(attempt.record.id) {
-            self.circuits.explain_outage(attempt.group.scope, 1, now);
+            self.circuits.explain_outage(attempt.queue_key.scope, 1, now);
         }
     }
 

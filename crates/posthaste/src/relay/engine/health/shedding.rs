@@ -2,7 +2,7 @@
 //!
 //! Both throttle some requests and accept others, but only a busy receiver accepts the retries.
 
-use crate::relay::engine::protocol::{Attempt, Group};
+use crate::relay::engine::protocol::{Attempt, QueueKey};
 use crate::relay::scope::Scope;
 
 /// After this many throttled retries in a row, the refusals are not attributed to load.
@@ -26,13 +26,13 @@ pub(super) struct Shedding {
 
 impl Shedding {
     pub(super) fn accepted(&mut self, attempt: &Attempt) {
-        if attempt.group.is_repeat {
+        if attempt.queue_key.is_repeat {
             self.failed_retries = 0;
         }
     }
 
     pub(super) fn throttled(&mut self, attempt: &Attempt) -> Hint {
-        let Group { scope: target, is_repeat } = attempt.group;
+        let QueueKey { scope: target, is_repeat } = attempt.queue_key;
         self.failed_retries = self.failed_retries.saturating_add(usize::from(is_repeat));
         let previous = self.last.replace(target);
         let is_other_target = previous.is_some_and(|previous| previous != target);
@@ -55,7 +55,7 @@ mod tests {
     fn refusals_suggest_load_until_retries_keep_failing() {
         let mut shedding = Shedding::default();
         let attempt = |number, target, is_repeat| Attempt {
-            group: Group { scope: Scope::of(Some(target)), is_repeat },
+            queue_key: QueueKey { scope: Scope::of(Some(target)), is_repeat },
             ..Attempt::numbered(number)
         };
         let first = attempt(1, "a", false);

@@ -37,7 +37,7 @@ impl Scene {
 
     fn start_repeats(&mut self, count: usize) -> Vec<Attempt> {
         let mut attempts = self.start(count);
-        attempts.iter_mut().for_each(|attempt| attempt.group.is_repeat = true);
+        attempts.iter_mut().for_each(|attempt| attempt.queue_key.is_repeat = true);
         attempts
     }
 

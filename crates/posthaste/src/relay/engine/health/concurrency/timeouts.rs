@@ -88,7 +88,7 @@ impl Timeouts {
         }
 
         // A message that has failed before may just hang.
-        let is_queued = !attempt.group.is_repeat && self.shows_queue(number);
+        let is_queued = !attempt.queue_key.is_repeat && self.shows_queue(number);
         if is_queued {
             self.recent.retain(|(_, has_timed_out)| *has_timed_out);
         }
@@ -126,7 +126,7 @@ impl Timeouts {
     }
 
     fn add(&mut self, attempt: &Attempt, has_timed_out: bool) {
-        if attempt.group.is_repeat {
+        if attempt.queue_key.is_repeat {
             return;
         }
 
