@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use posthaste::ErrorKind;
+use posthaste::internal::CliHint;
 use posthaste::internal::escape::printable;
 use posthaste_connect::redact;
 
@@ -18,8 +19,8 @@ pub(crate) struct Failure {
     location: Option<String>,
     message: String,
     hint: Option<String>,
-    /// Whether a retry may succeed.
-    is_transient: bool,
+    /// The kind of the library's error that caused it.
+    kind: Option<ErrorKind>,
 }
 
 /// Longer messages are truncated.
@@ -27,7 +28,7 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 1_500;
 
 impl Failure {
     fn new(code: u8, message: String) -> Self {
-        Self { code, location: None, message, hint: None, is_transient: false }
+        Self { code, location: None, message, hint: None, kind: None }
     }
 
     /// An operational failure: exit code 1.
@@ -72,7 +73,12 @@ impl Failure {
 
     /// Whether a retry may succeed, as when a server is unreachable.
     pub(crate) fn is_transient(&self) -> bool {
-        self.is_transient
+        matches!(self.kind, Some(ErrorKind::Unavailable | ErrorKind::Conflict))
+    }
+
+    /// Whether the outbox's name belongs to a table of the application.
+    pub(crate) fn is_foreign_table(&self) -> bool {
+        self.kind == Some(ErrorKind::ForeignTable)
     }
 
     /// Whether it has a message to report, unlike a closed pipe or a failure that was already reported.
@@ -169,16 +175,15 @@ impl From<posthaste::Error> for Failure {
             }
             _ => Self::failed(message),
         };
-        failure.is_transient = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict);
-        if error.kind() == ErrorKind::PayloadTooLarge && failure.message.contains("max_allowed_packet") {
-            return failure
-                .hint("send a reference to the data instead, or raise max_allowed_packet on the server");
-        }
-        // The store's message may already include more specific advice.
-        let phrases = ["posthaste migrate", "this takes", "this requires"];
-        if !phrases.iter().any(|phrase| failure.message.contains(phrase)) {
-            failure.hint = hint_for(error.kind()).map(str::to_owned);
-        }
+        failure.kind = Some(error.kind());
+        let hint = match error.cli_hint() {
+            CliHint::General => hint_for(error.kind()),
+            CliHint::None => None,
+            CliHint::PacketLimit => {
+                Some("send a reference to the data instead, or raise max_allowed_packet on the server")
+            }
+        };
+        failure.hint = hint.map(str::to_owned);
         failure
     }
 }
@@ -240,6 +245,6 @@ impl posthaste_runtime::internal::Failure for Failure {
     }
 
     fn is_transient(&self) -> bool {
-        self.is_transient
+        self.is_transient()
     }
 }

@@ -13,7 +13,6 @@ use reqwest::{Response, StatusCode};
 
 pub(crate) const TIMED_OUT: &str = "timed out waiting for the webhook endpoint";
 pub(crate) const CONNECT_TIMED_OUT: &str = "timed out connecting to the webhook endpoint";
-const TLS_FAILED: &str = "TLS failed";
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
 
 /// Classifies a response by its status. `forwarder` is a proxy that may have sent the response itself.
@@ -69,29 +68,30 @@ pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Durati
     }
 }
 
-/// Narrows an outage that began once the request was sent, and so may be the request's fault.
-pub(crate) fn after_connecting(error: PublishError) -> PublishError {
-    // With TLS 1.3, a server refuses a client certificate after the client has finished its handshake.
-    if error.reason().starts_with(TLS_FAILED) { error } else { error.with_scope(Unknown) }
+/// Whether TLS is among the causes of an error.
+pub(crate) fn is_tls_failure(error: &(dyn Error + 'static)) -> bool {
+    causes(error).filter_map(|cause| cause.downcast_ref()).any(is_tls_error)
 }
 
-pub(crate) fn innermost_cause(mut cause: &(dyn Error + 'static)) -> String {
-    if let Some(refusal) = ProxyServer::tunnel_refusal(cause) {
+pub(crate) fn innermost_cause(error: &(dyn Error + 'static)) -> String {
+    if let Some(refusal) = ProxyServer::tunnel_refusal(error) {
         return refusal.to_owned();
     }
-    loop {
-        let inner = match cause.downcast_ref::<io::Error>() {
-            Some(io) if is_tls_error(io) => return format!("{TLS_FAILED}: {io}"),
-            Some(io) if io.kind() == io::ErrorKind::ConnectionRefused => {
-                return "connection refused".to_owned();
-            }
-            // `io::Error::source` skips the error that it wraps.
-            Some(io) => io.get_ref().map(|inner| inner as &(dyn Error + 'static)),
-            None => cause.source(),
-        };
-        match inner {
-            Some(inner) => cause = inner,
-            None => return cause.to_string(),
+
+    let known = causes(error).filter_map(|cause| cause.downcast_ref::<io::Error>()).find_map(|io| {
+        if is_tls_error(io) {
+            return Some(format!("TLS failed: {io}"));
         }
-    }
+        (io.kind() == io::ErrorKind::ConnectionRefused).then(|| "connection refused".to_owned())
+    });
+    known.unwrap_or_else(|| causes(error).last().unwrap_or(error).to_string())
+}
+
+/// An error and its sources, outermost first.
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&cause| match cause.downcast_ref::<io::Error>() {
+        // `io::Error::source` skips the error that it wraps.
+        Some(io) => io.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+        None => cause.source(),
+    })
 }

@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use posthaste::{Error, PublishError};
+use posthaste::{Error, FailureScope, PublishError};
 use posthaste_connect::addresses::{AddressOrder, ConnectError};
 use posthaste_connect::{Proxy, ProxyServer, Tls, TlsOptions, install_default_provider, invalid};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -148,12 +148,17 @@ impl Transport {
             }
             (false, true) => self.timed_out(),
             (true, false) => self.outage(error.without_url()),
-            (false, false) => failure::after_connecting(self.outage(error.without_url())),
+            // With TLS 1.3, a server refuses a client certificate after the client has finished its handshake.
+            (false, false) if failure::is_tls_failure(&error) => self.outage(error.without_url()),
+            // The request was sent, so the failure may be its own fault.
+            (false, false) => self.outage(error.without_url()).with_scope(FailureScope::Unknown),
         }
     }
 
     pub(crate) fn timed_out(&self) -> PublishError {
-        failure::after_connecting(PublishError::unavailable(self.annotate(failure::TIMED_OUT)).with_timeout())
+        PublishError::unavailable(self.annotate(failure::TIMED_OUT))
+            .with_timeout()
+            .with_scope(FailureScope::Unknown)
     }
 
     fn outage(&self, error: impl StdError + Send + Sync + 'static) -> PublishError {

@@ -50,8 +50,8 @@ impl Failure {
                 Error::new(ErrorKind::Unavailable, text)
             }
             Self::ConnectTimedOut => {
-                let text = format!("{operation}: the database did not answer in time; {SLOW_CONNECT_ADVICE}");
-                Error::new(ErrorKind::Unavailable, text)
+                let text = format!("{operation}: the database did not answer in time");
+                Error::new(ErrorKind::Unavailable, text).with_advice(SLOW_CONNECT_ADVICE)
             }
             Self::Mapped(error) => error,
         }

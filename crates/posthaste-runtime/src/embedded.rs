@@ -176,8 +176,8 @@ impl Source for Outboxes {
     ) -> Result<Opened, Error> {
         let outbox = &self.0[*index];
         if !outbox.admin.pending_migrations().await?.is_empty() {
-            let text = "the outbox is missing or has pending migrations; run `posthaste migrate`";
-            return Err(Error::new(ErrorKind::NotMigrated, text));
+            let text = "the outbox is missing or has pending migrations";
+            return Err(Error::needs_migration(text));
         }
         // `RuntimeBuilder::build` has logged the warnings.
         let relay = outbox.relay(outboxes).posthaste_quiet();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use posthaste::dialect::{sqlite_code, sqlite_error};
+use posthaste::dialect::{sqlite_code_error, sqlite_error};
 use posthaste::driver::{DriverError, ErrorCode};
 use posthaste::{Error, ErrorKind};
 use rusqlite::ffi;
@@ -51,19 +51,16 @@ pub(crate) fn is_fatal(error: &Error) -> bool {
 pub(crate) fn map_open(path: &Path, source: rusqlite::Error) -> Error {
     let name = path.display();
     let Err(io) = check_readable(path) else {
-        let (kind, reason) =
-            extended_code(&source).map_or((ErrorKind::Database, "SQLite reported an error"), sqlite_code);
-        return Error::new(kind, format!("opening {name}: {reason}")).with_source(source);
+        let code = extended_code(&source).unwrap_or(ffi::SQLITE_ERROR);
+        return sqlite_code_error(&format!("opening {name}"), code).with_source(source);
     };
     match io.kind() {
         std::io::ErrorKind::NotFound if path.parent().is_some_and(|parent| !parent.is_dir()) => {
             let message = format!("opening {name}: its directory does not exist");
             Error::new(ErrorKind::InvalidInput, message).with_source(source)
         }
-        std::io::ErrorKind::NotFound => Error::new(
-            ErrorKind::NotMigrated,
-            format!("no database at {name}; run `posthaste migrate` to create it"),
-        ),
+        std::io::ErrorKind::NotFound => Error::new(ErrorKind::NotMigrated, format!("no database at {name}"))
+            .with_specific_fix("run `posthaste migrate` to create it"),
         std::io::ErrorKind::PermissionDenied => {
             let message = format!("opening {name}: this user may not read the file");
             Error::new(ErrorKind::PermissionDenied, message).with_source(io)

@@ -100,19 +100,22 @@ impl Branch {
     /// Names the branch in an error of its store, and adds the fix for a missing table or privilege.
     pub(crate) fn explain(&self, error: &Error) -> Error {
         let Self { destination, table, .. } = self;
-        let problem = match error.kind() {
-            ErrorKind::NotMigrated => format!(
-                "its table {table} is missing, incomplete or hidden from this user; run `posthaste migrate` with the \
-                 relay's configuration, or `posthaste migrate --add-branch {destination}` (`Branches::create` in Rust); \
-                 if it was dropped on purpose, run `posthaste migrate --remove-branch {destination}` instead"
-            ),
-            ErrorKind::PermissionDenied => format!(
-                "{error}; on {table} and its side tables a user needs the privileges that it has on the outbox, and a relay \
+        let explained = match error.kind() {
+            ErrorKind::NotMigrated => {
+                let problem = format!("its table {table} is missing, incomplete or hidden from this user");
+                Error::new(ErrorKind::NotMigrated, problem).with_specific_fix(&format!(
+                    "run `posthaste migrate` with the relay's configuration, or `posthaste migrate --add-branch \
+                     {destination}` (`Branches::create` in Rust); if it was dropped on purpose, run \
+                     `posthaste migrate --remove-branch {destination}` instead"
+                ))
+            }
+            ErrorKind::PermissionDenied => error.copy_without_source().with_specific_fix(&format!(
+                "on {table} and its side tables a user needs the privileges that it has on the outbox, and a relay \
                  also needs INSERT; `posthaste migrate --print --grant ROLE=NAME` prints the statements"
-            ),
-            _ => error.to_string(),
+            )),
+            _ => error.copy_without_source(),
         };
-        Error::new(error.kind(), format!("the branch of {destination}: {problem}"))
+        explained.in_context(format_args!("the branch of {destination}"))
     }
 }
 

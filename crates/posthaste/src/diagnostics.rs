@@ -77,23 +77,27 @@ pub struct Finding {
     pub fix: Option<String>,
     /// The destination whose availability it reports, if any.
     pub destination: Option<String>,
+    /// Whether an error kept the check from running.
+    #[doc(hidden)]
+    pub is_incomplete: bool,
 }
 
 impl Finding {
     /// A check that passed.
     pub fn ok(check: &'static str, message: impl Into<String>) -> Self {
-        Self { check, severity: Severity::Ok, message: message.into(), fix: None, destination: None }
+        Self {
+            check,
+            severity: Severity::Ok,
+            message: message.into(),
+            fix: None,
+            destination: None,
+            is_incomplete: false,
+        }
     }
 
     /// A finding with [`Severity::Info`].
     pub fn info(check: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self {
-            check,
-            severity: Severity::Info,
-            message: message.into(),
-            fix: Some(fix.into()),
-            destination: None,
-        }
+        Self { severity: Severity::Info, fix: Some(fix.into()), ..Self::ok(check, message) }
     }
 
     /// A finding with [`Severity::Warning`].

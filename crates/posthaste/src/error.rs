@@ -47,13 +47,32 @@ pub struct Error(Box<Inner>);
 struct Inner {
     kind: ErrorKind,
     message: String,
+    /// The length of the message without its advice.
+    problem_len: usize,
+    cli_hint: CliHint,
     source: Option<BoxError>,
+}
+
+/// Separates an error's problem from its advice.
+const SEPARATOR: &str = "; ";
+
+/// The hint that a command prints below an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CliHint {
+    /// The general hint for the error's kind.
+    General,
+    /// No hint, because the message has a more specific fix.
+    None,
+    /// The hint about MySQL's `max_allowed_packet`.
+    PacketLimit,
 }
 
 impl Error {
     /// Creates an error. The message should name the cause and, if possible, the remedy.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self(Box::new(Inner { kind, message: message.into(), source: None }))
+        let message = message.into();
+        let problem_len = message.len();
+        Self(Box::new(Inner { kind, message, problem_len, cli_hint: CliHint::General, source: None }))
     }
 
     /// Adds the error that caused this one.
@@ -66,6 +85,64 @@ impl Error {
     /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
+    }
+
+    /// Appends advice to the message. `posthaste doctor` shows it apart from the problem.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_advice(mut self, advice: &str) -> Self {
+        self.0.message.push_str(SEPARATOR);
+        self.0.message.push_str(advice);
+        self
+    }
+
+    /// Appends advice that replaces the general hint for the error's kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_specific_fix(self, fix: &str) -> Self {
+        self.with_advice(fix).with_cli_hint(CliHint::None)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cli_hint(mut self, hint: CliHint) -> Self {
+        self.0.cli_hint = hint;
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn cli_hint(&self) -> CliHint {
+        self.0.cli_hint
+    }
+
+    /// Copies everything except the source.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy_without_source(&self) -> Self {
+        Self(Box::new(Inner { message: self.0.message.clone(), source: None, ..*self.0 }))
+    }
+
+    /// Puts `context` and a colon before the message.
+    pub(crate) fn in_context(mut self, context: impl fmt::Display) -> Self {
+        let prefix = format!("{context}: ");
+        self.0.message.insert_str(0, &prefix);
+        self.0.problem_len += prefix.len();
+        self
+    }
+
+    /// The message without its advice.
+    pub(crate) fn problem(&self) -> &str {
+        &self.0.message[..self.0.problem_len]
+    }
+
+    pub(crate) fn advice(&self) -> Option<&str> {
+        self.0.message.get(self.0.problem_len + SEPARATOR.len()..)
+    }
+
+    /// An [`ErrorKind::NotMigrated`] that `posthaste migrate` resolves.
+    #[doc(hidden)]
+    pub fn needs_migration(problem: impl Into<String>) -> Self {
+        Self::new(ErrorKind::NotMigrated, problem).with_specific_fix("run `posthaste migrate`")
     }
 
     pub(crate) fn invalid_input(message: impl Into<String>) -> Self {

@@ -13,10 +13,10 @@ pub const RESTORE_MIGRATION: &str = "restore side table rows";
 /// **Audience:** Posthaste's own crates.
 pub fn missing_rows(table: &str) -> Error {
     let text = format!(
-        "rows are missing from the side tables of {table} (its lanes or its migration history), as after a database \
-         cleaner or a schema-only restore; run `posthaste migrate` to restore them"
+        "rows are missing from the side tables of {table} (its lanes or its migration history), as \
+         after a database cleaner or a schema-only restore"
     );
-    Error::new(ErrorKind::NotMigrated, text)
+    Error::new(ErrorKind::NotMigrated, text).with_specific_fix("run `posthaste migrate` to restore them")
 }
 
 /// The error of a settle. A constraint that refuses an outcome is no fault of the message, and the relay searches for the

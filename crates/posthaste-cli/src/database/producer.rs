@@ -108,7 +108,7 @@ impl Submission {
 
 /// The failure for a producer's error, without its source: the server's text can quote the message.
 pub(super) fn redacted_failure(error: &Error) -> Failure {
-    Error::new(error.kind(), error.to_string()).into()
+    error.copy_without_source().into()
 }
 
 fn is_duplicate(error: &Error) -> bool {

@@ -166,7 +166,7 @@ fn print_diagnostics<T>(outcomes: &[Outcome<T>]) {
 /// An outbox's failure and its hint, on one line.
 pub(crate) fn explain(failure: &Failure, name: &str) -> String {
     // The table of an outbox among many does not come from --table.
-    let hint = Some(failure.hint_or("")).filter(|hint| !hint.is_empty() && !hint.ends_with("with --table"));
+    let hint = Some(failure.hint_or("")).filter(|hint| !hint.is_empty() && !failure.is_foreign_table());
     let text = hint.map_or_else(|| failure.text(), |hint| format!("{}; {hint}", failure.text()));
     advice::text(&text, Some(name))
 }

@@ -141,11 +141,10 @@ impl Connection {
             Err(failure) if failure.code() == Some(PRIVILEGE_REQUIRED) => {
                 let privilege =
                     if self.server.is_mariadb { "BINLOG ADMIN" } else { "SESSION_VARIABLES_ADMIN" };
-                let text = format!(
-                    "binlog_row_image in the database URL needs the privilege {privilege}; \
-                     grant it on *.*, or remove the parameter"
-                );
-                Err(Error::new(ErrorKind::PermissionDenied, text).into())
+                let text = format!("binlog_row_image in the database URL needs the privilege {privilege}");
+                Err(Error::new(ErrorKind::PermissionDenied, text)
+                    .with_advice("grant it on *.*, or remove the parameter")
+                    .into())
             }
             result => result.map(drop),
         }
@@ -251,8 +250,10 @@ impl Server {
 
         let (minimum, name) = if is_mariadb { ((10, 6), "MariaDB 10.6") } else { ((8, 0), "MySQL 8.0") };
         if server.version < minimum {
-            let text = format!("the server is {version:?}; posthaste works with {name} and later");
-            return Err(Error::new(ErrorKind::InvalidInput, text).into());
+            let text = format!("the server is {version:?}");
+            return Err(Error::new(ErrorKind::InvalidInput, text)
+                .with_advice(&format!("posthaste works with {name} and later"))
+                .into());
         }
         Ok(server)
     }

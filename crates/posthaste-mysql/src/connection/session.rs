@@ -103,9 +103,10 @@ impl Session {
         let flags = results.next().ok_or_else(missing_result)?.rows;
         let is_set = |flag| first::<String>(&flags, flag).map(|value| !matches!(value.as_str(), "0" | "OFF"));
         if is_set("engine")? {
-            let text =
-                "the server has innodb_read_only set and may be a replica; the relay needs the primary";
-            return Err(Error::new(ErrorKind::ReadOnly, text).into());
+            let text = "the server has innodb_read_only set and may be a replica";
+            return Err(Error::new(ErrorKind::ReadOnly, text)
+                .with_advice("the relay needs the primary")
+                .into());
         }
         if !is_set("server")? {
             return Ok(results.collect());

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use posthaste::fan_out::Transfer;
+use posthaste::internal::CliHint;
 use posthaste::internal::branch::copy_headers;
 use posthaste::internal::history::COLUMN;
 use posthaste::internal::stored_report::ascii_json;
@@ -147,7 +148,7 @@ impl Script {
                 "the headers of the message {} do not fit in a branch; raise max_allowed_packet",
                 stored.id
             );
-            return Err(Error::new(ErrorKind::PayloadTooLarge, text));
+            return Err(Error::new(ErrorKind::PayloadTooLarge, text).with_cli_hint(CliHint::PacketLimit));
         }
         Ok(Literal::raw("t.headers"))
     }

@@ -29,14 +29,14 @@ impl Warnings {
     }
 
     pub(crate) async fn all(&self) -> Result<Vec<String>, Error> {
-        let mut warnings = Vec::from_iter(self.other_engine().await?.map(to_warning));
+        let mut warnings = Vec::from_iter(self.other_engine().await?);
         self.has_warned.store(true, Ordering::Relaxed);
 
         // A proxy or another engine may refuse any of these statements, which must not hide the other warnings.
         warnings.extend(self.statement_binlog().await.ok().flatten());
         warnings.extend(self.multi_primary().await.ok().flatten());
-        warnings.extend(self.missing_sequence().await.ok().flatten().map(to_warning));
-        Ok(warnings)
+        warnings.extend(self.missing_sequence().await.ok().flatten());
+        Ok(warnings.into_iter().map(to_warning).collect())
     }
 
     pub(crate) async fn other_engine(&self) -> Result<Option<Finding>, Error> {
@@ -64,14 +64,14 @@ impl Warnings {
         )))
     }
 
-    pub(crate) async fn statement_binlog(&self) -> Result<Option<String>, Error> {
+    pub(crate) async fn statement_binlog(&self) -> Result<Option<Finding>, Error> {
         let rows = self.table.query(Purpose::Other, OPERATION, &self.sql.statement_binlog.text()).await?;
-        let warning = "relays cannot write to a logged database with binlog_format=STATEMENT; run \
-                       `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match";
-        Ok(rows.first().map(|_| warning.to_owned()))
+        let message = "relays cannot write to a logged database with binlog_format=STATEMENT";
+        let fix = "run `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match";
+        Ok(rows.first().map(|_| Finding::error("binlog", message, fix)))
     }
 
-    pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
+    pub(crate) async fn multi_primary(&self) -> Result<Option<Finding>, Error> {
         let rows =
             self.table.query(Purpose::Other, OPERATION, include_str!("multi_primary_settings.sql")).await?;
         let variable = |row| Some((get(row, "Variable_name").ok()?, get(row, "Value").ok()?));

@@ -138,6 +138,6 @@ impl Catalog {
 /// The error for an unrelated table that has the name of a side table.
 pub(super) fn foreign_side_table(name: &str) -> Error {
     let name = MySqlTable::quote(name);
-    let text = format!("{name} was not created by posthaste; choose another name");
-    Error::new(ErrorKind::ForeignTable, text)
+    let text = format!("{name} was not created by posthaste");
+    Error::new(ErrorKind::ForeignTable, text).with_advice("choose another name")
 }

@@ -230,15 +230,14 @@ pub(crate) fn check_engine(table: &str, engine: &str) -> Result<(), Error> {
     if engine.eq_ignore_ascii_case("InnoDB") {
         return Ok(());
     }
-    let text = if engine.is_empty() {
-        format!("{table} is a view; choose another name")
-    } else {
-        format!(
-            "{table} is {engine}, not an InnoDB table: it would not be part of a transaction; \
-             ALTER TABLE {table} ENGINE=InnoDB, or choose another name"
-        )
-    };
-    Err(Error::new(ErrorKind::ForeignTable, text))
+    if engine.is_empty() {
+        let text = format!("{table} is a view");
+        return Err(Error::new(ErrorKind::ForeignTable, text).with_advice("choose another name"));
+    }
+
+    let text = format!("{table} is {engine}, not an InnoDB table: it would not be part of a transaction");
+    let advice = format!("ALTER TABLE {table} ENGINE=InnoDB, or choose another name");
+    Err(Error::new(ErrorKind::ForeignTable, text).with_advice(&advice))
 }
 
 /// The definition of an existing table.
@@ -256,21 +255,20 @@ pub(crate) struct Definition {
 impl Definition {
     /// Checks that the table can be an outbox: it uses `InnoDB` and has the columns of velmie/outbox.
     pub(crate) fn check(&self, table: &MySqlTable) -> Result<(), Error> {
-        let refused = |text: String| Err(Error::new(ErrorKind::ForeignTable, text));
+        let refused = |text: String| Error::new(ErrorKind::ForeignTable, text);
         check_engine(&table.to_string(), &self.engine)?;
         for (name, types) in EXPECTED {
             match self.columns.iter().find(|(column, _)| column == name) {
                 None if name == CREATED_TS.0 && self.is_partitioned_mariadb => {}
                 None => {
-                    return refused(format!(
-                        "{table} exists but is not an outbox: it has no column {name}; choose another name"
-                    ));
+                    let text = format!("{table} exists but is not an outbox: it has no column {name}");
+                    return Err(refused(text).with_advice("choose another name"));
                 }
                 Some((_, found)) if !types.iter().any(|it| found.starts_with(it)) => {
                     let types = types.join(" or ");
-                    return refused(format!(
+                    return Err(refused(format!(
                         "{table} exists but is not an outbox: {name} is {found}, not {types}"
-                    ));
+                    )));
                 }
                 Some(_) => {}
             }

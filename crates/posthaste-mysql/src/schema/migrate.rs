@@ -154,11 +154,10 @@ impl Schema {
         }
         let state = self.state(session).await?;
         if !self.may_adopt && !state.adoption(self.options.lanes).is_empty() {
-            let text = format!(
-                "{} exists, and adopting it can take a long time; run `posthaste migrate` on it first (see docs/migrating.md)",
-                self.table.name
-            );
-            return Err(Error::new(ErrorKind::NotMigrated, text).into());
+            let text = format!("{} exists, and adopting it can take a long time", self.table.name);
+            return Err(Error::new(ErrorKind::NotMigrated, text)
+                .with_specific_fix("run `posthaste migrate` on it first (see docs/migrating.md)")
+                .into());
         }
 
         let mut missing = self.migrations();
@@ -309,11 +308,8 @@ impl Schema {
     }
 
     fn foreign_table(&self) -> Error {
-        let text = format!(
-            "{} exists, but is incomplete or was not created by posthaste; choose another name",
-            self.table.name
-        );
-        Error::new(ErrorKind::ForeignTable, text)
+        let text = format!("{} exists, but is incomplete or was not created by posthaste", self.table.name);
+        Error::new(ErrorKind::ForeignTable, text).with_advice("choose another name")
     }
 
     fn migration_error(&self, failure: Failure) -> Error {

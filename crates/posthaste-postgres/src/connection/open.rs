@@ -227,9 +227,10 @@ fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
     if config.get_password().is_none()
         && error.source().is_some_and(|cause| cause.to_string() == "password missing")
     {
-        let text = "connecting: the server refused the user (password missing); set the password in the URL, PGPASSWORD or \
-         ~/.pgpass";
-        return Error::new(ErrorKind::PermissionDenied, text).into();
+        let text = "connecting: the server refused the user (password missing)";
+        return Error::new(ErrorKind::PermissionDenied, text)
+            .with_advice("set the password in the URL, PGPASSWORD or ~/.pgpass")
+            .into();
     }
     error.into()
 }

@@ -18,13 +18,13 @@ pub(crate) struct Warnings {
     table: Arc<Table>,
     sequence: Arc<Sequence>,
     /// The warning from resolving the search path.
-    pub(crate) search_path: Option<String>,
+    pub(crate) search_path: Option<Finding>,
     /// Whether the warnings were logged or returned to a caller.
     has_reported: AtomicBool,
 }
 
 impl Warnings {
-    pub(crate) fn new(table: Arc<Table>, sequence: Arc<Sequence>, search_path: Option<String>) -> Self {
+    pub(crate) fn new(table: Arc<Table>, sequence: Arc<Sequence>, search_path: Option<Finding>) -> Self {
         Self { table, sequence, search_path, has_reported: AtomicBool::default() }
     }
 
@@ -54,7 +54,7 @@ impl Warnings {
         if !self.has_reported.load(Ordering::Relaxed) {
             self.log_once().await;
         } else if let Some(warning) = self.sequence.check_lag().await? {
-            tracing::warn!("{warning}");
+            tracing::warn!("{}", to_warning(warning));
         }
         Ok(())
     }
@@ -63,17 +63,17 @@ impl Warnings {
         Ok(self.table.other_engine().await?.map(OtherEngine::finding))
     }
 
-    pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
+    pub(crate) async fn multi_primary(&self) -> Result<Option<Finding>, Error> {
         let sql = Sql::new(self.table.name()).other_writers;
         let signs = self.table.query(Purpose::Other, "checking replication", &sql, &[]).await?;
         Ok(signs.first().map(|row| multi_primary_warning(row.get("sign"))))
     }
 
     async fn about_server(&self) -> Result<Vec<String>, Error> {
-        let mut warnings = Vec::from_iter(self.other_engine().await?.map(to_warning));
+        let mut warnings = Vec::from_iter(self.other_engine().await?);
         warnings.extend(self.search_path.clone());
         warnings.extend(self.multi_primary().await.ok().flatten());
-        Ok(warnings)
+        Ok(warnings.into_iter().map(to_warning).collect())
     }
 
     /// A check can fail for a role with few privileges, or on a locked table. That must not hide the other warnings.
@@ -86,7 +86,7 @@ impl Warnings {
 
         let unordered = settings.and_then(|settings| settings.check_order());
         let mut warnings = Vec::from_iter(unordered.map(to_warning));
-        warnings.extend(self.sequence.check_lag().await.ok().flatten());
+        warnings.extend(self.sequence.check_lag().await.ok().flatten().map(to_warning));
         if let Ok(Some(problem)) = missing_wake_row(&self.table, "checking the wake table").await {
             warnings.push(format!("{problem}; run `posthaste migrate` to restore it"));
         }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use posthaste::dialect::checks::to_warning;
 use posthaste::dialect::{DueSearch, Selection, fill_payloads, may_be_encoded, revision_in_epoch};
 use posthaste::{DueRecords, Error, Fetched, Key, Keys, MessageId, Page, Position};
 use tokio::time::Instant;
@@ -263,7 +264,7 @@ impl Reader {
             && rewinds.may_warn(Instant::now())
         {
             let evidence = format!("two pending messages have seq {}", record.position.major);
-            tracing::warn!("{}", self.sequence.lag_warning(&evidence));
+            tracing::warn!("{}", to_warning(self.sequence.lag_warning(&evidence)));
         }
     }
 

@@ -225,10 +225,10 @@ impl Schema {
 
     fn foreign_table(&self) -> Failure {
         let text = format!(
-            "{} or one of its side tables exists, but was not created by posthaste; choose another name",
+            "{} or one of its side tables exists, but was not created by posthaste",
             self.table.name()
         );
-        Error::new(ErrorKind::ForeignTable, text).into()
+        Error::new(ErrorKind::ForeignTable, text).with_advice("choose another name").into()
     }
 
     fn quoted_schema(&self) -> String {

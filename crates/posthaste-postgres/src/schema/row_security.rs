@@ -34,12 +34,13 @@ impl RowSecurity {
                 ["name", "command", "role", "passes_all"].map(|column| row.get::<_, &str>(column));
             let evaluate = format!("SELECT ({passes_all}) IS TRUE");
             if !client.query_typed_one(&evaluate, &[]).await?.get::<_, bool>(0) {
-                let text = format!(
-                    "row-level security on {table} can hide rows from {command} by the role {role}; this \
-                     requires `CREATE POLICY posthaste ON {table} TO {role} USING (true)` and no restrictive \
+                let text =
+                    format!("row-level security on {table} can hide rows from {command} by the role {role}");
+                let fix = format!(
+                    "this requires `CREATE POLICY posthaste ON {table} TO {role} USING (true)` and no restrictive \
                      policy for that role, or `ALTER ROLE {role} BYPASSRLS`"
                 );
-                return Err(Error::new(ErrorKind::PermissionDenied, text).into());
+                return Err(Error::new(ErrorKind::PermissionDenied, text).with_specific_fix(&fix).into());
             }
         }
         Ok(())

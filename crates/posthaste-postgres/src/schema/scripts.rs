@@ -4,7 +4,7 @@ use posthaste::dialect::{PostgresTable, literal};
 use posthaste::fan_out::branch_table;
 use posthaste::internal::schema::{self, DESTINATIONS, INBOX, OUTBOX};
 use posthaste::ops::CANCELLED;
-use posthaste::{Error, ErrorKind, Migration};
+use posthaste::{Error, Migration};
 
 use super::wake_trigger;
 use crate::options::PostgresOptions;
@@ -74,6 +74,6 @@ pub(crate) fn uninstall(table: &PostgresTable, destinations: &[String]) -> Strin
 
 /// Checks that this program supports the newest applied migration.
 pub(crate) fn check_version(version: Option<i64>) -> Result<(), Error> {
-    let text = "the outbox has no migrations; run `posthaste migrate`";
-    schema::check_version(version.ok_or_else(|| Error::new(ErrorKind::NotMigrated, text))?)
+    let text = "the outbox has no migrations";
+    schema::check_version(version.ok_or_else(|| Error::needs_migration(text))?)
 }

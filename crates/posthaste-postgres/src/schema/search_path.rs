@@ -3,8 +3,8 @@
 //! Only the server knows the search path, which can come from the URL, the role or the database. A store therefore
 //! assumes `public` until it has queried the server, which it does before its first operation.
 
-use posthaste::Error;
 use posthaste::dialect::PostgresTable;
+use posthaste::{Error, Finding};
 use posthaste_connect::{ConnectionString, Engine};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -13,11 +13,12 @@ use crate::connection::{Purpose, first_schema};
 use crate::error::Failure;
 use crate::table::Table;
 
+const CHECK: &str = "search_path";
 const OPERATION: &str = "connecting";
 pub(crate) const PUBLIC: &str = "public";
 
 /// Returns the outbox's qualified name, and a warning if the choice may surprise the user.
-pub(crate) async fn resolve(assumed: &Table) -> Result<(PostgresTable, Option<String>), Error> {
+pub(crate) async fn resolve(assumed: &Table) -> Result<(PostgresTable, Option<Finding>), Error> {
     let session = assumed.session(Purpose::Other, OPERATION).await?;
     let sql = include_str!("search_path.sql");
     let history = assumed.name().derived("migrations");
@@ -48,14 +49,16 @@ pub fn schema_in_url(url: &str) -> Option<String> {
 }
 
 /// Chooses as `psql` would, except that an outbox that exists only in `public` stays in use.
-fn choose_schema(assumed: &PostgresTable, row: &Row) -> (String, Option<String>) {
+fn choose_schema(assumed: &PostgresTable, row: &Row) -> (String, Option<Finding>) {
     let name = assumed.derived("");
     if let Some(schema) = row.get::<_, Option<String>>("found_in") {
         let warning = (schema != PUBLIC && row.get("is_in_public")).then(|| {
-            format!(
+            let message = format!(
                 "using {schema}.{name} because of the search_path, although public has an outbox too, which older \
-                 versions use; name the one you mean with `--table {schema}.{name}` or `--table public.{name}`"
-            )
+                 versions use"
+            );
+            let fix = format!("name the one you mean with `--table {schema}.{name}` or `--table public.{name}`");
+            Finding::warning(CHECK, message, fix)
         });
         return (schema, warning);
     }
@@ -66,11 +69,11 @@ fn choose_schema(assumed: &PostgresTable, row: &Row) -> (String, Option<String>)
     if first == PUBLIC || !row.get::<_, bool>("is_in_public") {
         return (first, None);
     }
-    let warning = format!(
-        "using {assumed}, although public is not in the search_path ({path}), because no schema in it has an outbox; \
-         name the one you mean with `--table public.{name}` or `--table {first}.{name}`"
+    let message = format!(
+        "using {assumed}, although public is not in the search_path ({path}), because no schema in it has an outbox"
     );
-    (PUBLIC.to_owned(), Some(warning))
+    let fix = format!("name the one you mean with `--table public.{name}` or `--table {first}.{name}`");
+    (PUBLIC.to_owned(), Some(Finding::warning(CHECK, message, fix)))
 }
 
 /// The search path that libpq's `options` parameter sets.

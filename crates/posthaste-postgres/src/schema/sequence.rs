@@ -59,7 +59,7 @@ impl Sequence {
     }
 
     /// A warning if the sequence lags behind the table.
-    pub(crate) async fn check_lag(&self) -> Result<Option<String>, Error> {
+    pub(crate) async fn check_lag(&self) -> Result<Option<Finding>, Error> {
         let operation = "checking the sequence";
         let rows = self.table.query(Purpose::Other, operation, &self.sql.sequence_lag, &[]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
@@ -73,12 +73,16 @@ impl Sequence {
     }
 
     /// Describes a lag and its fix.
-    pub(crate) fn lag_warning(&self, evidence: &str) -> String {
+    pub(crate) fn lag_warning(&self, evidence: &str) -> Finding {
         let table = self.table.name().qualified("");
-        format!(
+        let message = format!(
             "the sequence of {table} fell behind the table ({evidence}), so new messages can overtake older ones of \
-             their key; run `SELECT setval(pg_get_serial_sequence({}, 'seq'), max(seq)) FROM {table}`",
+             their key"
+        );
+        let fix = format!(
+            "run `SELECT setval(pg_get_serial_sequence({}, 'seq'), max(seq)) FROM {table}`",
             literal(&table)
-        )
+        );
+        Finding::error("sequence", message, fix)
     }
 }

@@ -12,7 +12,7 @@ use posthaste::internal::maintenance::Retention;
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::partitions::ExpiredCopies;
 use posthaste::internal::schema::INBOX;
-use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
+use posthaste::{Cleaner, Error, Finding, Inbox, Migration, Outbox, Waker};
 
 use super::jobs::Jobs;
 use crate::connection::Purpose;
@@ -336,7 +336,7 @@ impl PostgresStore {
         }
     }
 
-    fn build_jobs(&self, name: PostgresTable, search_path_warning: Option<String>) -> Jobs {
+    fn build_jobs(&self, name: PostgresTable, search_path_warning: Option<Finding>) -> Jobs {
         let Shared { options, pool, waker, configured, .. } = &*self.0;
         let table = Table::new(name, configured.connections().clone());
         Jobs::new(table, options, pool.listener().clone(), waker, search_path_warning)

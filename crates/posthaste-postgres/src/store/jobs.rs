@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use posthaste::Waker;
 use posthaste::internal::maintenance::Maintenance;
+use posthaste::{Finding, Waker};
 
 use crate::lease::Leaser;
 use crate::maintenance::{Deleter, ProcessedRows, Warnings};
@@ -34,7 +34,7 @@ impl Jobs {
         options: &Arc<PostgresOptions>,
         listener: Arc<Listener>,
         waker: &Waker,
-        search_path_warning: Option<String>,
+        search_path_warning: Option<Finding>,
     ) -> Self {
         let table = Arc::new(table);
         let lock = MigrationLock::new(table.name(), options.migration_timeout);

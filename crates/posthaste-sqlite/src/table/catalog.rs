@@ -52,10 +52,9 @@ impl Catalog {
 
         let side_tables = ["lane", "relay", "destination"].map(|suffix| self.name.derived(suffix));
         let Some(name) = side_tables.iter().find(|name| is_missing(name)) else { return error };
-        let message = format!(
-            "a table is missing ({name}); create it with the statement from `posthaste migrate --print`"
-        );
+        let message = format!("a table is missing ({name})");
         Error::new(ErrorKind::NotMigrated, message)
+            .with_specific_fix("create it with the statement from `posthaste migrate --print`")
     }
 
     /// The version according to the migration history, or `None` if the outbox does not exist.
@@ -128,14 +127,13 @@ impl Catalog {
     }
 
     fn not_migrated(&self, problem: &str) -> Error {
-        let message = format!("the outbox {:?} {problem}; run `posthaste migrate`", self.name.as_str());
-        Error::new(ErrorKind::NotMigrated, message)
+        let message = format!("the outbox {:?} {problem}", self.name.as_str());
+        Error::needs_migration(message)
     }
 }
 
 /// The error for a name that the application already uses.
 pub(crate) fn foreign_table(name: &str) -> Error {
-    let message =
-        format!("{name:?} exists, but it is not part of a Posthaste outbox; choose another table name");
-    Error::new(ErrorKind::ForeignTable, message)
+    let message = format!("{name:?} exists, but it is not part of a Posthaste outbox");
+    Error::new(ErrorKind::ForeignTable, message).with_advice("choose another table name")
 }

@@ -19,7 +19,7 @@ const RECREATE: &str = "create what is missing with the statements from `posthas
 const MIN_PARTITIONS_AHEAD: Duration = Duration::from_hours(72);
 const MAX_COUNTED: u64 = 10_000;
 
-/// An error finding from a store's message of the form `problem; fix`.
+/// An error finding from another program's message of the form `problem; fix`. For an [`Error`], use [`failed`].
 pub fn from_message(check: &'static str, text: &str, default_fix: &str) -> Finding {
     let (message, fix) = text.split_once("; ").unwrap_or((text, default_fix));
     Finding::error(check, message, fix)
@@ -44,7 +44,7 @@ pub fn failed(check: &'static str, error: &Error) -> Finding {
         ErrorKind::ReadOnly => "connect to a database that accepts writes",
         _ => "check that the database is available, and the address and TLS settings in its URL",
     };
-    let mut finding = from_message(check, &error.to_string(), fix);
+    let mut finding = Finding::error(check, error.problem(), error.advice().unwrap_or(fix));
     let cause = std::iter::successors(error.source(), |&cause| cause.source()).last();
     if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !finding.message.contains(cause)) {
         finding.message = format!("{}: {cause}", finding.message);
@@ -60,7 +60,7 @@ pub fn or_incomplete(check: &'static str, result: Result<Finding, Error>) -> Fin
 /// The warning that a check could not run.
 pub fn incomplete(check: &'static str, error: &Error) -> Finding {
     let fix = "resolve the other findings, then run `posthaste doctor` again";
-    Finding::warning(check, format!("not checked: {error}"), fix)
+    Finding { is_incomplete: true, ..Finding::warning(check, format!("not checked: {error}"), fix) }
 }
 
 /// Checks that the server, which `name` describes, accepts writes.
@@ -176,25 +176,18 @@ pub fn privileges(user: &str, missing: &[String]) -> Finding {
 
 /// The warning about a cluster with several primaries. `sign` is what was observed.
 #[doc(hidden)]
-pub fn multi_primary_warning(sign: &str) -> String {
-    format!(
-        "{sign}, so several servers may accept writes, which breaks the order within a key; \
-         send all producers and relays to one server"
-    )
+pub fn multi_primary_warning(sign: &str) -> Finding {
+    let message =
+        format!("{sign}, so several servers may accept writes, which breaks the order within a key");
+    Finding::warning("single_writer", message, "send all producers and relays to one server")
 }
 
 /// Checks the number of primaries, given a [`multi_primary_warning`] or none.
 #[doc(hidden)]
-pub fn single_writer(warning: Result<Option<String>, Error>) -> Finding {
+pub fn single_writer(warning: Result<Option<Finding>, Error>) -> Finding {
     let check = "single_writer";
-    let warning = match warning {
-        Ok(warning) => warning.unwrap_or_default(),
-        Err(error) => return incomplete(check, &error),
-    };
-    match warning.rsplit_once("; ") {
-        Some((message, fix)) => Finding::warning(check, message, fix),
-        None => Finding::ok(check, "no sign of a multi-primary cluster"),
-    }
+    let passed = || Finding::ok(check, "no sign of a multi-primary cluster");
+    or_incomplete(check, warning.map(|warning| warning.unwrap_or_else(passed)))
 }
 
 /// Checks that relays can store their reports.
@@ -315,4 +308,23 @@ async fn read_health(admin: &dyn Admin) -> Result<(Stats, Health), Error> {
         health.uncommitted = admin.uncommitted_backlog().await.ok().flatten();
     }
     Ok((reading.stats, health))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fix_comes_from_the_advice_and_not_from_a_semicolon() {
+        let problem = r#"the database "a; b" does not exist"#;
+        let error = || Error::new(ErrorKind::SchemaTooNew, problem);
+        let advised = error().with_advice("create it").with_advice("or not").in_context("connecting");
+
+        assert_eq!(failed("schema", &error()), Finding::error("schema", problem, "upgrade Posthaste"));
+        assert_eq!(advised.to_string(), format!("connecting: {problem}; create it; or not"));
+        assert_eq!(
+            failed("schema", &advised),
+            Finding::error("schema", format!("connecting: {problem}"), "create it; or not")
+        );
+    }
 }

@@ -253,11 +253,11 @@ pub fn refuse_rival(relays: &[RelayInfo], own: &str) -> Option<Error> {
     let is_rival =
         |relay: &&RelayInfo| relay.lease_left.is_some() && is_mover(relay) && !is_mover_into(relay, own);
     let RelayInfo { name, .. } = relays.iter().find(is_rival)?;
-    Some(Error::invalid_input(format!(
-        "the relay {name} sends every message to another destination, and this relay would take some away from it; for \
-         the messages in the branch of {own}, {}",
-        stranded_fix(own)
-    )))
+    let problem = format!(
+        "the relay {name} sends every message to another destination, and this relay would take some away from it"
+    );
+    let advice = format!("for the messages in the branch of {own}, {}", stranded_fix(own));
+    Some(Error::invalid_input(problem).with_advice(&advice))
 }
 
 impl fmt::Debug for Branches {

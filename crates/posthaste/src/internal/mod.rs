@@ -33,4 +33,5 @@ pub mod value;
 pub mod waiting;
 
 pub use crate::admin::{follow, positions};
+pub use crate::error::CliHint;
 pub use crate::recovery::refused_outcome;

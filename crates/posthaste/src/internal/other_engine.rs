@@ -46,7 +46,10 @@ impl OtherEngine {
     /// The error for an attempt to create an outbox, unless that is allowed.
     pub fn refusal(self) -> Option<Error> {
         self.conflict?;
-        Some(Error::invalid_input(format!("cannot create an outbox: {}; {USE_SUPPORTED}", self.problem())))
+        Some(
+            Error::invalid_input(format!("cannot create an outbox: {}", self.problem()))
+                .with_advice(USE_SUPPORTED),
+        )
     }
 
     /// Names the engine in an error from setting up a connection.
@@ -54,8 +57,11 @@ impl OtherEngine {
         if error.kind() == ErrorKind::Unavailable {
             return error;
         }
-        let text = format!("connecting: {}; {USE_SUPPORTED}", self.problem());
-        Error::new(error.kind(), text).with_source(error)
+        let text = format!("connecting: {}", self.problem());
+        Error::new(error.kind(), text)
+            .with_advice(USE_SUPPORTED)
+            .with_cli_hint(error.cli_hint())
+            .with_source(error)
     }
 
     fn problem(self) -> String {

@@ -102,9 +102,9 @@ pub fn check_version(version: i64) -> Result<(), Error> {
         return Ok(());
     }
     let text = format!(
-        "the tables have schema version {version}, but this program supports versions up to {NEWEST}; upgrade it"
+        "the tables have schema version {version}, but this program supports versions up to {NEWEST}"
     );
-    Err(Error::new(ErrorKind::SchemaTooNew, text))
+    Err(Error::new(ErrorKind::SchemaTooNew, text).with_advice("upgrade it"))
 }
 
 /// Checks that an addition can be applied.
@@ -116,14 +116,13 @@ pub async fn check_addition(store: &dyn Admin, name: &str, offered: &[&str]) -> 
         return Err(Addition::unknown(name, offered));
     }
     if !store.pending_migrations().await?.is_empty() {
-        return Err(Error::new(ErrorKind::NotMigrated, "migrations are pending; run `posthaste migrate`"));
+        return Err(Error::needs_migration("migrations are pending"));
     }
     Ok(())
 }
 
 /// The error for a user's own routine that has the name of the enqueue routine.
 pub fn foreign_routine(name: &str) -> Error {
-    let text =
-        format!("{name} exists and was not created by posthaste; rename it, then run `posthaste migrate`");
-    Error::new(ErrorKind::ForeignTable, text)
+    let text = format!("{name} exists and was not created by posthaste");
+    Error::new(ErrorKind::ForeignTable, text).with_specific_fix("rename it, then run `posthaste migrate`")
 }

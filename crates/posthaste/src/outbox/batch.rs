@@ -65,7 +65,10 @@ pub(super) fn check_duplicates(messages: &[Message]) -> Result<(), Error> {
 
 /// Adds the index of the offending message to an error.
 pub(super) fn at(index: usize, error: Error) -> Error {
-    Error::new(error.kind(), format!("message {index} (counting from 0): {error}")).with_source(error)
+    error
+        .copy_without_source()
+        .in_context(format_args!("message {index} (counting from 0)"))
+        .with_source(error)
 }
 
 pub(super) fn duplicate_key(key: Option<&str>) -> Error {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::error::{BoxError, Error, ErrorKind};
+use crate::error::{BoxError, Error};
 
 /// The operation and the grants that the errors of a withdrawal name.
 pub(super) const WITHDRAWING: &str = "withdrawing a message";
@@ -115,13 +115,8 @@ impl DriverError {
     }
 
     /// Converts to the public error type. An error that came from this crate is returned unchanged.
-    pub(super) fn into_error(
-        self,
-        operation: &str,
-        describe: impl FnOnce(&Self) -> (ErrorKind, String),
-    ) -> Error {
-        let (kind, text) = describe(&self);
-        let error = Error::new(kind, format!("{operation}: {text}"));
+    pub(super) fn into_error(self, operation: &str, describe: impl FnOnce(&Self) -> Error) -> Error {
+        let error = describe(&self).in_context(operation);
         match self.cause {
             Cause::Driver(source) => error.with_source(source),
             Cause::Withheld => error,

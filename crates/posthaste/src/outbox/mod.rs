@@ -29,7 +29,7 @@ pub use postgres::{
 };
 pub use script::{Answer, Dialect, Progress, Script, Step, Value, Work};
 pub(crate) use script::{Memory, run_script};
-pub use sqlite::{SQLITE_SCHEMA, SqliteTable, sqlite_code, sqlite_error};
+pub use sqlite::{SQLITE_SCHEMA, SqliteTable, sqlite_code, sqlite_code_error, sqlite_error};
 pub use transaction::{OutboxTransaction, Pending};
 
 use self::script::{Call, Io};

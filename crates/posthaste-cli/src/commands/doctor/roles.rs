@@ -26,10 +26,7 @@ pub(super) fn adapt(mut findings: Vec<Finding>, roles: &[Role], has_destination:
         check => OF_SERVER.contains(&check) || (maintains && OF_MESSAGE_TABLE.contains(&check)),
     });
 
-    for finding in findings
-        .iter_mut()
-        .filter(|it| it.severity == Severity::Warning && it.message.contains("not checked:"))
-    {
+    for finding in findings.iter_mut().filter(|it| it.is_incomplete) {
         finding.severity = Severity::Info;
         finding.fix = Some(FIX.to_owned());
     }

@@ -28,11 +28,8 @@ const MAX_PACKET: usize = 1 << 30;
 /// MySQL otherwise reports sizes that are up to a day old. MariaDB ignores the comment.
 const FRESH_STATISTICS: &str = "/*!80003 SET SESSION information_schema_stats_expiry = 0 */";
 
-fn binlog(warning: Option<String>) -> Finding {
-    match warning {
-        Some(warning) => checks::from_message("binlog", &warning, "set binlog_format to ROW"),
-        None => Finding::ok("binlog", "statement-based logging is off"),
-    }
+fn binlog(problem: Option<Finding>) -> Finding {
+    problem.unwrap_or_else(|| Finding::ok("binlog", "statement-based logging is off"))
 }
 
 struct Server {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mysql_async::Row;
+use posthaste::internal::CliHint;
 use posthaste::{Error, ErrorKind, MessageId, Page, Record};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -242,7 +243,7 @@ impl DocumentReader<'_> {
              max_allowed_packet, restart the relay and redrive the message",
             self.column
         );
-        Error::new(ErrorKind::PayloadTooLarge, text).into()
+        Error::new(ErrorKind::PayloadTooLarge, text).with_cli_hint(CliHint::PacketLimit).into()
     }
 }
 

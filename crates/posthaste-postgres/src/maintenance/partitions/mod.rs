@@ -100,8 +100,8 @@ async fn load_layout(table: &Table) -> Result<Layout, Error> {
     let sql = Sql::new(table.name()).list_partitions;
     let rows = inspect(table, &sql, &[(&name.qualified(""), Type::TEXT)]).await?;
     let Some(first) = rows.first() else {
-        let text = format!("{OPERATION}: {name} is missing; run `posthaste migrate`");
-        return Err(Error::new(ErrorKind::NotMigrated, text));
+        let text = format!("{OPERATION}: {name} is missing");
+        return Err(Error::needs_migration(text));
     };
     if !first.get::<_, bool>("partitioned") {
         let text =

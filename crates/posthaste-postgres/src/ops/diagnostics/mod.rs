@@ -56,8 +56,7 @@ impl Diagnostics<'_> {
         let connection = checks::connection(name, server.get("read_only"), fix);
         let schema = checks::Schema::load(admin).await;
         findings.extend([connection, or_incomplete("tls", self.tls(&server).await), schema.version()]);
-        let search_path = self.warnings.search_path.as_ref().and_then(|warning| warning.rsplit_once("; "));
-        findings.extend(search_path.map(|(message, fix)| Finding::warning("search_path", message, fix)));
+        findings.extend(self.warnings.search_path.clone());
         findings.push(checks::single_writer(self.warnings.multi_primary().await));
         if !schema.may_be_current() {
             return findings;
@@ -185,10 +184,8 @@ impl Diagnostics<'_> {
             let fix = format!("run `GRANT SELECT ON SEQUENCE {name} TO {role}`");
             return Ok(Finding::warning(check, message, fix));
         }
-        Ok(match self.sequence.check_lag().await? {
-            Some(lag) => checks::from_message(check, &lag, "advance the sequence with setval"),
-            None => Finding::ok(check, "consistent with the table"),
-        })
+        let lag = self.sequence.check_lag().await?;
+        Ok(lag.unwrap_or_else(|| Finding::ok(check, "consistent with the table")))
     }
 
     async fn row_security(&self) -> Result<Finding, Error> {

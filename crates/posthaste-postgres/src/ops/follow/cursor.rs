@@ -110,11 +110,9 @@ async fn read_head(table: &Table) -> Result<Head, Error> {
         return Err(Error::new(ErrorKind::Unavailable, text));
     }
     let Some(position) = row.get("position") else {
-        let text = format!(
-            "reading new messages requires SELECT on the sequence of {name}; `posthaste migrate --print --grant viewer=NAME` \
-             prints the statements"
-        );
-        return Err(Error::new(ErrorKind::PermissionDenied, text));
+        let text = format!("reading new messages requires SELECT on the sequence of {name}");
+        return Err(Error::new(ErrorKind::PermissionDenied, text)
+            .with_specific_fix("`posthaste migrate --print --grant viewer=NAME` prints the statements"));
     };
     Ok(Head { position, file: row.get("file"), now: row.get("now") })
 }

@@ -1,6 +1,6 @@
 //! Classifies MySQL and MariaDB errors by error number, or else by SQLSTATE, but never by message.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{CliHint, Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `operation` is a phrase such as "settling", and `grants` names the privileges it needs.
@@ -10,17 +10,17 @@ pub fn mysql_error(operation: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(operation, |error| describe(error, grants))
 }
 
-fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
+fn describe(error: &DriverError, grants: &str) -> Error {
     let message = &error.message;
     match &error.code {
-        ErrorCode::Connection => (ErrorKind::Unavailable, message.clone()),
+        ErrorCode::Connection => Error::new(ErrorKind::Unavailable, message.clone()),
         ErrorCode::MySql(number) if error.origin == Origin::Raised || (1642..=1644).contains(number) => {
-            let (kind, _) = describe_number(*number, "", "");
-            (kind, format!("a trigger refused the change (error {number}; {WITHHELD})"))
+            let kind = describe_number(*number, "", "").kind();
+            Error::new(kind, format!("a trigger refused the change (error {number}; {WITHHELD})"))
         }
         ErrorCode::MySql(number) => describe_number(*number, &without_values(*number, message), grants),
         ErrorCode::SqlState(state) => describe_state(state, message),
-        _ => (ErrorKind::Database, message.clone()),
+        _ => Error::new(ErrorKind::Database, message.clone()),
     }
 }
 
@@ -69,61 +69,68 @@ pub fn mysql_breaks_connection(number: u16) -> bool {
     (1152..=1161).contains(&number) || others.contains(&number)
 }
 
-fn describe_number(number: u16, message: &str, grants: &str) -> (ErrorKind, String) {
+fn describe_number(number: u16, message: &str, grants: &str) -> Error {
     use ErrorKind as Kind;
-    let text = |text: &str| text.to_owned();
     match number {
         1213 | 1020 | 3572 | 1412 => {
-            (Kind::Conflict, text("the transaction conflicted with another one; retry it from the start"))
+            Error::new(Kind::Conflict, "the transaction conflicted with another one")
+                .with_advice("retry it from the start")
         }
-        1205 => (Kind::Unavailable, text("a lock was not granted in time")),
-        1290 | 1792 | 1836 => (Kind::ReadOnly, text("the server is read-only; it may have become a replica")),
-        1044 | 1142 | 1143 | 1227 | 1370 => {
-            (Kind::PermissionDenied, format!("{message}; this requires {grants}, see docs/mysql.md"))
+        1205 => Error::new(Kind::Unavailable, "a lock was not granted in time"),
+        1290 | 1792 | 1836 => {
+            Error::new(Kind::ReadOnly, "the server is read-only").with_advice("it may have become a replica")
         }
+        1044 | 1142 | 1143 | 1227 | 1370 => Error::new(Kind::PermissionDenied, message)
+            .with_specific_fix(&format!("this requires {grants}, see docs/mysql.md")),
         1045 | 1130 | 1131 | 1132 | 1133 | 1251 | 1396 | 1698 | 1820 | 1862 | 2054 | 2061 | 3118 | 3955
-        | 4151 => (Kind::PermissionDenied, format!("the server refused the user ({message})")),
-        1049 => (Kind::InvalidInput, format!("{message}; create it, or name another one in the URL")),
-        1046 => (Kind::InvalidInput, format!("{message}; name one in the URL")),
-        1146 => (Kind::NotMigrated, format!("a table is missing ({message}); run `posthaste migrate`")),
-        1054 | 1072 | 1176 => (
-            Kind::NotMigrated,
-            format!("the tables have a different schema version ({message}); run `posthaste migrate`"),
-        ),
-        1153 | 1301 => {
-            (Kind::PayloadTooLarge, format!("it is larger than the server's max_allowed_packet ({message})"))
+        | 4151 => Error::new(Kind::PermissionDenied, format!("the server refused the user ({message})")),
+        1049 => {
+            Error::new(Kind::InvalidInput, message).with_advice("create it, or name another one in the URL")
         }
+        1046 => Error::new(Kind::InvalidInput, message).with_advice("name one in the URL"),
+        1146 => Error::needs_migration(format!("a table is missing ({message})")),
+        1054 | 1072 | 1176 => {
+            Error::needs_migration(format!("the tables have a different schema version ({message})"))
+        }
+        1153 | 1301 => Error::new(
+            Kind::PayloadTooLarge,
+            format!("it is larger than the server's max_allowed_packet ({message})"),
+        )
+        .with_cli_hint(CliHint::PacketLimit),
         3140 | 3141 | 3143 | 3144 | 4025 => {
             let text = "a value violates a table constraint, or a new payload is not JSON and this outbox requires that \
                         (see `posthaste migrate --payload binary`)";
-            (Kind::InvalidMessage, format!("{text} ({number}: {message})"))
+            Error::new(Kind::InvalidMessage, format!("{text} ({number}: {message})"))
         }
-        1264 | 1292 | 1300 | 1366 | 1406 | 3819 => {
-            (Kind::InvalidMessage, format!("a value does not fit into its column ({number}: {message})"))
-        }
-        1665 => (
-            Kind::Database,
-            text(
-                "binlog_format=STATEMENT does not allow writes under READ COMMITTED; run \
-                 `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match",
-            ),
+        1264 | 1292 | 1300 | 1366 | 1406 | 3819 => Error::new(
+            Kind::InvalidMessage,
+            format!("a value does not fit into its column ({number}: {message})"),
         ),
-        1526 => (Kind::Database, text("no partition covers the message; run `posthaste partitions`")),
-        1317 | 1927 => (Kind::Unavailable, text("the statement or its connection was killed")),
-        1969 | 3024 => (Kind::Unavailable, text("the statement exceeded the server's time limit")),
-        1040 | 1203 | 1226 => (Kind::Unavailable, format!("the server has too many connections ({message})")),
+        1665 => {
+            let advice = "run `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration \
+                          to match";
+            Error::new(Kind::Database, "binlog_format=STATEMENT does not allow writes under READ COMMITTED")
+                .with_advice(advice)
+        }
+        1526 => Error::new(Kind::Database, "no partition covers the message")
+            .with_advice("run `posthaste partitions`"),
+        1317 | 1927 => Error::new(Kind::Unavailable, "the statement or its connection was killed"),
+        1969 | 3024 => Error::new(Kind::Unavailable, "the statement exceeded the server's time limit"),
+        1040 | 1203 | 1226 => {
+            Error::new(Kind::Unavailable, format!("the server has too many connections ({message})"))
+        }
         1021 | 1037 | 1038 | 1041 | 1114 | 1135 => {
-            (Kind::Unavailable, format!("the server is out of memory or disk space ({message})"))
+            Error::new(Kind::Unavailable, format!("the server is out of memory or disk space ({message})"))
         }
         number if mysql_breaks_connection(number) => {
-            (Kind::Unavailable, format!("the server is unavailable ({message})"))
+            Error::new(Kind::Unavailable, format!("the server is unavailable ({message})"))
         }
-        number => (Kind::Database, format!("the server reported an error ({number}: {message})")),
+        number => Error::new(Kind::Database, format!("the server reported an error ({number}: {message})")),
     }
 }
 
 /// Classifies by SQLSTATE, for drivers that do not expose the error number.
-fn describe_state(state: &str, message: &str) -> (ErrorKind, String) {
+fn describe_state(state: &str, message: &str) -> Error {
     use ErrorKind as Kind;
     match state {
         "40001" => describe_number(1213, message, ""),
@@ -133,12 +140,12 @@ fn describe_state(state: &str, message: &str) -> (ErrorKind, String) {
         "70100" => describe_number(1317, message, ""),
         "28000" => describe_number(1045, message, ""),
         state if state.starts_with("08") => {
-            (Kind::Unavailable, format!("the server is unavailable ({message})"))
+            Error::new(Kind::Unavailable, format!("the server is unavailable ({message})"))
         }
         state => {
             let is_denial = state == "42000" && message.contains(" command denied to user ");
             let message = if is_denial { message } else { WITHHELD };
-            (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {message})"))
+            Error::new(Kind::Database, format!("the server reported an error (SQLSTATE {state}: {message})"))
         }
     }
 }

@@ -17,7 +17,7 @@ use super::due::{MYSQL_LATEST, due_micros};
 use super::failure::{DriverError, WITHDRAWER, WITHDRAWING};
 use super::script::{Answer, Call, Step, Value};
 use super::trace::TraceContext;
-use crate::error::{Error, ErrorKind};
+use crate::error::{CliHint, Error, ErrorKind};
 use crate::id::MessageId;
 use crate::message::Message;
 
@@ -197,7 +197,7 @@ impl<'a> Call<'a, Sql> {
             let text = format!(
                 "a message takes {longest} bytes as a statement, more than the server's max_allowed_packet of {max_packet}"
             );
-            return Err(Error::new(ErrorKind::PayloadTooLarge, text));
+            return Err(Error::new(ErrorKind::PayloadTooLarge, text).with_cli_hint(CliHint::PacketLimit));
         }
         Ok(CHUNK.bytes.min(max_packet - STATEMENT_OVERHEAD))
     }

@@ -4,6 +4,7 @@ use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{Cause, DriverError, ErrorCode, WITHHELD};
 
 const ERROR: i32 = 1;
+const CORRUPT: i32 = 11;
 const BUSY_SNAPSHOT: i32 = 517;
 const CONSTRAINT_CHECK: i32 = 275;
 const CONSTRAINT_NOTNULL: i32 = 1299;
@@ -15,11 +16,11 @@ const CONSTRAINT_TRIGGER: i32 = 1811;
 pub fn sqlite_error(operation: &str, error: DriverError) -> Error {
     error.into_error(operation, |error| match error.code {
         ErrorCode::Sqlite(code) => describe(code, &error.message),
-        _ => (ErrorKind::Database, "SQLite reported an error".to_owned()),
+        _ => Error::new(ErrorKind::Database, "SQLite reported an error"),
     })
 }
 
-fn describe(code: i32, message: &str) -> (ErrorKind, String) {
+fn describe(code: i32, message: &str) -> Error {
     // SQL functions share their code with schema errors, and quote their arguments.
     let schema_prefixes = [
         "no such ",
@@ -34,14 +35,27 @@ fn describe(code: i32, message: &str) -> (ErrorKind, String) {
 
     match sqlite_code(code) {
         (kind, _) if code == CONSTRAINT_TRIGGER => {
-            (kind, format!("a trigger refused the change (code {code}; {WITHHELD})"))
+            Error::new(kind, format!("a trigger refused the change (code {code}; {WITHHELD})"))
         }
-        (kind, text) if !is_safe => (kind, format!("{text} (code {code}; {WITHHELD})")),
+        _ if code & 0xff == CORRUPT => damaged_file(&format!(": {message}")),
+        (kind, text) if !is_safe => Error::new(kind, format!("{text} (code {code}; {WITHHELD})")),
         (kind @ (ErrorKind::Database | ErrorKind::InvalidMessage), text) => {
-            (kind, format!("{text}: {message}"))
+            Error::new(kind, format!("{text}: {message}"))
         }
-        (kind, text) => (kind, text.to_owned()),
+        (kind, text) => Error::new(kind, text),
     }
+}
+
+fn damaged_file(detail: &str) -> Error {
+    Error::new(ErrorKind::Database, "the database file is damaged")
+        .with_advice(&format!("restore it from a backup{detail}"))
+}
+
+/// The error for an extended result code, without SQLite's message.
+pub fn sqlite_code_error(operation: &str, code: i32) -> Error {
+    let (kind, text) = sqlite_code(code);
+    let error = if code & 0xff == CORRUPT { damaged_file("") } else { Error::new(kind, text) };
+    error.in_context(operation)
 }
 
 /// The error kind and description for an extended result code.
@@ -78,8 +92,7 @@ pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
         _ if code == CONSTRAINT_CHECK => (ErrorKind::InvalidMessage, "a value violates a table constraint"),
         // NOTADB
         26 => (ErrorKind::InvalidInput, "the file is not an SQLite database"),
-        // CORRUPT
-        11 => (ErrorKind::Database, "the database file is damaged; restore it from a backup"),
+        CORRUPT => (ErrorKind::Database, "the database file is damaged; restore it from a backup"),
         _ => (ErrorKind::Database, "SQLite reported an error"),
     }
 }

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-pub use error::{sqlite_code, sqlite_error};
+pub use error::{sqlite_code, sqlite_code_error, sqlite_error};
 pub use table::SqliteTable;
 
 use self::error::{is_version_mismatch, may_be_schema_error};
@@ -225,8 +225,8 @@ impl<'a> Call<'a, Sql> {
     }
 
     fn not_migrated(&self, what: &str) -> Error {
-        let text = format!("the outbox {:?} {what}; run `posthaste migrate`", self.sql.table.as_str());
-        Error::new(ErrorKind::NotMigrated, text)
+        let text = format!("the outbox {:?} {what}", self.sql.table.as_str());
+        Error::needs_migration(text)
     }
 
     fn too_new(&self, version: i64) -> Error {
@@ -239,9 +239,8 @@ impl<'a> Call<'a, Sql> {
 }
 
 fn foreign(name: &str) -> Error {
-    let text =
-        format!("{name:?} exists, but it is not part of a Posthaste outbox; choose another table name");
-    Error::new(ErrorKind::ForeignTable, text)
+    let text = format!("{name:?} exists, but it is not part of a Posthaste outbox");
+    Error::new(ErrorKind::ForeignTable, text).with_advice("choose another table name")
 }
 
 fn values<'a>(message: &'a Message, trace: &TraceContext, now: SystemTime) -> Result<Vec<Value<'a>>, Error> {
