@@ -14,7 +14,7 @@ use super::support::{CHECK, command};
 use super::triggers::{Role, Trigger};
 use crate::database::Target;
 use crate::database::dialect::Dialect;
-use crate::database::session::{Fault, Session};
+use crate::database::session::{Fault, Name, Session};
 use crate::failure::Failure;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -36,77 +36,7 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
     let all = Adoption::all(session).await?;
     for adoption in &all {
-        let source = adoption.source(session);
-        let mut health = health(session, adoption).await?;
-        if matches!(health, AdoptionHealth::Broken(_))
-            && let Some(finding) = renamed(session, adoption).await?
-        {
-            findings.push(finding);
-            continue;
-        }
-
-        let mut results = Results::default();
-        if matches!(
-            health,
-            AdoptionHealth::Working | AdoptionHealth::Unverified(_) | AdoptionHealth::Unknown(_)
-        ) && let Some(table) = Table::describe(session, &source).await?
-        {
-            match results.check(session, adoption.clone(), &table).await {
-                Err(fault) if fault.is_denied() && matches!(health, AdoptionHealth::Unknown(_)) => {}
-                Err(fault) if fault.is_denied() => health = AdoptionHealth::Unverified("its rows"),
-                Err(fault) if fault.is_late() || fault.is_busy() => {
-                    let message =
-                        format!("{source} has its triggers, but its rows could not be checked in time");
-                    results.findings.push(Finding::info(
-                        CHECK,
-                        message,
-                        "delete its old rows, or index its status",
-                    ));
-                }
-                result => result?,
-            }
-        }
-        if !results.findings.is_empty() {
-            findings.append(&mut results.findings);
-            continue;
-        }
-        findings.push(match health {
-            AdoptionHealth::Working if results.has_checked_rows => {
-                Finding::ok(CHECK, format!("{source} is forwarded into the outbox"))
-            }
-            AdoptionHealth::Working => Finding::ok(
-                CHECK,
-                format!("{source} is forwarded into the outbox; nothing tells whether a row was missed"),
-            ),
-            AdoptionHealth::Unverified(what) => Finding::info(
-                CHECK,
-                format!("{source} has its triggers, but this user cannot check {what}"),
-                format!(
-                    "run doctor as an administrator, or grant SELECT on {source} and {} to check its rows",
-                    session.own("key")
-                ),
-            ),
-            AdoptionHealth::Unknown(_) if results.has_checked_rows => Finding::info(
-                CHECK,
-                format!("no row of {source} was missed, but this user cannot check its triggers"),
-                "run doctor as a user with the TRIGGER privilege",
-            ),
-            AdoptionHealth::Unknown(name) => Finding::warning(
-                CHECK,
-                format!("the trigger {name} of {source} is missing or was renamed, and this user cannot see which"),
-                format!("run doctor as a user with the TRIGGER privilege, or grant SELECT on {source} to check its rows"),
-            ),
-            AdoptionHealth::Unpruned(problem)
-            | AdoptionHealth::Duplicated(problem)
-            | AdoptionHealth::Unmarked(problem)
-            | AdoptionHealth::Broken(problem) => Finding::error(
-                CHECK,
-                format!("{source} is adopted, but {problem}"),
-                format!(
-                    "run `{}` again with the table's columns, or with --undo", command(&source)
-                ),
-            ),
-        });
+        findings.extend(table_findings(session, adoption).await?);
     }
 
     // MariaDB visits every table to list the triggers, which is too slow to repeat for many outboxes without a reason.
@@ -121,6 +51,88 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
         findings.extend(unrecorded(session, &all).await?);
     }
     Ok(findings)
+}
+
+/// Checks the triggers and the rows of one adopted table.
+async fn table_findings(session: &mut Session, adoption: &Adoption) -> Result<Vec<Finding>, Fault> {
+    let source = adoption.source(session);
+    let mut health = health(session, adoption).await?;
+    if matches!(health, AdoptionHealth::Broken(_))
+        && let Some(finding) = renamed(session, adoption).await?
+    {
+        return Ok(vec![finding]);
+    }
+
+    let mut results = Results::default();
+    if matches!(health, AdoptionHealth::Working | AdoptionHealth::Unverified(_) | AdoptionHealth::Unknown(_))
+        && let Some(table) = Table::describe(session, &source).await?
+    {
+        match results.check(session, adoption.clone(), &table).await {
+            Err(fault) if fault.is_denied() && matches!(health, AdoptionHealth::Unknown(_)) => {}
+            Err(fault) if fault.is_denied() => health = AdoptionHealth::Unverified("its rows"),
+            Err(fault) if fault.is_late() || fault.is_busy() => {
+                let message = format!("{source} has its triggers, but its rows could not be checked in time");
+                results.findings.push(Finding::info(
+                    CHECK,
+                    message,
+                    "delete its old rows, or index its status",
+                ));
+            }
+            result => result?,
+        }
+    }
+    if results.findings.is_empty() {
+        return Ok(vec![health_finding(session, &source, health, results.has_checked_rows)]);
+    }
+    Ok(results.findings)
+}
+
+/// The finding for a table in whose rows no problem was found.
+fn health_finding(
+    session: &Session,
+    source: &Name,
+    health: AdoptionHealth,
+    has_checked_rows: bool,
+) -> Finding {
+    match health {
+        AdoptionHealth::Working if has_checked_rows => {
+            Finding::ok(CHECK, format!("{source} is forwarded into the outbox"))
+        }
+        AdoptionHealth::Working => Finding::ok(
+            CHECK,
+            format!("{source} is forwarded into the outbox; nothing tells whether a row was missed"),
+        ),
+        AdoptionHealth::Unverified(what) => Finding::info(
+            CHECK,
+            format!("{source} has its triggers, but this user cannot check {what}"),
+            format!(
+                "run doctor as an administrator, or grant SELECT on {source} and {} to check its rows",
+                session.own("key")
+            ),
+        ),
+        AdoptionHealth::Unknown(_) if has_checked_rows => Finding::info(
+            CHECK,
+            format!("no row of {source} was missed, but this user cannot check its triggers"),
+            "run doctor as a user with the TRIGGER privilege",
+        ),
+        AdoptionHealth::Unknown(name) => Finding::warning(
+            CHECK,
+            format!(
+                "the trigger {name} of {source} is missing or was renamed, and this user cannot see which"
+            ),
+            format!(
+                "run doctor as a user with the TRIGGER privilege, or grant SELECT on {source} to check its rows"
+            ),
+        ),
+        AdoptionHealth::Unpruned(problem)
+        | AdoptionHealth::Duplicated(problem)
+        | AdoptionHealth::Unmarked(problem)
+        | AdoptionHealth::Broken(problem) => Finding::error(
+            CHECK,
+            format!("{source} is adopted, but {problem}"),
+            format!("run `{}` again with the table's columns, or with --undo", command(source)),
+        ),
+    }
 }
 
 /// Reports an adopted table that was renamed and still has its triggers.

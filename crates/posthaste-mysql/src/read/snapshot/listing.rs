@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use posthaste::{Lane, Position, ReadRequest};
+use posthaste::dialect::Selection;
+use posthaste::{Keys, Lane, Position, ReadRequest};
 
 use crate::connection::Session;
 use crate::table::value::{Literal, int, limit};
@@ -23,6 +24,18 @@ pub(super) struct Listing {
     /// The limit for each scan.
     pub(super) limit: usize,
     pub(super) with_keys: bool,
+}
+
+impl Listing {
+    /// The first listing of a read. It covers all scans, with up to `scan_limit` entries for each.
+    pub(super) fn first(selection: &Selection<'_>, scan_limit: usize) -> Self {
+        let request = selection.read;
+        Self {
+            scans: request.scans.iter().map(|scan| scan.after).enumerate().collect(),
+            limit: selection.lookahead().saturating_add(request.in_hand.len()).min(scan_limit),
+            with_keys: request.keys != Keys::Except(Vec::new()),
+        }
+    }
 }
 
 impl ListingSql {

@@ -1,10 +1,10 @@
 //! Fills a page from listed entries, and loads only the rows that it may need.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use mysql_async::Row;
 use posthaste::dialect::{DueSearch, PageBuilder, Selection};
-use posthaste::{Key, Position};
+use posthaste::{Key, Lane, MessageId, Position};
 use uuid::Uuid;
 
 use crate::connection::{ResultSet, missing_result};
@@ -13,7 +13,7 @@ use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::listing::{Listing, ListingSql, scans_by_lane};
 use crate::read::snapshot::schedule::{Cursor, Schedule};
-use crate::table::Order;
+use crate::table::{MAX_ARMS, Order};
 
 /// How many more rows are loaded than a page lacks, once some have been skipped.
 const MIN_MARGIN: usize = 64;
@@ -41,7 +41,49 @@ pub(super) struct PageLoader<'a> {
 }
 
 impl PageLoader<'_> {
-    pub(super) async fn load(&mut self, ids: &[RowId]) -> Result<Rows, Failure> {
+    /// Adds the due rows that the search chose, and removes their lanes from `quiet`.
+    pub(super) async fn add_due(
+        &mut self,
+        withdrawn: &[MessageId],
+        quiet: &mut HashSet<Lane>,
+    ) -> Result<(), Failure> {
+        let due: Vec<_> = self.search.chosen().map(|(id, ..)| id).collect();
+        for row in self.load(&due).await?.into_values() {
+            // A row in the gap may precede this one.
+            quiet.remove(&row.record.lane);
+            if !withdrawn.contains(&row.record.id) {
+                self.page.add_due(row.loaded());
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the scans of the `quiet` lanes. The listing keeps as many other scans as fit into one query.
+    pub(super) fn end_scans(&mut self, listing: &mut Listing, quiet: &HashSet<Lane>) {
+        let scans = &self.selection.read.scans;
+        for (scan, _) in listing.scans.extract_if(.., |(scan, _)| quiet.contains(&scans[*scan].lane)) {
+            self.page.end(scan);
+        }
+        listing.scans.truncate(MAX_ARMS);
+    }
+
+    /// Adds the rows of the first listing. If the page is still short, it lists each scan up to `scan_limit` entries.
+    pub(super) async fn add_unscheduled(
+        &mut self,
+        listing: &Listing,
+        entries: Vec<Entry>,
+        scan_limit: usize,
+    ) -> Result<(), Failure> {
+        let scans = self.scan(listing, entries).await?;
+        if self.page.is_short() && listing.limit < scan_limit {
+            let rest = Listing { scans, limit: scan_limit - listing.limit, with_keys: true };
+            let entries = self.list(&rest).await?;
+            self.scan(&rest, entries).await?;
+        }
+        Ok(())
+    }
+
+    async fn load(&mut self, ids: &[RowId]) -> Result<Rows, Failure> {
         self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
         let mut rows = Rows::with_capacity(ids.len());
         let mut missing = Vec::new();
@@ -91,7 +133,7 @@ impl PageLoader<'_> {
     }
 
     /// Adds the rows of a listing to the page. Returns the scans that could continue, and from where.
-    pub(super) async fn scan(
+    async fn scan(
         &mut self,
         listing: &Listing,
         mut entries: Vec<Entry>,

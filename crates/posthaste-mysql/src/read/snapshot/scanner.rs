@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use posthaste::dialect::{DueSearch, Selection};
-use posthaste::{Fetched, Keys, Lane, MessageId, Page, Position, ReadRequest};
+use posthaste::{Fetched, Lane, MessageId, Page, Position, ReadRequest};
 use uuid::Uuid;
 
 use crate::connection::{Isolation, ResultSet, Session, get, missing_result};
@@ -118,11 +118,7 @@ impl SnapshotScanner {
         let request = selection.read;
         // One more entry shows whether the scan has reached its end.
         let scan_limit = request.max_scanned.saturating_add(1);
-        let mut listing = Listing {
-            scans: request.scans.iter().map(|scan| scan.after).enumerate().collect(),
-            limit: selection.lookahead().saturating_add(request.in_hand.len()).min(scan_limit),
-            with_keys: request.keys != Keys::Except(Vec::new()),
-        };
+        let mut listing = Listing::first(selection, scan_limit);
 
         let crossing = self.gaps.plan(session, order, selection).await?;
         let crowded = crossing.as_ref().map_or(&[][..], |crossing| &crossing.crowded);
@@ -163,21 +159,9 @@ impl SnapshotScanner {
             preloaded: Rows::new(),
         };
 
-        let due: Vec<_> = loader.search.chosen().map(|(id, ..)| id).collect();
-        for row in loader.load(&due).await?.into_values() {
-            // A row in the gap may precede this one.
-            quiet.remove(&row.record.lane);
-            if !withdrawn.contains(&row.record.id) {
-                loader.page.add_due(row.loaded());
-            }
-        }
-
+        loader.add_due(withdrawn, &mut quiet).await?;
         quiet.extend(empty);
-        for (scan, _) in listing.scans.extract_if(.., |(scan, _)| quiet.contains(&request.scans[*scan].lane))
-        {
-            loader.page.end(scan);
-        }
-        listing.scans.truncate(MAX_ARMS);
+        loader.end_scans(&mut listing, &quiet);
 
         let entries = match listed {
             Some(rows) if opening == Opening::Rows => {
@@ -187,28 +171,33 @@ impl SnapshotScanner {
             Some(entries) => loader.decode(&listing, entries.rows)?,
             None => loader.list(&listing).await?,
         };
-        let scans = loader.scan(&listing, entries).await?;
-
-        if loader.page.is_short() && listing.limit < scan_limit {
-            let rest = Listing { scans, limit: scan_limit - listing.limit, with_keys: true };
-            let entries = loader.list(&rest).await?;
-            loader.scan(&rest, entries).await?;
-        }
+        loader.add_unscheduled(&listing, entries, scan_limit).await?;
 
         let (fetched, deferred) = loader.search.finish(loader.page);
-        let listed = loader.listed;
-        self.remember(selection, &fetched.page, has_blockers);
-
+        let snapshot = Snapshot { fetched, deferred, listed: loader.listed };
+        self.remember(selection, &snapshot.fetched.page, has_blockers);
         if let Some(crossing) = &crossing {
-            let firsts: HashMap<_, _> = listed.iter().rev().copied().collect();
-            let seen = listing.scans.iter().map(|&(scan, _)| {
-                let revision = revisions.get(&request.scans[scan].lane).copied().unwrap_or(0);
-                (scan, revision, firsts.get(&scan).copied())
-            });
-            let has_ended = listing.scans.iter().all(|(scan, _)| fetched.page.reached[*scan].end);
-            self.gaps.record(crossing, request, seen, has_ended);
+            self.record_gaps(crossing, request, &listing, &revisions, &snapshot);
         }
-        Ok(Snapshot { fetched, deferred, listed })
+        Ok(snapshot)
+    }
+
+    /// Records where each scan found its first row.
+    fn record_gaps(
+        &self,
+        crossing: &Crossing,
+        request: &ReadRequest,
+        listing: &Listing,
+        revisions: &HashMap<Lane, i64>,
+        snapshot: &Snapshot,
+    ) {
+        let firsts: HashMap<_, _> = snapshot.listed.iter().rev().copied().collect();
+        let seen = listing.scans.iter().map(|&(scan, _)| {
+            let revision = revisions.get(&request.scans[scan].lane).copied().unwrap_or(0);
+            (scan, revision, firsts.get(&scan).copied())
+        });
+        let has_ended = listing.scans.iter().all(|(scan, _)| snapshot.fetched.page.reached[*scan].end);
+        self.gaps.record(crossing, request, seen, has_ended);
     }
 
     /// Notes what the next read can expect.

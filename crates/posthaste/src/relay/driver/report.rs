@@ -218,14 +218,7 @@ impl Reporter {
             }
             Notice::Retried { attempt: Attempt { dest, ref record, .. }, ref error, after, attempts } => {
                 counters.retried.add(1);
-                let id = record.id;
-                let event_type = &record.event_type;
-                let reason = error.reason();
-                if attempts > record.attempts {
-                    tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
-                } else if self.may_log(Condition::UncountedRetry(dest)) {
-                    tracing::warn!(%id, event_type, reason, "publishing failed; retrying without counting an attempt");
-                }
+                self.log_retry(dest, record, error, attempts, after);
                 Event::Retried { destination: name(dest), record, error, after }
             }
             Notice::DeadLettered { attempt: Attempt { dest, ref record, .. }, ref error, attempts } => {
@@ -237,26 +230,46 @@ impl Reporter {
                 Event::Died { destination: name(dest), record, error }
             }
             Notice::Released { id, dest, class } => {
-                let reason = match class {
-                    FailureClass::Unavailable => ReleaseReason::Unavailable,
-                    FailureClass::Throttled { .. } => ReleaseReason::Throttled,
-                    FailureClass::Failed | FailureClass::Rejected => ReleaseReason::BatchFailed,
-                };
                 shared.history.released(id);
-                return shared.hooks.released(id, name(dest), reason);
+                return shared.hooks.released(id, name(dest), release_reason(class));
             }
             Notice::Stale(dest) => return counters.by_dest[dest].stale.add(1),
-            Notice::Saturated => {
-                if self.may_log(Condition::Saturation) {
-                    let limit = shared.config.settings.limits.deferred_keys;
-                    tracing::warn!(
-                        limit,
-                        "too many keys are waiting; newer keyed messages in their lanes wait too"
-                    );
-                }
-                return;
-            }
+            Notice::Saturated => return self.log_saturation(shared),
         };
         shared.hooks.emit(&event);
+    }
+
+    /// `attempts` is the record's count after this failure.
+    fn log_retry(
+        &mut self,
+        dest: usize,
+        record: &Record,
+        error: &PublishError,
+        attempts: u32,
+        after: Duration,
+    ) {
+        let id = record.id;
+        let event_type = &record.event_type;
+        let reason = error.reason();
+        if attempts > record.attempts {
+            tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
+        } else if self.may_log(Condition::UncountedRetry(dest)) {
+            tracing::warn!(%id, event_type, reason, "publishing failed; retrying without counting an attempt");
+        }
+    }
+
+    fn log_saturation(&mut self, shared: &Shared) {
+        if self.may_log(Condition::Saturation) {
+            let limit = shared.config.settings.limits.deferred_keys;
+            tracing::warn!(limit, "too many keys are waiting; newer keyed messages in their lanes wait too");
+        }
+    }
+}
+
+fn release_reason(class: FailureClass) -> ReleaseReason {
+    match class {
+        FailureClass::Unavailable => ReleaseReason::Unavailable,
+        FailureClass::Throttled { .. } => ReleaseReason::Throttled,
+        FailureClass::Failed | FailureClass::Rejected => ReleaseReason::BatchFailed,
     }
 }

@@ -101,6 +101,20 @@ struct Plan {
     began: Instant,
 }
 
+impl Plan {
+    /// The lanes that the job's next fetch reads alone, so that they catch up.
+    fn lagging_lanes(&self, pages: &BTreeMap<Lane, LanePage>, shape: PageShape) -> Vec<Lane> {
+        // A full page can end within a lane that is not sparse.
+        let is_cut = self.is_catch_up || shape.rows >= self.page.rows;
+        let min_rows = if is_cut { 1 } else { self.max_scanned / 2 };
+        let mut lagging = sparse_lanes(pages, min_rows);
+        if !self.is_catch_up && lagging.len() * 2 > pages.len() {
+            lagging.clear();
+        }
+        lagging
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Fetcher {
     config: Arc<Config>,
@@ -340,12 +354,7 @@ impl Fetcher {
         let capacities: Vec<_> = destinations.map(|dest| buffer.quota(dest).capacity()).collect();
         let is_poll = scope.may_poll && self.poll.is_due(now);
 
-        // The rows that a key wants: none until its queue is half empty.
-        let demand = |key: &Key, dest: Option<usize>| {
-            let Some(dest) = dest.or_else(|| buffer.last_destination(key)) else { return key_limit };
-            let free = if capacities[dest].is_some() { buffer.key_capacity(key, dest) } else { 0 };
-            if free * 2 >= buffer.quota(dest).key_limit() { free } else { 0 }
-        };
+        let demand = |key: &Key, dest| key_demand(buffer, &capacities, key, dest).unwrap_or(key_limit);
         // The destinations whose capacity a job needs, and how many rows it wants.
         let needs = |job| match job {
             Job::Destination(dest) => (dest..=dest, usize::MAX),
@@ -372,22 +381,10 @@ impl Fetcher {
         let job = self.schedules[index].job();
         self.schedules[index..].rotate_left(1);
 
-        let (destinations, mut wanted) = needs(job);
-        let free = &capacities[destinations];
-        let free_rows: usize = free.iter().flatten().map(|free| free.rows).sum();
-        let free_bytes: usize = free.iter().flatten().map(|free| free.bytes).sum();
+        let (destinations, wanted) = needs(job);
         let is_catch_up = !self.schedules.last()?.lagging().is_empty();
-        if is_catch_up {
-            wanted = wanted.min((free_rows * lanes.len()).div_ceil(self.lanes.len()));
-        }
-
-        let key_demands = lanes.iter().flat_map(|lane| &lane.demand).copied();
-        let wanted = key_demands.clone().reduce(usize::saturating_add).unwrap_or(wanted);
-        let page = Capacity {
-            rows: free_rows.min(wanted).min(self.config.settings.limits.page_rows),
-            bytes: free_bytes.min(self.page_bytes),
-        };
-        let max_per_key = key_demands.max().unwrap_or(key_limit);
+        let page = self.page_size(&capacities[destinations], wanted, &lanes, is_catch_up);
+        let max_per_key = lanes.iter().flat_map(|lane| &lane.demand).copied().max().unwrap_or(key_limit);
 
         let is_poll = is_poll && job == Job::Tail;
         let mut plan = Plan {
@@ -410,6 +407,28 @@ impl Fetcher {
         }
         self.in_flight = Some(plan);
         Some(request)
+    }
+
+    /// The size of the page for a job that wants `wanted` rows. `free` is the capacity of its destinations.
+    fn page_size(
+        &self,
+        free: &[Option<Capacity>],
+        mut wanted: usize,
+        lanes: &[LanePlan],
+        is_catch_up: bool,
+    ) -> Capacity {
+        let free_rows: usize = free.iter().flatten().map(|free| free.rows).sum();
+        let free_bytes: usize = free.iter().flatten().map(|free| free.bytes).sum();
+        if is_catch_up {
+            wanted = wanted.min((free_rows * lanes.len()).div_ceil(self.lanes.len()));
+        }
+
+        let key_demands = lanes.iter().flat_map(|lane| &lane.demand).copied();
+        let wanted = key_demands.reduce(usize::saturating_add).unwrap_or(wanted);
+        Capacity {
+            rows: free_rows.min(wanted).min(self.config.settings.limits.page_rows),
+            bytes: free_bytes.min(self.page_bytes),
+        }
     }
 
     /// The lanes in which a job has work now.
@@ -584,16 +603,33 @@ impl Fetcher {
         pages.retain(|lane, _| !plan.reset.contains(lane));
 
         if plan.job.waits_for_capacity() {
-            // A full page can end within a lane that is not sparse.
-            let is_cut = plan.is_catch_up || shape.rows >= plan.page.rows;
-            let min_rows = if is_cut { 1 } else { plan.max_scanned / 2 };
-            let mut lagging = sparse_lanes(&pages, min_rows);
-            if !plan.is_catch_up && lagging.len() * 2 > pages.len() {
-                lagging.clear();
-            }
+            let lagging = plan.lagging_lanes(&pages, shape);
             self.schedules.last_mut()?.set_lagging(lagging);
         }
 
+        let received = self.admit(&plan, pages, horizon, buffer, dispatcher, now);
+        let is_productive = received.admitted.iter().any(|count| *count > 0);
+        self.poll.found_rows(received.admitted.iter().sum(), now);
+        self.pace(&plan, shape, is_productive, total_lanes, now);
+        if plan.is_poll {
+            self.begin_sweep(buffer, dispatcher, now);
+        }
+        if self.sweep.are_keys_hopping(now) {
+            self.poll.not_after(self.sweep.due_at(now).max(now + MIN_FETCH_COST));
+        }
+        Some(received)
+    }
+
+    /// Gives each lane its part of a page, in the order of the plan.
+    fn admit(
+        &mut self,
+        plan: &Plan,
+        mut pages: BTreeMap<Lane, LanePage>,
+        horizon: Option<Position>,
+        buffer: &mut Buffer,
+        dispatcher: &mut Dispatcher,
+        now: Instant,
+    ) -> Received {
         let limits = self.config.settings.limits;
         let took = now - plan.began;
         let total = |count: fn(&LaneReader) -> usize| self.lanes.values().map(count).sum::<usize>();
@@ -634,16 +670,7 @@ impl Fetcher {
         if has_hopped {
             self.sweep.hopped(now);
         }
-        let is_productive = admitted.iter().any(|count| *count > 0);
-        self.poll.found_rows(admitted.iter().sum(), now);
-        self.pace(&plan, shape, is_productive, total_lanes, now);
-        if plan.is_poll {
-            self.begin_sweep(buffer, dispatcher, now);
-        }
-        if self.sweep.are_keys_hopping(now) {
-            self.poll.not_after(self.sweep.due_at(now).max(now + MIN_FETCH_COST));
-        }
-        Some(Received { admitted, took, is_saturated })
+        Received { admitted, took, is_saturated }
     }
 
     fn reset_if_revised(&mut self, id: Lane, reached: &Reached, buffer: &mut Buffer) {
@@ -731,4 +758,16 @@ impl Fetcher {
     pub(super) fn check(&self) {
         self.lanes.values().for_each(LaneReader::check);
     }
+}
+
+/// The rows that a key wants, which is zero until its queue is half empty. `None`: its destination is unknown.
+fn key_demand(
+    buffer: &Buffer,
+    capacities: &[Option<Capacity>],
+    key: &Key,
+    dest: Option<usize>,
+) -> Option<usize> {
+    let dest = dest.or_else(|| buffer.last_destination(key))?;
+    let free = if capacities[dest].is_some() { buffer.key_capacity(key, dest) } else { 0 };
+    Some(if free * 2 >= buffer.quota(dest).key_limit() { free } else { 0 })
 }

@@ -178,6 +178,11 @@ impl Symptom {
         matches!(self.class, FailureClass::Unavailable | FailureClass::Throttled { .. })
     }
 
+    /// Whether too many simultaneous requests may have caused it.
+    fn may_be_load(&self, policy: Policy<'_>) -> bool {
+        policy.is_adaptive && self.is_outage() && !self.is_denied
+    }
+
     fn counts_if_blamed(&self, retry: &RetryPolicy) -> bool {
         match self.class {
             FailureClass::Failed | FailureClass::Rejected => self.exempt.is_none(),
@@ -212,79 +217,95 @@ pub(super) fn decide(
     policy: Policy<'_>,
 ) -> Decision {
     let symptom = Symptom::of(error, message, target, policy.retry);
-    let class = symptom.treated_as();
-    let is_outage = symptom.is_outage();
-    let is_first = message.failures == 0;
-    let could_count = symptom.counts_if_blamed(policy.retry);
-    let delay = symptom.exempt.unwrap_or(RetryDelay::Policy);
-    let may_be_load = policy.is_adaptive && is_outage && !symptom.is_denied;
+    let may_be_load = symptom.may_be_load(policy);
     let congestion =
         (may_be_load && congestion_of(error) == Congestion::Failure).then_some(Congestion::BlamedFailure);
-    let free = Decision { impact: Impact::Key, cost: 0, delay, charge: Charge::Message, class, congestion };
-
-    if symptom.is_blamed(message, target) {
-        let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
-        let is_owed = message.previous == Charge::Deferred
-            && symptom.scope.is_some()
-            && !policy.retry.is_exhausted(message.attempts.saturating_add(1));
-
-        // A restart of the server also loses requests that later ones overtake, so one such failure is not enough. Behind a
-        // proxy, the retry fails in the same way during the restart, but other messages then fail too.
-        let others_fail =
-            target.is_unreachable || (message.blame == Blame::Overtaken && target.unexplained > 0);
-        let is_shared = others_fail && message.blame < Blame::Proven && !symptom.is_denied;
-
-        // The last answers of a server that has stopped can also arrive after its first failure.
-        let may_be_shutdown = message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
-        let is_new = is_first || may_be_shutdown;
-
-        return match (could_count, is_outage) {
-            (true, true) if is_new || is_shared => {
-                Decision { delay: backoff, charge: Charge::Deferred, ..free }
-            }
-            (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
-            (false, true) => Decision { delay: backoff, ..free },
-            (false, false) => free,
-        };
-    }
-
-    let Some(scope) = symptom.scope else {
-        return Decision {
-            impact: Impact::Destination,
-            delay: RetryDelay::Outage,
-            charge: Charge::Target,
-            ..free
-        };
+    let free = Decision {
+        impact: Impact::Key,
+        cost: 0,
+        delay: symptom.exempt.unwrap_or(RetryDelay::Policy),
+        charge: Charge::Message,
+        class: symptom.treated_as(),
+        congestion,
     };
 
+    if symptom.is_blamed(message, target) {
+        return charge_message(&symptom, message, target, policy.retry, free);
+    }
+    if symptom.scope.is_some() {
+        return charge_target(error, &symptom, message, target, policy, free);
+    }
+    Decision { impact: Impact::Destination, delay: RetryDelay::Outage, charge: Charge::Target, ..free }
+}
+
+/// Decides about a failure that the message has caused. `free` is the decision that counts no attempt.
+fn charge_message(
+    symptom: &Symptom,
+    message: MessageFacts,
+    target: TargetFacts,
+    retry: &RetryPolicy,
+    free: Decision,
+) -> Decision {
+    let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
+    let is_owed = message.previous == Charge::Deferred
+        && symptom.scope.is_some()
+        && !retry.is_exhausted(message.attempts.saturating_add(1));
+
+    // A restart of the server also loses requests that later ones overtake, so one such failure is not enough. Behind a
+    // proxy, the retry fails in the same way during the restart, but other messages then fail too.
+    let others_fail = target.is_unreachable || (message.blame == Blame::Overtaken && target.unexplained > 0);
+    let is_shared = others_fail && message.blame < Blame::Proven && !symptom.is_denied;
+
+    // The last answers of a server that has stopped can also arrive after its first failure.
+    let may_be_shutdown = message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
+    let is_new = message.failures == 0 || may_be_shutdown;
+
+    match (symptom.counts_if_blamed(retry), symptom.is_outage()) {
+        (true, true) if is_new || is_shared => Decision { delay: backoff, charge: Charge::Deferred, ..free },
+        (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
+        (false, true) => Decision { delay: backoff, ..free },
+        (false, false) => free,
+    }
+}
+
+/// Decides about a failure that the target may have caused. `free` is the decision that counts no attempt.
+fn charge_target(
+    error: &PublishError,
+    symptom: &Symptom,
+    message: MessageFacts,
+    target: TargetFacts,
+    policy: Policy<'_>,
+    free: Decision,
+) -> Decision {
+    let is_outage = symptom.is_outage();
+    let is_scope_unknown = symptom.scope == Some(FailureScope::Unknown);
+    let could_count = symptom.counts_if_blamed(policy.retry);
     let is_overdue = policy.retry.has_explicit_limit() || target.outage >= policy.grace_period;
     let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
-    let is_deferred = is_first && scope == FailureScope::Unknown && could_count && !counts;
+    let is_deferred = message.failures == 0 && is_scope_unknown && could_count && !counts;
 
     let is_cheap = symptom.class == FailureClass::Failed && error.retry_after().is_none();
     // Several failures were the messages' own, so further ones suggest neither an outage nor overload.
     let is_selective = target.poison >= FAILURES_FOR_OUTAGE;
     let needed = if is_cheap || is_selective { ERRORS_FOR_OUTAGE } else { FAILURES_FOR_OUTAGE };
-    let (basis, blocks) = match scope {
+    let (basis, blocks) = match symptom.scope {
         _ if counts => (Basis::Inferred, Blocks::Nothing),
         // Fewer simultaneous requests may be all that the target asks for.
-        FailureScope::Target if !(target.can_shed && may_be_busy(error, policy)) => {
+        Some(FailureScope::Target) if !(target.can_shed && may_be_busy(error, policy)) => {
             (Basis::Target, Blocks::All)
         }
         _ if target.unexplained >= needed => (Basis::Inferred, Blocks::All),
         _ => (Basis::Inferred, Blocks::Repeats),
     };
 
+    let doubts_overload = is_scope_unknown && (!symptom.may_be_load(policy) || is_selective);
     Decision {
         impact: Impact::Target(basis, blocks),
         cost: counts.into(),
-        delay: if is_outage { RetryDelay::Outage } else { delay },
+        delay: if is_outage { RetryDelay::Outage } else { free.delay },
         charge: if is_deferred { Charge::Deferred } else { Charge::Target },
-        class,
-        congestion: match scope {
-            FailureScope::Unknown if !may_be_load || is_selective => congestion,
-            _ => Some(congestion_of(error)),
-        },
+        class: free.class,
+        congestion: if doubts_overload { free.congestion } else { Some(congestion_of(error)) },
     }
 }
 
