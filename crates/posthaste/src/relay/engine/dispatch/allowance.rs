@@ -22,7 +22,7 @@ pub(super) fn allowance(
     now: Instant,
 ) -> Option<Allowance> {
     // If only the newest records may succeed, the oldest must not keep them from being read.
-    let keeps_newest = health.needs_newest(queue_key);
+    let keeps_newest = health.admission().needs_newest(queue_key);
     if queue_key == QueueKey::default() && !keeps_newest {
         return None;
     }

@@ -242,13 +242,15 @@ impl Dispatcher {
 
     /// The record that has waited longest, among those whose target takes one now. Ready records of other targets are held.
     fn choose(&self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
-        let health = &self.gates[dest].health;
+        let admission = &self.gates[dest].health.admission();
         let mut ready = None;
         if buffer.has_ready(dest)
-            && let Some(pick) = health.permit(QueueKey::default(), buffer, now)
+            && let Some(pick) = admission.permit(QueueKey::default(), buffer, now)
         {
             while let Some((id, queue_key)) = buffer.next_ready(dest, pick) {
-                if !health.yields(queue_key, buffer) && health.permit(queue_key, buffer, now) == Some(pick) {
+                if !admission.yields(queue_key, buffer)
+                    && admission.permit(queue_key, buffer, now) == Some(pick)
+                {
                     ready = Some(id);
                     break;
                 }
@@ -261,22 +263,23 @@ impl Dispatcher {
 
         let buffer = &*buffer;
         let held = |yields: bool| {
-            let queues =
-                buffer.held(dest).filter(move |(queue_key, _)| health.yields(*queue_key, buffer) == yields);
-            queues.filter_map(|(queue_key, queue)| match health.permit(queue_key, buffer, now)? {
+            let queues = buffer
+                .held(dest)
+                .filter(move |(queue_key, _)| admission.yields(*queue_key, buffer) == yields);
+            queues.filter_map(|(queue_key, queue)| match admission.permit(queue_key, buffer, now)? {
                 Pick::Oldest => queue.front().copied(),
                 Pick::Newest => queue.iter().copied().max_by_key(|id| buffer.position(*id)),
             })
         };
         let better = |first, second| {
-            if health.tests_with_newest(buffer, now) {
+            if admission.tests_with_newest(buffer, now) {
                 std::cmp::max_by_key(first, second, |id| buffer.position(*id))
             } else {
                 buffer.earlier(first, second)
             }
         };
         let next = held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))?;
-        Some(health.preferred_to_repeat(next, buffer, now).unwrap_or(next))
+        Some(admission.preferred_to_repeat(next, buffer, now).unwrap_or(next))
     }
 
     /// Records a request that succeeded. Returns whether rows that wait for a sweep can now be delivered.
@@ -295,7 +298,7 @@ impl Dispatcher {
     /// The held records that must return to the table.
     pub(super) fn overflow(&self, buffer: &mut Buffer, now: Instant) -> Vec<(MessageId, Metadata)> {
         for (dest, gate) in self.gates.iter().enumerate() {
-            if gate.health.needs_newest(QueueKey::default()) {
+            if gate.health.admission().needs_newest(QueueKey::default()) {
                 buffer.hold_ready(dest);
             }
         }
