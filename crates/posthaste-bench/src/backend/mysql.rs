@@ -231,7 +231,7 @@ impl Backend for MySqlBackend {
         // It fails without a binary log, or without the privilege.
         let files = self.conn.lock().await.query::<Row, _>("SHOW BINARY LOGS").await.ok();
         let binlog_bytes =
-            files.and_then(|files| files.iter().map(|file| file.get_opt::<u64, _>(1)?.ok()).sum());
+            files.and_then(|files| files.iter().map(|file| file.get_opt::<u64, _>("File_size")?.ok()).sum());
         let log_bytes = self.status(&["Innodb_os_log_written"]).await?;
         let own: Option<(String, u64)> = self.first("SHOW SESSION STATUS LIKE 'Questions'").await?;
         let all = self.status(&["Questions"]).await?;

@@ -71,7 +71,8 @@ impl PostgresBackend {
         relay_options.url = without_schema(relay_url);
         let store = PostgresStore::new(options.clone())?;
         let client = store.client().await?;
-        let sql = "SELECT pg_backend_pid(), to_regclass('pg_stat_statements') IS NOT NULL";
+        let sql =
+            "SELECT pg_backend_pid() AS pid, to_regclass('pg_stat_statements') IS NOT NULL AS has_statistics";
         let row = client.query_one(sql, &[]).await.map_err(Error::query)?;
         let backend = Self {
             name: name.to_owned(),
@@ -80,8 +81,8 @@ impl PostgresBackend {
             unprepared: load.unprepared,
             outbox: store.outbox(),
             client,
-            server: u32::try_from(row.get::<_, i32>(0)).ok().and_then(parent_of),
-            has_pg_stat_statements: row.get(1),
+            server: u32::try_from(row.get::<_, i32>("pid")).ok().and_then(parent_of),
+            has_pg_stat_statements: row.get("has_statistics"),
         };
         backend.execute(NO_TIMEOUTS).await?;
         backend.execute("CREATE SCHEMA {schema}").await?;

@@ -3,7 +3,7 @@
 use super::defaults::ColumnDefault;
 use super::files::sql;
 use crate::database::dialect::{Dialect, Values, fill};
-use crate::database::session::{Fault, Name, Row, Session, unquote};
+use crate::database::session::{Fault, Name, Row, Session, fields, unquote};
 
 /// The kinds of column that need different conversions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,25 +54,13 @@ impl Table {
     pub(super) async fn describe(session: &mut Session, name: &Name) -> Result<Option<Self>, Fault> {
         let dialect = session.dialect;
         let Some(table) = about(session, sql!(dialect, "table"), name).await?.pop() else { return Ok(None) };
-        let column = |row: Row| Column {
-            name: row[0].clone(),
-            type_name: row[1].clone(),
-            kind: kind(dialect, &row[1]),
-            is_key: is_true(&row[2]),
-            cast: row[3].clone(),
-            rules: if dialect == Dialect::Sqlite { allowed_values(&row[4], &row[0]) } else { row[4].clone() },
-            is_nullable: is_true(&row[5]),
-            is_serial: is_true(&row[6]) && kind(dialect, &row[1]) == Kind::Integer,
-            is_reused: dialect == Dialect::Sqlite
-                && is_true(&row[6])
-                && !keywords(&row[4]).iter().any(|word| word == "autoincrement"),
-            is_generated: is_true(&row[7]),
-            max_length: row[8].parse().ok(),
-            default: ColumnDefault::parse(&row[9], is_true(&row[5]), dialect),
-        };
-        let columns = about(session, sql!(dialect, "columns"), name).await?.into_iter().map(column).collect();
-        let unsupported_kind = Some(table[0].clone()).filter(|kind| !kind.is_empty());
-        Ok(Some(Self { unsupported_kind, is_referenced: is_true(&table[1]), columns }))
+        let [unsupported_kind, is_referenced] = fields(table);
+        let columns = about(session, sql!(dialect, "columns"), name).await?;
+        Ok(Some(Self {
+            unsupported_kind: Some(unsupported_kind).filter(|kind| !kind.is_empty()),
+            is_referenced: is_true(&is_referenced),
+            columns: columns.into_iter().map(|row| decode_column(row, dialect)).collect(),
+        }))
     }
 
     pub(super) fn is_view(&self) -> bool {
@@ -85,6 +73,31 @@ impl Table {
         let fold = |name: &str| name.to_lowercase().replace('_', "");
         let exact = self.columns.iter().find(|column| column.name == name);
         exact.or_else(|| self.columns.iter().find(|column| fold(&column.name) == fold(&name)))
+    }
+}
+
+/// Decodes a row of `columns.sql`.
+fn decode_column(row: Row, dialect: Dialect) -> Column {
+    let [name, type_name, is_key, cast, rules, is_nullable, counts_up, is_generated, max_length, default] =
+        fields(row);
+    let kind = kind(dialect, &type_name);
+    let is_sqlite = dialect == Dialect::Sqlite;
+    let is_nullable = is_true(&is_nullable);
+    let counts_up = is_true(&counts_up);
+
+    Column {
+        is_key: is_true(&is_key),
+        is_serial: counts_up && kind == Kind::Integer,
+        is_reused: is_sqlite && counts_up && !keywords(&rules).iter().any(|word| word == "autoincrement"),
+        is_generated: is_true(&is_generated),
+        max_length: max_length.parse().ok(),
+        default: ColumnDefault::parse(&default, is_nullable, dialect),
+        rules: if is_sqlite { allowed_values(&rules, &name) } else { rules },
+        name,
+        type_name,
+        kind,
+        cast,
+        is_nullable,
     }
 }
 

@@ -8,7 +8,7 @@ use super::registry::{Adoption, Skipped};
 use super::status_counts::StatusCounts;
 use super::values::row_values;
 use crate::database::dialect::{Dialect, Values, fill};
-use crate::database::session::{Fault, Row, Session};
+use crate::database::session::{Fault, Row, Session, fields};
 
 /// `doctor` examines this many rows, if the key tells which are the newest.
 const RECENT_ROWS: u32 = 100_000;
@@ -295,8 +295,8 @@ impl<'a> Rows<'a> {
              GROUP BY 1 ORDER BY 3 DESC, 1"
         );
         let group = |row: Row| {
-            let is_null = row[1] == "0";
-            ((!is_null).then(|| row[0].clone()), row[2].parse().unwrap_or_default())
+            let [status, non_null_rows, rows] = fields(row);
+            ((non_null_rows != "0").then_some(status), rows.parse().unwrap_or_default())
         };
         Ok(StatusCounts(self.query(session, &sql, &condition).await?.into_iter().map(group).collect()))
     }

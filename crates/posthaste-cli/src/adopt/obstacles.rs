@@ -5,7 +5,7 @@ use super::files::sql;
 use super::mapping::Columns;
 use super::registry::Adoption;
 use crate::database::dialect::Dialect;
-use crate::database::session::{Fault, Name, Session};
+use crate::database::session::{Fault, Name, Session, fields};
 use crate::failure::Failure;
 
 /// The obstacles of one table. Each obstacle is a description, such as `the trigger "audit"`.
@@ -47,7 +47,8 @@ impl Obstacles {
         };
         let mut found = Self::default();
         for row in about(session, sql!(dialect, "obstacles"), source).await? {
-            let [effect, kind, name, definition] = [0, 1, 2, 3].map(|index| row[index].as_str());
+            let row = fields(row);
+            let [effect, kind, name, definition] = row.each_ref().map(String::as_str);
             let it = Some(format!("the {kind} {name:?}"));
             let restricts_mark =
                 effect == "restricts" && marked.iter().any(|column| column.name == definition);

@@ -10,7 +10,7 @@ use super::plan::Plan;
 use super::registry::Skipped;
 use super::removal::Removal;
 use crate::database::dialect::Dialect;
-use crate::database::session::{Fault, Session};
+use crate::database::session::{Fault, Session, fields};
 use crate::failure::Failure;
 use crate::progress::Progress;
 
@@ -58,10 +58,10 @@ pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) 
 
     // Once the trigger exists, no further row is skipped, so the count needs no lock that would block producers.
     if let Some(count) = &plan.count_skipped {
-        let found = session.query(count).await?.concat();
+        let [rows, last_id] = fields(session.query(count).await?.concat());
         let mut adoption = plan.adoption.clone();
         adoption.skipped =
-            Some(Skipped { rows: found[0].parse().unwrap_or_default(), last_id: found[1].parse().ok() });
+            Some(Skipped { rows: rows.parse().unwrap_or_default(), last_id: last_id.parse().ok() });
         let save = adoption.save(session);
         transact(session, &[save], wait).await?;
     }

@@ -4,7 +4,7 @@ use super::catalog::{is_true, query};
 use super::files::sql;
 use super::registry::{Adoption, RECEIPT};
 use crate::database::dialect::Dialect;
-use crate::database::session::{Fault, Name, Row, Session};
+use crate::database::session::{Fault, Name, Row, Session, fields};
 
 /// The start of an adoption's name.
 const PREFIX: &str = "posthaste_";
@@ -67,14 +67,18 @@ impl Trigger {
             ("table", table.map(|table| dialect.literal(table))),
             ("if_all", table.is_none().then(String::new)),
         ];
-        let trigger = |row: Row| Self {
-            name: row[0].clone(),
-            is_enabled: is_true(&row[1]),
-            owner: row[2].clone(),
-            code: row[3].clone(),
-            table: Name { schema: row[4].clone(), table: row[5].clone() },
-            function: Name { schema: row[6].clone(), table: row[7].clone() },
-            is_inherited: is_true(&row[8]),
+        let trigger = |row: Row| {
+            let [name, is_enabled, owner, code, schema, table, function_schema, function, is_inherited] =
+                fields(row);
+            Self {
+                name,
+                is_enabled: is_true(&is_enabled),
+                owner,
+                code,
+                table: Name { schema, table },
+                function: Name { schema: function_schema, table: function },
+                is_inherited: is_true(&is_inherited),
+            }
         };
         let rows = query(session, sql!(dialect, "triggers"), &values).await?;
         Ok(rows.into_iter().map(trigger).collect())

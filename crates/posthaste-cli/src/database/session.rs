@@ -194,6 +194,12 @@ impl Session {
     }
 }
 
+/// The first `N` values of a row, for a pattern that names each. A missing value is empty.
+pub(crate) fn fields<const N: usize>(row: Row) -> [String; N] {
+    let mut values = row.into_iter();
+    std::array::from_fn(|_| values.next().unwrap_or_default())
+}
+
 /// Removes the quotes around an identifier.
 pub(crate) fn unquote(name: &str) -> String {
     let inside =

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::outbox::identity;
 use crate::database::Target;
 use crate::database::dialect::{Dialect, fill};
-use crate::database::session::{Name, Session};
+use crate::database::session::{Name, Session, fields};
 use crate::output::name_list;
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -98,7 +98,7 @@ async fn outboxes(session: &mut Session, databases: &BTreeSet<&str>) -> Option<V
     let sql = fill(template, &vec![("databases", Some(databases.join(", ")))]).concat();
     let rows = session.query(&dialect.time_limited(&sql)).await.ok()?;
     let tables: BTreeSet<_> =
-        rows.iter().map(|row| Name { schema: row[0].clone(), table: row[1].clone() }).collect();
+        rows.into_iter().map(fields).map(|[schema, table]| Name { schema, table }).collect();
 
     let as_outbox = |table: &Name| {
         let relay = relay_table(table, dialect).filter(|relay| tables.contains(relay))?;

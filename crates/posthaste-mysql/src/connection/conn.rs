@@ -76,6 +76,12 @@ pub(crate) struct ResultSet {
     pub(super) has_columns: bool,
 }
 
+/// The results of the first `N` statements of a round trip, for a pattern that names each.
+pub(crate) fn first_results<const N: usize>(mut results: Vec<ResultSet>) -> Result<[ResultSet; N], Failure> {
+    results.truncate(N);
+    results.try_into().map_err(|_too_few| missing_result())
+}
+
 impl Connection {
     /// Connects, checks the server's version and applies the session settings.
     pub(super) async fn open(

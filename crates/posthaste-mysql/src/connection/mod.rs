@@ -22,8 +22,8 @@ use mysql_async::Conn;
 pub(crate) use posthaste_connect::pool::Purpose;
 use posthaste_connect::pool::{Pool, Source};
 
-pub(crate) use self::conn::ResultSet;
 use self::conn::Timeouts;
+pub(crate) use self::conn::{ResultSet, first_results};
 use self::connector::MySqlConnector;
 pub(crate) use self::isolation::Isolation;
 pub(crate) use self::row::{first, get, get_uuid, missing_result};

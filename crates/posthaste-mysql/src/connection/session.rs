@@ -11,7 +11,7 @@ use posthaste_connect::addresses::AddressOrder;
 use posthaste_connect::pool::Checkout;
 use tokio::time::Instant;
 
-use crate::connection::conn::{ResultSet, Server};
+use crate::connection::conn::{ResultSet, Server, first_results};
 use crate::connection::connector::{Failover, MySqlConnector};
 use crate::connection::isolation::{Isolation, Step};
 use crate::connection::row::{first, missing_result};
@@ -144,18 +144,10 @@ impl Session {
         Ok(result.await.map_err(|_elapsed| Failure::TimedOut)??)
     }
 
-    /// Sends statements, and returns the rows of the one at `index`.
-    pub(crate) async fn rows_at(&mut self, sql: &str, index: usize) -> Result<Vec<Row>, Failure> {
-        let mut results = self.query(sql).await?;
-        if index >= results.len() {
-            return Err(missing_result());
-        }
-        Ok(results.swap_remove(index).rows)
-    }
-
     /// Sends one statement, and returns its rows.
     pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Row>, Failure> {
-        self.rows_at(sql, 0).await
+        let [result] = first_results(self.query(sql).await?)?;
+        Ok(result.rows)
     }
 
     /// Returns the connection to the pool, unless the result leaves its state uncertain. After an error, any open

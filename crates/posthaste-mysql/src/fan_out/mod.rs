@@ -44,6 +44,6 @@ async fn run(table: &Table, session: &mut Session, script: &Script) -> Result<us
         session.set_time_limit(table.timeout);
         results.extend(session.query(&sql).await?);
     }
-    let deleted = results.iter().nth_back(1).map_or(0, |result| result.affected);
-    Ok(usize::try_from(deleted).unwrap_or(0))
+    let [.., deleted, _commit] = &results[..] else { return Ok(0) };
+    Ok(usize::try_from(deleted.affected).unwrap_or(0))
 }

@@ -23,7 +23,7 @@ use posthaste::{
 };
 use posthaste_connect::pool::lease_time_limit;
 
-use crate::connection::{Purpose, Session, first, get, get_uuid};
+use crate::connection::{Purpose, Session, first, first_results, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
 use crate::lease::acquire::{Acquirer, LeaseState};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
@@ -176,7 +176,8 @@ impl Leaser {
         let release = self.sql.release_lanes.bind(&[relay_id.clone(), released]);
         let lock = self.sql.lock_owned_lanes.bind(&[relay_id, ("assignments", lane_condition(&state.own))]);
         let transaction = format!("START TRANSACTION;{renew};{release};{lock};COMMIT");
-        let held = session.rows_at(&transaction, 3).await?;
+        let [_begin, _renewed, _released, held] = first_results(session.query(&transaction).await?)?;
+        let held = held.rows;
 
         let held_lanes = decode_lanes(&held)?;
         let wanted = self.acquirer.choose(session, request, &state, &held_lanes).await?;
@@ -222,13 +223,9 @@ impl Leaser {
         let live = self.sql.live_relays.text();
         let check = self.lane_rows.check_sql(self.lane_rows.count());
 
-        let mut results = session.query(&format!("{counts};{own};{live};{names};{check}")).await?.into_iter();
-        let mut next = || results.next().map(|result| result.rows).unwrap_or_default();
-        let counts = next();
-        let own = decode_lanes(&next())?;
-        let live = next();
-        let names = next();
-        let check = next();
+        let results = session.query(&format!("{counts};{own};{live};{names};{check}")).await?;
+        let [counts, own, live, names, check] = first_results(results)?.map(|result| result.rows);
+        let own = decode_lanes(&own)?;
 
         let missing = || missing_rows(&self.table.name.to_string());
         let version = first::<Option<i64>>(&counts, "version")?.ok_or_else(missing)?;

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::connection::{Isolation, ResultSet, Session, get, missing_result};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{PendingRow, RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::schedule::Cursor;
@@ -227,12 +228,12 @@ fn misses_earlier_row(rows: &Rows, before: &[Entry], rescanned: &[Entry]) -> boo
 
 fn entries(index_scan: ResultSet) -> Result<Vec<Entry>, Failure> {
     let entry = |mut row| {
-        let state = match take::<i64>(&mut row, 4)? {
+        let state = match take::<i64>(&mut row, column::pending_entries::STATE)? {
             0 => State::Ready,
             1 => State::Waiting,
             _ => State::Due,
         };
-        Ok(Entry { lane: lane(take(&mut row, 0)?), id: RowId::decode(&mut row)?, state })
+        Ok(Entry { lane: lane(take(&mut row, column::LANE)?), id: RowId::decode(&mut row)?, state })
     };
     index_scan.rows.into_iter().map(entry).collect()
 }

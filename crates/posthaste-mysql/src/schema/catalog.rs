@@ -60,11 +60,10 @@ impl Catalog {
     /// The definition of the table or view with the outbox's name, if there is one.
     pub(super) async fn definition(&self, session: &mut Session) -> Result<Option<Definition>, Failure> {
         let status = self.sql.table_status.bind(&self.table.catalog_name(""));
-        let mut results = Vec::new();
-        for sql in [status, self.columns_sql(""), self.table.indexes_sql()] {
-            results.push(session.rows(&sql).await?);
-        }
-        let Some(table) = results[0].first() else { return Ok(None) };
+        let status = session.rows(&status).await?;
+        let columns = session.rows(&self.columns_sql("")).await?;
+        let indexes = session.rows(&self.table.indexes_sql()).await?;
+        let Some(table) = status.first() else { return Ok(None) };
         let pairs = |rows: &[mysql_async::Row], second: &str| {
             rows.iter()
                 .map(|row| Ok((get(row, "name")?, get(row, second)?)))
@@ -74,8 +73,8 @@ impl Catalog {
             engine: get::<Option<String>>(table, "engine")?.unwrap_or_default(),
             is_partitioned_mariadb: session.server().is_mariadb
                 && get::<Option<bool>>(table, "partitioned")?.unwrap_or_default(),
-            columns: pairs(&results[1], "type")?,
-            indexes: pairs(&results[2], "columns")?,
+            columns: pairs(&columns, "type")?,
+            indexes: pairs(&indexes, "columns")?,
         }))
     }
 

@@ -227,9 +227,8 @@ impl Leaser {
         // With many idle outboxes, planning these statements would be most of the server's work.
         let connections = self.table.connections();
         let should_prepare = connections.is_shared();
-        let mut results = session.begin(connections.begin_write(), &queries, should_prepare).await?;
-        let live = results.pop().unwrap_or_default();
-        let held = results.pop().unwrap_or_default();
+        let results = session.begin(connections.begin_write(), &queries, should_prepare).await?;
+        let [_renewed, held, live]: [Vec<Row>; 3] = results.try_into().unwrap_or_default();
 
         if let Some(row) = live.first() {
             self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
@@ -325,7 +324,7 @@ impl Leaser {
         }
 
         let (lanes, names): LaneKeys =
-            locked.iter().map(|row| (row.get::<_, i16>(0), row.get::<_, String>(1))).unzip();
+            locked.iter().map(|row| (row.get::<_, i16>("lane"), row.get::<_, String>("destination"))).unzip();
         let params: Params<'_> = &[
             (&relay, Type::UUID),
             (&lanes, Type::INT2_ARRAY),

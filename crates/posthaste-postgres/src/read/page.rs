@@ -1,12 +1,14 @@
 //! Decodes the result of `fetch.sql` and `fetch_due.sql` into a page while the server is still sending it.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Mutex;
 
 use bytes::Bytes;
 use posthaste::dialect::{LoadedRow, PageBuilder, Selection};
 use posthaste::{Error, ErrorKind, Key, Lane, MessageId, Position, Record};
 use tokio_postgres::Row;
+use tokio_postgres::row::RowIndex;
 
 use super::ctid_cache::Ctid;
 use super::ranges::Range;
@@ -215,7 +217,7 @@ fn out_of_order() -> Error {
     Error::new(ErrorKind::Database, "reading: the database returned rows out of order")
 }
 
-pub(super) fn payload_of(row: &Row, column: usize) -> Option<Bytes> {
+pub(super) fn payload_of(row: &Row, column: impl RowIndex + Display) -> Option<Bytes> {
     row.get::<_, Option<&[u8]>>(column).map(Bytes::copy_from_slice)
 }
 

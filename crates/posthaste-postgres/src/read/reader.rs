@@ -274,8 +274,9 @@ impl Reader {
         let params: Params<'_> = &[(&ids, Type::UUID_ARRAY)];
         let rows = self.table.query(Purpose::Read, OPERATION, &self.sql.payloads, params).await?;
 
-        let rows: HashMap<_, _> = rows.iter().map(|row| (MessageId::from_stored(row.get(0)), row)).collect();
-        fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, 1));
+        let rows: HashMap<_, _> =
+            rows.iter().map(|row| (MessageId::from_stored(row.get("id")), row)).collect();
+        fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, "payload"));
         Ok(())
     }
 }

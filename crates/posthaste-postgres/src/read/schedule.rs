@@ -23,6 +23,16 @@ statements! { due_by_time, scheduled_by_key }
 /// The number of consecutive entries that the first phase may skip before the second phase takes over.
 const MAX_SKIPPED: usize = 4_096;
 
+/// The columns of `due_by_time.sql` that follow the number of the range.
+mod column {
+    pub(super) const NEXT_ATTEMPT_AT: usize = 1;
+    pub(super) const SEQ: usize = 2;
+    pub(super) const LAST_SEQ: usize = 3;
+    pub(super) const ID: usize = 4;
+    pub(super) const AGGREGATE_TYPE: usize = 5;
+    pub(super) const AGGREGATE_ID: usize = 6;
+}
+
 /// How the rows with the cursor's time are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -77,11 +87,11 @@ impl<'a> Schedule<'a> {
         Self { sql, begin, session, selection, undecodable: HashMap::new(), saw_rows: false }
     }
 
-    /// Runs a statement and splits its rows by the range that the first column names.
+    /// Runs a statement and splits its rows by the range that their column `ord` names.
     async fn query(&self, sql: &str, params: Params<'_>, ranges: usize) -> Result<Vec<Vec<Row>>, Failure> {
         let mut found = vec![Vec::new(); ranges];
         for row in self.session.run(self.begin, &[(sql, params)]).await? {
-            let index = ordinal(row.get(0), ranges)?;
+            let index = ordinal(row.get("ord"), ranges)?;
             found[index].push(row);
         }
         Ok(found)
@@ -89,11 +99,11 @@ impl<'a> Schedule<'a> {
 
     /// Turns up to `range.limit + 1` rows of `due_by_time.sql` into a batch.
     fn batch(&mut self, range: &DueRange<Cursor>, mut rows: Vec<Row>) -> DueBatch<Cursor, Uuid> {
-        let time = |row: &Row| row.get::<_, Timestamp>(1);
+        let time = |row: &Row| row.get::<_, Timestamp>(column::NEXT_ATTEMPT_AT);
         let Cursor { time: start, mut phase, .. } = Cursor::start_of(range);
         self.saw_rows |= !rows.is_empty();
         rows.retain(|row| phase == Phase::Single || time(row) == start);
-        rows.sort_by_cached_key(|row| (time(row), row.get::<_, i64>(2)));
+        rows.sort_by_cached_key(|row| (time(row), row.get::<_, i64>(column::SEQ)));
 
         let has_more = rows.len() > range.limit;
         let last = rows.last().map(time);
@@ -114,11 +124,11 @@ impl<'a> Schedule<'a> {
         };
 
         let entry = |row: &Row| {
-            let cursor = Cursor { time: time(row), after: row.get(2), phase };
-            let id = row.get::<_, Option<Uuid>>(4).unwrap_or_default();
+            let cursor = Cursor { time: time(row), after: row.get(column::SEQ), phase };
+            let id = row.get::<_, Option<Uuid>>(column::ID).unwrap_or_default();
             let first = ScheduledRow::new(id, range.lane, Position::from_sequence(cursor.after), true);
-            let key = self.decode([row.get(5), row.get(6)]);
-            let last_position = Position::from_sequence(row.get(3));
+            let key = self.decode([row.get(column::AGGREGATE_TYPE), row.get(column::AGGREGATE_ID)]);
+            let last_position = Position::from_sequence(row.get(column::LAST_SEQ));
             DueEntry::new(first, key, cursor.time.0, cursor).through(last_position)
         };
         let entries = rows.iter().map(entry).collect();
@@ -186,7 +196,12 @@ impl ScheduleIndex for Schedule<'_> {
         let found = self.query(&self.sql.scheduled_by_key, params, ranges.len()).await?;
         self.saw_rows |= found.iter().any(|rows| !rows.is_empty());
         let decode = |row: &Row| {
-            ScheduledRow::new(row.get(1), lane(row.get(2)), Position::from_sequence(row.get(3)), row.get(4))
+            ScheduledRow::new(
+                row.get("id"),
+                lane(row.get("lane")),
+                Position::from_sequence(row.get("seq")),
+                row.get("is_due"),
+            )
         };
         Ok(found.iter().map(|rows| rows.iter().map(decode).collect()).collect())
     }

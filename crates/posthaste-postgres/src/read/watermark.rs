@@ -53,9 +53,12 @@ pub(super) struct LockSnapshot {
 impl LockSnapshot {
     /// Decodes the results of `last_issued.sql` and `lock_holders.sql`.
     pub(super) fn from_results(results: &[Vec<Row>]) -> Self {
-        let last_issued =
-            results.first().and_then(|rows| rows.first()).and_then(|row| row.get("last_issued"));
-        let holders = results.get(1).into_iter().flatten().map(|row| row.get("holder")).collect();
+        let (issued, holders) = match results {
+            [issued, holders, ..] => (&issued[..], &holders[..]),
+            _ => Default::default(),
+        };
+        let last_issued = issued.first().and_then(|row| row.get("last_issued"));
+        let holders = holders.iter().map(|row| row.get("holder")).collect();
         Self { last_issued, holders }
     }
 }

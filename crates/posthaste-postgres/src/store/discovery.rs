@@ -13,7 +13,7 @@ pub(super) async fn list_tables(table: &Table, schemas: &str, tables: &str) -> R
     let params: Params<'_> = &[(&schemas, Type::TEXT), (&tables, Type::TEXT), (&own, Type::TEXT)];
     let sql = table.name().fill(include_str!("discovery.sql"), 0);
     let rows = table.query(Purpose::Other, "finding outboxes", &sql, params).await?;
-    let names = rows.iter().map(|row| (text(row.get(0)), row.get::<_, Option<_>>(1).map(text)));
+    let names = rows.iter().map(|row| (text(row.get("schema")), row.get::<_, Option<_>>("name").map(text)));
     Ok((own.to_owned(), names.collect()))
 }
 

@@ -53,8 +53,8 @@ pub(super) fn truncate(connection: &Connection, limits: &Limits) -> rusqlite::Re
 
 fn checkpoint(connection: &Connection) -> rusqlite::Result<Checkpoint> {
     connection.query_row("PRAGMA main.wal_checkpoint(TRUNCATE)", [], |row| {
-        let is_blocked: bool = row.get(0)?;
-        let log_frames: i64 = row.get(1)?;
+        let is_blocked: bool = row.get("busy")?;
+        let log_frames: i64 = row.get("log")?;
         Ok(match (is_blocked, log_frames) {
             (false, _) => Checkpoint::Done,
             (true, ..0) => Checkpoint::AlreadyRunning,

@@ -45,10 +45,10 @@ impl<'a> Histories<'a> {
         self.tx.first(&self.sql.load, [seq], |row| {
             Ok(Row {
                 seq,
-                history: optional_text(row.get_ref(0)?).unwrap_or_default(),
-                error: optional_text(row.get_ref(1)?),
-                attempts: row.get(2).ok(),
-                id: message_id(row.get_ref(3)?),
+                history: optional_text(row.get_ref("posthaste_history")?).unwrap_or_default(),
+                error: optional_text(row.get_ref("last_error")?),
+                attempts: row.get("attempts").ok(),
+                id: message_id(row.get_ref("id")?),
             })
         })
     }

@@ -71,8 +71,12 @@ impl Leaser {
             }
 
             let rows = tx.all(&self.sql.lane_owners, [], |row| {
-                let is_live = row.get::<_, Option<i64>>(3)?.is_some_and(|until| until > tx.now.millis);
-                Ok((row.get(0)?, LaneRow { owner: row.get(1)?, token: row.get(2)?, is_live }))
+                let is_live =
+                    row.get::<_, Option<i64>>("leased_until")?.is_some_and(|until| until > tx.now.millis);
+                Ok((
+                    row.get("destination")?,
+                    LaneRow { owner: row.get("owner")?, token: row.get("token")?, is_live },
+                ))
             })?;
             let mut owners = Owners { tx, sql: &self.sql, rows: rows.into_iter().collect() };
 

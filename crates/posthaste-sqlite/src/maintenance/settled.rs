@@ -63,10 +63,10 @@ impl SettledRows for Settled {
             let mut page = Page::default();
             while let Some(row) = rows.next()? {
                 page.rows += 1;
-                page.last = to_primary_key(row.get(0)?);
-                page.has_old_rows |= integer(row.get_ref(3)?) < cutoff;
-                if kind == Kind::Dead || row.get(1)? {
-                    let settled_at = integer(row.get_ref(2)?);
+                page.last = to_primary_key(row.get("seq")?);
+                page.has_old_rows |= integer(row.get_ref("created_at")?) < cutoff;
+                if kind == Kind::Dead || row.get("can_expire")? {
+                    let settled_at = integer(row.get_ref("status_at")?);
                     page.oldest = page.oldest.max(Some(tx.now.since(settled_at)));
                     page.expired.extend((settled_at < cutoff).then_some(page.last));
                 }

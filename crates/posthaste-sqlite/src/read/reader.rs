@@ -167,21 +167,33 @@ fn load(statement: &mut Statement<'_>, position: Position, key: Key) -> rusqlite
     Ok(LoadedRow::new(record, bytes, false))
 }
 
+/// The columns of `load_row.sql`. A lookup by name would be repeated for every row.
+mod column {
+    pub(super) const ID: usize = 0;
+    pub(super) const EVENT_TYPE: usize = 1;
+    pub(super) const ATTEMPTS: usize = 2;
+    pub(super) const CREATED_AT: usize = 3;
+    pub(super) const CONTENT_TYPE: usize = 4;
+    pub(super) const HEADERS: usize = 5;
+    pub(super) const IDEMPOTENCY_KEY: usize = 6;
+    pub(super) const PAYLOAD: usize = 7;
+}
+
 fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result<Record> {
     let mut record = Record {
-        id: message_id(row.get_ref(0)?),
+        id: message_id(row.get_ref(column::ID)?),
         lane: LANE,
         position,
-        event_type: text(row.get_ref(1)?).into_owned(),
+        event_type: text(row.get_ref(column::EVENT_TYPE)?).into_owned(),
         aggregate,
-        payload: payload(row.get_ref(7)?),
-        content_type: optional_text(row.get_ref(4)?),
+        payload: payload(row.get_ref(column::PAYLOAD)?),
+        content_type: optional_text(row.get_ref(column::CONTENT_TYPE)?),
         headers: BTreeMap::new(),
-        idempotency_key: idempotency_key(row.get_ref(6)?),
-        attempts: attempts(row.get_ref(2)?),
-        enqueued_at: time::from_millis(integer(row.get_ref(3)?)),
+        idempotency_key: idempotency_key(row.get_ref(column::IDEMPOTENCY_KEY)?),
+        attempts: attempts(row.get_ref(column::ATTEMPTS)?),
+        enqueued_at: time::from_millis(integer(row.get_ref(column::CREATED_AT)?)),
         held_back: false,
     };
-    record.set_stored_headers(row.get_ref(5)?.as_bytes().unwrap_or(b"{}"));
+    record.set_stored_headers(row.get_ref(column::HEADERS)?.as_bytes().unwrap_or(b"{}"));
     Ok(record)
 }

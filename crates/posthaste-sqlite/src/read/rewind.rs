@@ -37,7 +37,7 @@ impl Rewinds {
         let (id_at_previous, highest, highest_id): (_, i64, _) = tx
             .prepare(&self.sql.highest_position)?
             .query_row(params![self.highest, self.table.as_str()], |row| {
-                Ok((id(row.get_ref(0)?), row.get(1)?, id(row.get_ref(2)?)))
+                Ok((id(row.get_ref("id_at_previous")?), row.get("highest")?, id(row.get_ref("highest_id")?)))
             })?;
 
         let has_other_message = id_at_previous.is_some() && id_at_previous != self.highest_id;

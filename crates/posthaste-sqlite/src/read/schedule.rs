@@ -25,6 +25,14 @@ pub(super) struct Schedule<'s> {
     undecodable: HashMap<Key, i64>,
 }
 
+/// The columns of `due_by_time.sql`. `scan_unscheduled.sql` has the first three.
+mod column {
+    pub(super) const SEQ: usize = 0;
+    pub(super) const AGGREGATE_TYPE: usize = 1;
+    pub(super) const AGGREGATE_ID: usize = 2;
+    pub(super) const NEXT_ATTEMPT_AT: usize = 3;
+}
+
 impl<'s> Schedule<'s> {
     pub(super) fn new(tx: &'s Transaction<'s>, sql: &'s Sql) -> Self {
         Self { tx, sql, undecodable: HashMap::new() }
@@ -32,8 +40,8 @@ impl<'s> Schedule<'s> {
 
     /// Decodes a row that begins with its position and its key.
     pub(super) fn position_and_key(&mut self, row: &Row<'_>) -> rusqlite::Result<(Position, Key)> {
-        let seq = row.get(0)?;
-        let parts = [row.get_ref(1)?, row.get_ref(2)?];
+        let seq = row.get(column::SEQ)?;
+        let parts = [row.get_ref(column::AGGREGATE_TYPE)?, row.get_ref(column::AGGREGATE_ID)?];
         let key = if let [Ok(aggregate_type), Ok(id)] = parts.each_ref().map(ValueRef::as_str) {
             Key::new(aggregate_type, id)
         } else {
@@ -58,8 +66,8 @@ impl<'s> Schedule<'s> {
                 return Ok(DueBatch::new(entries, false));
             }
             let (position, key) = self.position_and_key(row)?;
-            let due_at = integer(row.get_ref(3)?);
-            let cursor = (row.get(3)?, position.major);
+            let due_at = integer(row.get_ref(column::NEXT_ATTEMPT_AT)?);
+            let cursor = (row.get(column::NEXT_ATTEMPT_AT)?, position.major);
             entries.push(DueEntry::new(ScheduledRow::new((), LANE, position, true), key, due_at, cursor));
         }
         Ok(DueBatch::new(entries, true))
@@ -78,7 +86,7 @@ impl ScheduleIndex for Schedule<'_> {
     async fn by_key(&mut self, ranges: &[KeyRange]) -> rusqlite::Result<Vec<Vec<ScheduledRow<()>>>> {
         let mut statement = self.tx.prepare(&self.sql.scheduled_by_key)?;
         let decode = |row: &Row<'_>| {
-            Ok(ScheduledRow::new((), LANE, Position::from_sequence(row.get(0)?), row.get(1)?))
+            Ok(ScheduledRow::new((), LANE, Position::from_sequence(row.get("seq")?), row.get("is_due")?))
         };
 
         let mut found = Vec::with_capacity(ranges.len());

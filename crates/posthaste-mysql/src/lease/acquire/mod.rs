@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mysql_async::Row;
 use posthaste::{DEFAULT_DESTINATION, Hold, Lane, LeaseRequest};
 
-use crate::connection::{Session, missing_result};
+use crate::connection::{Session, first_results};
 use crate::error::{Failure, LOCK_NOT_AVAILABLE, OUT_OF_RANGE};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
 use crate::table::statements;
@@ -95,7 +95,7 @@ impl Acquirer {
         let sql = sql.map(|statement| statement.bind(&values)).join(";");
 
         let is_taken = |code| code == OUT_OF_RANGE || LOCK_NOT_AVAILABLE.contains(&code);
-        let mut results = match session.query(&format!("START TRANSACTION;{sql};COMMIT")).await {
+        let results = match session.query(&format!("START TRANSACTION;{sql};COMMIT")).await {
             Err(failure) if failure.code().is_some_and(is_taken) => {
                 session.query("ROLLBACK").await?;
                 return Ok(None);
@@ -103,11 +103,8 @@ impl Acquirer {
             results => results?,
         };
 
-        if results.len() < 5 {
-            return Err(missing_result());
-        }
-        let held = results.swap_remove(4).rows;
-        let mut expired = results.swap_remove(1).rows;
+        let [_begin, mut expired, _asserted, _acquired, held] =
+            first_results(results)?.map(|result| result.rows);
         expired.retain(|row| row.get("expired").unwrap_or(false));
         Ok(Some((held, decode_lanes(&expired)?)))
     }

@@ -9,7 +9,7 @@ use posthaste::ops::{Action, CANCELLED};
 use posthaste::{Error, Lane, Waker};
 use uuid::Uuid;
 
-use crate::connection::{Purpose, Session, get, get_uuid};
+use crate::connection::{Purpose, Session, first_results, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, WITHOUT_CHECKS};
 use crate::history;
 use crate::lease::Leaser;
@@ -154,7 +154,8 @@ impl Repairer {
         let values =
             [("rows", rows), ("eligible", eligible), ("condition", condition.clone()), ("skip", skip)];
         let lock_rows = self.sql.lock_rows.bind(&values);
-        let locked = session.rows_at(&format!("START TRANSACTION;{lock_lanes};{lock_rows}"), 2).await?;
+        let results = session.query(&format!("START TRANSACTION;{lock_lanes};{lock_rows}")).await?;
+        let [_begin, _lanes, locked] = first_results(results)?.map(|result| result.rows);
         let mut ids = Vec::new();
         let mut revised = BTreeSet::new();
         let mut fenced = BTreeSet::new();
@@ -189,6 +190,7 @@ impl Repairer {
             }
             results => results?,
         };
-        Ok(results.first().map_or(0, |result| result.affected))
+        let [changed] = first_results(results)?;
+        Ok(changed.affected)
     }
 }

@@ -11,6 +11,7 @@ use posthaste::{Error, Key, MessageId, Position, Record};
 use uuid::Uuid;
 
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::table::value::{attempts, created_ts, lane, lossy, position, system_time};
 
 /// The header that marks a record as truncated until it is reloaded. A producer that sets it only causes a reload.
@@ -45,8 +46,11 @@ pub(crate) struct RowId {
 impl RowId {
     /// Decodes the columns of `entry.sql`, which follow the row's first column.
     pub(crate) fn decode(row: &mut Row) -> Result<Self, Failure> {
-        let id = decode_uuid(&take::<Vec<u8>>(row, 2)?)?;
-        Ok(Self { position: position(take(row, 1)?, id), created_ts: take(row, 3)? })
+        let id = decode_uuid(&take::<Vec<u8>>(row, column::ID)?)?;
+        Ok(Self {
+            position: position(take(row, column::ORDER)?, id),
+            created_ts: take(row, column::CREATED_TS)?,
+        })
     }
 
     /// The id, if `created_ts` does not match it. No settle finds such a row, so it would be published forever.
@@ -57,40 +61,40 @@ impl RowId {
     }
 }
 
-/// Decodes the fifth and sixth column, where every statement of the read path has the key.
+/// Decodes the key, which is in the same columns in every statement of the read path.
 pub(crate) fn decode_key(row: &mut Row) -> Result<Key, Failure> {
-    let aggregate_type = key_from_bytes(take(row, 4)?);
-    let aggregate_id = key_from_bytes(take(row, 5)?);
+    let aggregate_type = key_from_bytes(take(row, column::AGGREGATE_TYPE)?);
+    let aggregate_id = key_from_bytes(take(row, column::AGGREGATE_ID)?);
     Ok(Key::new(&aggregate_type, &aggregate_id))
 }
 
 fn decode_uuid(id: &[u8]) -> Result<Uuid, Failure> {
-    Uuid::from_slice(id).map_err(|_| unreadable(2))
+    Uuid::from_slice(id).map_err(|_| unreadable(column::ID))
 }
 
 pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
     let id = RowId::decode(&mut row)?;
     let position = id.position;
-    let headers: Option<Vec<u8>> = take(&mut row, 8)?;
-    let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
-    let tombstone: bool = take(&mut row, 11)?;
-    let bytes: Option<usize> = take(&mut row, 12)?;
-    let payload: Option<Vec<u8>> = take(&mut row, 13)?;
-    let blocker: Option<Vec<u8>> = take(&mut row, 16)?;
+    let headers: Option<Vec<u8>> = take(&mut row, column::record::HEADERS)?;
+    let idempotency_key: Option<Vec<u8>> = take(&mut row, column::record::IDEMPOTENCY_KEY)?;
+    let tombstone: bool = take(&mut row, column::record::TOMBSTONE)?;
+    let bytes: Option<usize> = take(&mut row, column::record::BYTES)?;
+    let payload: Option<Vec<u8>> = take(&mut row, column::record::PAYLOAD)?;
+    let blocker: Option<Vec<u8>> = take(&mut row, column::record::BLOCKER)?;
 
     let mut record = Record {
         id: MessageId::from_stored(Uuid::from_u128(position.minor)),
-        lane: lane(take(&mut row, 14)?),
+        lane: lane(take(&mut row, column::record::LANE)?),
         position,
-        event_type: lossy(take(&mut row, 6)?),
+        event_type: lossy(take(&mut row, column::record::EVENT_TYPE)?),
         aggregate: decode_key(&mut row)?,
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
-        content_type: take::<Option<_>>(&mut row, 7)?.map(lossy),
+        content_type: take::<Option<_>>(&mut row, column::record::CONTENT_TYPE)?.map(lossy),
         headers: BTreeMap::new(),
         // An empty key would make unrelated messages look like duplicates.
         idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
-        attempts: attempts(take(&mut row, 10)?),
-        enqueued_at: system_time(take(&mut row, 15)?),
+        attempts: attempts(take(&mut row, column::record::ATTEMPTS)?),
+        enqueued_at: system_time(take(&mut row, column::record::CREATED_AT)?),
         held_back: false,
     };
     record.set_stored_headers(headers.as_deref().unwrap_or(b"{}"));
@@ -98,13 +102,13 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
     let mut decoded = PendingRow {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
         deferred: !tombstone && record.payload.is_none(),
-        is_ready: take(&mut row, 0)?,
+        is_ready: take(&mut row, column::record::IS_READY)?,
         blocker: blocker.as_deref().map(decode_uuid).transpose()?,
         record,
     };
 
-    let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
-    let lost_headers = headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8);
+    let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, column::record::PAYLOAD);
+    let lost_headers = headers.is_some_and(|json| json.is_empty()) && is_json(&row, column::record::HEADERS);
     if lost_payload || lost_headers {
         // `large_json.rs` reloads the row. Its size is unknown, so it gets a page to itself.
         decoded.record.headers.insert(TRUNCATED_MARKER.to_owned(), String::new());

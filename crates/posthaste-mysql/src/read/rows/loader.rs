@@ -8,6 +8,7 @@ use posthaste::{Key, Keys, MessageId, ReadRequest, Scan};
 
 use crate::connection::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
 use crate::table::value::{Literal, bytes, int, limit, list, primary_keys, uuid};
 use crate::table::{Order, statements};
@@ -93,7 +94,7 @@ impl RowLoader {
 async fn select_payloads(session: &mut Session, sql: &str) -> Result<Vec<(u128, Bytes)>, Failure> {
     let decode = |mut row| {
         let id = get_uuid(&row, "id")?;
-        let payload: Vec<u8> = take(&mut row, 1)?;
+        let payload: Vec<u8> = take(&mut row, column::payloads::PAYLOAD)?;
         Ok((id.as_u128(), payload.into()))
     };
     session.rows(sql).await?.into_iter().map(decode).collect()

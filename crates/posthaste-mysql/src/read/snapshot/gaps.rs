@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::connection::{Session, first};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{RowId, take};
 use crate::table::value::{int, lane};
 use crate::table::{MAX_ARMS, Order, Table, statements};
@@ -138,7 +139,7 @@ impl Gaps {
             });
             let arms = arms.collect::<Vec<_>>().join(" UNION ALL ");
             for mut row in session.uncommitted_rows(&arms).await? {
-                let lane = lane(take(&mut row, 0)?);
+                let lane = lane(take(&mut row, column::LANE)?);
                 let landmark = RowId::decode(&mut row)?.position;
                 found.insert(lane, landmark);
             }

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::connection::{ResultSet, missing_result};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::listing::{Listing, ListingSql, scans_by_lane};
@@ -127,7 +128,7 @@ impl PageLoader<'_> {
         let mut entries = Vec::with_capacity(rows.len());
         for mut row in rows {
             let key = if listing.with_keys { Some(self.schedule.key(&mut row)?) } else { None };
-            entries.push(Entry { scan: take(&mut row, 0)?, id: RowId::decode(&mut row)?, key });
+            entries.push(Entry { scan: take(&mut row, column::SCAN)?, id: RowId::decode(&mut row)?, key });
         }
         Ok(entries)
     }

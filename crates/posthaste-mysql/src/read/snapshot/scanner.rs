@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::connection::{Isolation, ResultSet, Session, get, missing_result};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows};
 use crate::read::snapshot::gaps::{Crossing, Gaps};
@@ -251,7 +252,7 @@ impl SnapshotScanner {
                 Listing { scans: scans.to_vec(), limit: request.in_hand.len() + 1, with_keys: false };
             let sql = self.listings.statement(session, order, request, &listing);
             for mut row in session.rows(&sql).await? {
-                let scan: usize = take(&mut row, 0)?;
+                let scan: usize = take(&mut row, column::SCAN)?;
                 if !selection.is_in_hand(RowId::decode(&mut row)?.position) {
                     quiet.remove(&request.scans[scan].lane);
                 }

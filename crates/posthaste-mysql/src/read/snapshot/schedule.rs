@@ -8,6 +8,7 @@ use posthaste::{Key, Lane, Position};
 
 use crate::connection::{Session, missing_result};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{RowId, decode_key, take};
 use crate::table::value::{Literal, int, lane, limit, list, text};
 use crate::table::{KeyHash, KeyHashSql, MAX_ARMS, Order, statements};
@@ -55,7 +56,7 @@ impl<'a> Schedule<'a> {
     /// Decodes a key, and remembers the hash in the column after it.
     pub(super) fn key(&mut self, row: &mut Row) -> Result<Key, Failure> {
         let key = decode_key(row)?;
-        if let Some(hash) = take::<Option<u64>>(row, 6)? {
+        if let Some(hash) = take::<Option<u64>>(row, column::KEY_HASH)? {
             self.hashes.insert(key.clone(), hash);
         }
         Ok(key)
@@ -66,7 +67,7 @@ impl<'a> Schedule<'a> {
         let mut found = vec![Vec::new(); count];
         for arms in arms.chunks(MAX_ARMS) {
             for mut row in self.session.rows(&arms.join(" UNION ALL ")).await? {
-                let number: usize = take(&mut row, 0)?;
+                let number: usize = take(&mut row, column::SCAN)?;
                 found[number].push(row);
             }
         }
@@ -87,8 +88,8 @@ impl<'a> Schedule<'a> {
         for keys in keys.chunks(MAX_KEYS) {
             let sql = format!("SELECT {}", keys.iter().map(hash).collect::<Vec<_>>().join(","));
             let mut row = self.session.rows(&sql).await?.pop().ok_or_else(missing_result)?;
-            for (column, key) in keys.iter().enumerate() {
-                self.hashes.insert((*key).clone(), take(&mut row, column)?);
+            for (index, key) in keys.iter().enumerate() {
+                self.hashes.insert((*key).clone(), take(&mut row, index)?);
             }
         }
         Ok(())
@@ -167,10 +168,10 @@ impl ScheduleIndex for Schedule<'_> {
             let mut entries = Vec::new();
             for mut row in rows {
                 let id = RowId::decode(&mut row)?;
-                let cursor: Cursor = (take(&mut row, 7)?, id.position);
+                let cursor: Cursor = (take(&mut row, column::due_by_time::DUE_AT)?, id.position);
                 let due = ScheduledRow::new(id, range.lane, id.position, true);
                 let key = self.key(&mut row)?;
-                let due_at = take(&mut row, 8)?;
+                let due_at = take(&mut row, column::due_by_time::DUE_MICROS)?;
                 entries.push((cursor, due, key, due_at));
             }
 
@@ -241,9 +242,9 @@ fn decode(rows: Vec<Row>) -> Result<Vec<HashedRow>, Failure> {
     for mut row in rows {
         let id = RowId::decode(&mut row)?;
         let key = decode_key(&mut row)?;
-        let hash = take(&mut row, 6)?;
-        let lane = lane(take(&mut row, 7)?);
-        let is_due = take(&mut row, 8)?;
+        let hash = take(&mut row, column::KEY_HASH)?;
+        let lane = lane(take(&mut row, column::scheduled_by_key::LANE)?);
+        let is_due = take(&mut row, column::scheduled_by_key::IS_DUE)?;
         let row = ScheduledRow::new(id, lane, id.position, is_due);
         found.push(HashedRow { hash, key, position: id.position, row });
     }

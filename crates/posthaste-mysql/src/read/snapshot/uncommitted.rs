@@ -7,6 +7,7 @@ use posthaste::{Position, Reached, ReadRequest};
 
 use crate::connection::{Isolation, ResultSet, Session};
 use crate::error::Failure;
+use crate::read::rows::column;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::snapshot::listing::scans_by_lane;
 use crate::table::value::{Literal, int, lane, limit};
@@ -110,7 +111,7 @@ impl<'a> UncommittedCheck<'a> {
 
         let scans = scans_by_lane(self.request);
         for mut entry in entries {
-            let lane = lane(take(&mut entry, 0)?);
+            let lane = lane(take(&mut entry, column::LANE)?);
             if let Some(scan) = scans.get(&lane) {
                 let position = RowId::decode(&mut entry)?.position;
                 self.lanes[*scan].observe(position);

@@ -159,7 +159,7 @@ async fn build_index(table: &Table, client: &Client, index: &Index) -> Result<()
     client.batch_execute("SET statement_timeout = 0; SET lock_timeout = 0").await?;
     let targets = Sql::new(table.name()).index_targets;
     for row in client.query_typed(&targets, &[(&table.name().to_string(), Type::TEXT)]).await? {
-        let table = PostgresTable::new(row.get(0), row.get(1))?;
+        let table = PostgresTable::new(row.get("nspname"), row.get("relname"))?;
         match validity(client, &table, index).await? {
             Some(true) => continue,
             Some(false) => {

@@ -55,9 +55,9 @@ async fn size(table: &Arc<Table>) -> Result<Size, Error> {
         table.read(session, OPERATION, |tx| {
             tx.prepare(&sql)?.query_row([LARGE_TABLE_ROWS], |row| {
                 Ok(Size {
-                    counted: row.get(0)?,
-                    estimated: row.get(1)?,
-                    bytes: row.get(2)?,
+                    counted: row.get("counted")?,
+                    estimated: row.get("estimated")?,
+                    bytes: row.get("bytes")?,
                     is_whole_file: true,
                 })
             })

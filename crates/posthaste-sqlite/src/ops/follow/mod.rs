@@ -25,9 +25,10 @@ pub(crate) fn arrivals(table: &Table, session: &mut Session, after: i64) -> Resu
     let limit = i64::try_from(MAX_ROWS).unwrap_or(i64::MAX);
     table.read(session, OPERATION, |tx| {
         tx.all(&Sql::new(table.name()).arrivals, [after, limit], |row| {
-            let origin =
-                headers(row.get_ref(2)?).get(Transfer::POSITION_HEADER).and_then(|text| text.parse().ok());
-            Ok(Arrival { id: message_id(row.get_ref(1)?), position: row.get(0)?, origin })
+            let origin = headers(row.get_ref("headers")?)
+                .get(Transfer::POSITION_HEADER)
+                .and_then(|text| text.parse().ok());
+            Ok(Arrival { id: message_id(row.get_ref("id")?), position: row.get("seq")?, origin })
         })
     })
 }

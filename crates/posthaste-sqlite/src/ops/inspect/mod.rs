@@ -37,10 +37,10 @@ impl Inspector {
                 Ok(MessageDetails {
                     info,
                     lane: LANE,
-                    content_type: optional_text(row.get_ref(0)?),
-                    headers: headers(row.get_ref(1)?),
-                    idempotency_key: idempotency_key(row.get_ref(2)?),
-                    payload: payload(row.get_ref(3)?),
+                    content_type: optional_text(row.get_ref("content_type")?),
+                    headers: headers(row.get_ref("headers")?),
+                    idempotency_key: idempotency_key(row.get_ref("idempotency_key")?),
+                    payload: payload(row.get_ref("payload")?),
                     blocked_by,
                 })
             })
@@ -78,7 +78,9 @@ impl Inspector {
         tx: &Transaction<'_>,
         id: MessageId,
     ) -> rusqlite::Result<Option<(i64, i64)>> {
-        tx.first(&self.sql.find_by_id, [id.to_string()], |row| Ok((row.get(0)?, integer(row.get_ref(1)?))))
+        tx.first(&self.sql.find_by_id, [id.to_string()], |row| {
+            Ok((row.get("seq")?, integer(row.get_ref("status")?)))
+        })
     }
 
     /// The positions of dead, and optionally pending, messages whose ids are stored in a form that the index misses.
@@ -94,8 +96,8 @@ impl Inspector {
         while found.len() < ids.len()
             && let Some(row) = rows.next()?
         {
-            if ids.contains(&message_id(row.get_ref(1)?)) {
-                found.push(row.get(0)?);
+            if ids.contains(&message_id(row.get_ref("id")?)) {
+                found.push(row.get("seq")?);
             }
         }
         Ok(found)
@@ -125,9 +127,9 @@ impl EntryLoader<'_> {
         let mut rows = self.summary.query([seq])?;
         let Some(row) = rows.next()? else { return Ok(None) };
         let mut entry = Entry::new(decode_info(row)?, LANE, seq);
-        entry.idempotency_key = idempotency_key(row.get_ref(11)?);
-        let status = integer(row.get_ref(2)?);
-        let status_at = integer(row.get_ref(9)?);
+        entry.idempotency_key = idempotency_key(row.get_ref("idempotency_key")?);
+        let status = integer(row.get_ref("status")?);
+        let status_at = integer(row.get_ref("status_at")?);
         drop(rows);
         let info = &mut entry.info;
         if status == PENDING {
@@ -150,23 +152,23 @@ impl EntryLoader<'_> {
             return Ok(None);
         }
         let mut rows = self.first_blocker.query([seq])?;
-        rows.next()?.map(|row| row.get_ref(1).map(message_id)).transpose()
+        rows.next()?.map(|row| row.get_ref("id").map(message_id)).transpose()
     }
 }
 
 /// Decodes the stored columns. The caller derives the state.
 fn decode_info(row: &Row<'_>) -> rusqlite::Result<MessageInfo> {
-    let due_at = row.get_ref(8)?;
+    let due_at = row.get_ref("next_attempt_at")?;
     Ok(MessageInfo {
-        id: message_id(row.get_ref(1)?),
+        id: message_id(row.get_ref("id")?),
         state: State::Ready,
-        event_type: text(row.get_ref(3)?).into_owned(),
-        aggregate_type: text(row.get_ref(4)?).into_owned(),
-        aggregate_id: text(row.get_ref(5)?).into_owned(),
-        attempts: attempts(row.get_ref(6)?),
-        enqueued_at: time::from_millis(integer(row.get_ref(7)?)),
+        event_type: text(row.get_ref("event_type")?).into_owned(),
+        aggregate_type: text(row.get_ref("aggregate_type")?).into_owned(),
+        aggregate_id: text(row.get_ref("aggregate_id")?).into_owned(),
+        attempts: attempts(row.get_ref("attempts")?),
+        enqueued_at: time::from_millis(integer(row.get_ref("created_at")?)),
         next_attempt_at: (due_at != ValueRef::Null).then(|| time::from_millis(integer(due_at))),
         settled_at: None,
-        last_error: optional_text(row.get_ref(10)?),
+        last_error: optional_text(row.get_ref("last_error")?),
     })
 }

@@ -17,7 +17,11 @@ pub(crate) fn census(table: &Table, session: &mut Session, limits: Entries) -> R
     table.read(session, OPERATION, |tx| {
         let [unscheduled, due, later] = [limits.unscheduled, limits.due, limits.later].map(u64::cast_signed);
         let decode = |row: &Row<'_>| {
-            Ok(Entries { unscheduled: count(row, 0)?, due: count(row, 1)?, later: count(row, 2)? })
+            Ok(Entries {
+                unscheduled: count(row, "unscheduled")?,
+                due: count(row, "due")?,
+                later: count(row, "later")?,
+            })
         };
         let entries =
             tx.first(&Sql::new(table.name()).census, [unscheduled, due, later, tx.now.millis], decode)?;
@@ -28,7 +32,11 @@ pub(crate) fn census(table: &Table, session: &mut Session, limits: Entries) -> R
 pub(crate) fn lane_spans(table: &Table, session: &mut Session, rows: u32) -> Result<Vec<LaneSpan>, Error> {
     table.read(session, OPERATION, |tx| {
         tx.all(&Sql::new(table.name()).lane_span, [rows], |row| {
-            Ok(LaneSpan { sample_start: row.get(0)?, sample_end: row.get(1)?, last: row.get(2)? })
+            Ok(LaneSpan {
+                sample_start: row.get("sample_start")?,
+                sample_end: row.get("sample_end")?,
+                last: row.get("last_seq")?,
+            })
         })
     })
 }
@@ -43,8 +51,8 @@ pub(crate) fn group_blocking(
             Ok(BlockingGroup {
                 lane: LANE,
                 blocker: blocker(row)?,
-                rows: count(row, 1)?,
-                first_sequence: row.get(2)?,
+                rows: count(row, "total")?,
+                first_sequence: row.get("first_seq")?,
             })
         })
     })
@@ -63,8 +71,8 @@ pub(crate) fn group_unscheduled(
             let from_end = if window.is_sample { rows / 2 } else { 0 };
             let params = [window.after.major, window.end, (rows - from_end).into(), from_end.into()];
             let decode = |row: &Row<'_>| {
-                let last = Position::from_sequence(row.get(2)?);
-                Ok(WindowGroup { window: index, blocker: blocker(row)?, rows: count(row, 1)?, last })
+                let last = Position::from_sequence(row.get("last_seq")?);
+                Ok(WindowGroup { window: index, blocker: blocker(row)?, rows: count(row, "total")?, last })
             };
             groups.extend(tx.all(&sql, params, decode)?);
         }
@@ -73,9 +81,9 @@ pub(crate) fn group_unscheduled(
 }
 
 fn blocker(row: &Row<'_>) -> rusqlite::Result<Option<MessageId>> {
-    Ok(Some(row.get_ref(0)?).filter(|id| *id != ValueRef::Null).map(message_id))
+    Ok(Some(row.get_ref("blocker")?).filter(|id| *id != ValueRef::Null).map(message_id))
 }
 
-fn count(row: &Row<'_>, column: usize) -> rusqlite::Result<u64> {
+fn count(row: &Row<'_>, column: &str) -> rusqlite::Result<u64> {
     row.get(column).map(i64::unsigned_abs)
 }

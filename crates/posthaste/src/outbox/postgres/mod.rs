@@ -16,7 +16,7 @@ use super::batch::{
 };
 use super::due::{POSTGRES_LATEST, due_micros};
 use super::failure::{DriverError, WITHDRAWER, WITHDRAWING};
-use super::script::{Call, Step, Value};
+use super::script::{Answer, Call, Step, Value};
 use super::trace::TraceContext;
 use crate::error::Error;
 use crate::id::MessageId;
@@ -81,14 +81,13 @@ impl<'a> Call<'a, Sql> {
             return if inserted == 1 { Ok(()) } else { Err(duplicate_id(Some(message))) };
         };
 
-        let answer = self.io.run(Step::new(&self.sql.enqueue_key, values, &["messages", "keys"])).await;
+        let answer = self.io.run(Step::new(&self.sql.enqueue_key, values, Inserted::COLUMNS)).await;
         let answer = answer.map_err(|error| self.error(error))?;
-        let inserted_messages = answer.count(0);
-        let inserted_keys = answer.count(1);
-        if inserted_messages == 1 {
+        let inserted = Inserted::of(&answer);
+        if inserted.messages == 1 {
             return Ok(());
         }
-        if inserted_keys == 0 {
+        if inserted.keys == 0 {
             return Err(duplicate_key(Some(key)));
         }
 
@@ -125,11 +124,11 @@ impl<'a> Call<'a, Sql> {
         let keys = chunk.iter().filter(|message| message.idempotency_key_str().is_some()).count();
         let sql = if keys > 0 { &self.sql.enqueue_all_keys } else { &self.sql.enqueue_all };
         let values = arrays::values(chunk, &self.trace, keys > 0)?;
-        let step = Step::new(sql, values, &["messages", "keys"]);
+        let step = Step::new(sql, values, Inserted::COLUMNS);
 
         match self.io.run(Step { before, ..step }).await {
-            Ok(answer) if answer.count(0) == chunk.len() => Ok(None),
-            Ok(answer) if answer.count(1) < keys => Ok(Some(duplicate_key(None))),
+            Ok(answer) if Inserted::of(&answer).messages == chunk.len() => Ok(None),
+            Ok(answer) if Inserted::of(&answer).keys < keys => Ok(Some(duplicate_key(None))),
             Ok(_) => Ok(Some(duplicate_id(None))),
             Err(error) if error.is_duplicate() => Ok(Some(duplicate_id(None))),
             Err(error) => Err(self.error(error)),
@@ -179,6 +178,20 @@ fn values<'a>(message: &'a Message, trace: &TraceContext) -> Result<Vec<Value<'a
     ];
     values.extend(message.idempotency_key_str().map(Value::text));
     Ok(values)
+}
+
+/// The rows that a statement has inserted into the outbox and into the table of idempotency keys.
+struct Inserted {
+    messages: usize,
+    keys: usize,
+}
+
+impl Inserted {
+    const COLUMNS: &[&str] = &["messages", "keys"];
+
+    fn of(answer: &Answer) -> Self {
+        Self { messages: answer.count(0), keys: answer.count(1) }
+    }
 }
 
 #[cfg(test)]
