@@ -82,6 +82,9 @@ pub struct Finding {
     /// The cause of the stored error that the message quotes.
     #[doc(hidden)]
     pub error_cause: Option<ErrorCause>,
+    /// Whether an error kept the check from running.
+    #[doc(hidden)]
+    pub is_incomplete: bool,
 }
 
 impl Finding {
@@ -94,19 +97,13 @@ impl Finding {
             fix: None,
             destination: None,
             error_cause: None,
+            is_incomplete: false,
         }
     }
 
     /// A finding with [`Severity::Info`].
     pub fn info(check: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self {
-            check,
-            severity: Severity::Info,
-            message: message.into(),
-            fix: Some(fix.into()),
-            destination: None,
-            error_cause: None,
-        }
+        Self { severity: Severity::Info, fix: Some(fix.into()), ..Self::ok(check, message) }
     }
 
     /// A finding with [`Severity::Warning`].

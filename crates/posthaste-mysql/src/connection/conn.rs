@@ -76,6 +76,12 @@ pub(crate) struct ResultSet {
     pub(super) has_columns: bool,
 }
 
+/// The results of the first `N` statements of a round trip, for a pattern that names each.
+pub(crate) fn first_results<const N: usize>(mut results: Vec<ResultSet>) -> Result<[ResultSet; N], Failure> {
+    results.truncate(N);
+    results.try_into().map_err(|_too_few| missing_result())
+}
+
 impl Connection {
     /// Connects, checks the server's version and applies the session settings.
     pub(super) async fn open(
@@ -141,11 +147,10 @@ impl Connection {
             Err(failure) if failure.code() == Some(PRIVILEGE_REQUIRED) => {
                 let privilege =
                     if self.server.is_mariadb { "BINLOG ADMIN" } else { "SESSION_VARIABLES_ADMIN" };
-                let text = format!(
-                    "binlog_row_image in the database URL needs the privilege {privilege}; \
-                     grant it on *.*, or remove the parameter"
-                );
-                Err(Error::new(ErrorKind::PermissionDenied, text).into())
+                let text = format!("binlog_row_image in the database URL needs the privilege {privilege}");
+                Err(Error::new(ErrorKind::PermissionDenied, text)
+                    .with_advice("grant it on *.*, or remove the parameter")
+                    .into())
             }
             result => result.map(drop),
         }
@@ -251,8 +256,10 @@ impl Server {
 
         let (minimum, name) = if is_mariadb { ((10, 6), "MariaDB 10.6") } else { ((8, 0), "MySQL 8.0") };
         if server.version < minimum {
-            let text = format!("the server is {version:?}; posthaste works with {name} and later");
-            return Err(Error::new(ErrorKind::InvalidInput, text).into());
+            let text = format!("the server is {version:?}");
+            return Err(Error::new(ErrorKind::InvalidInput, text)
+                .with_advice(&format!("posthaste works with {name} and later"))
+                .into());
         }
         Ok(server)
     }

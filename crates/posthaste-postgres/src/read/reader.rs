@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use posthaste::dialect::checks::to_warning;
 use posthaste::dialect::{DueSearch, Selection, fill_payloads, may_be_encoded, revision_in_epoch};
 use posthaste::{DueRecords, Error, Fetched, Key, Keys, MessageId, Page, Position};
 use tokio::time::Instant;
@@ -263,7 +264,7 @@ impl Reader {
             && rewinds.may_warn(Instant::now())
         {
             let evidence = format!("two pending messages have seq {}", record.position.major);
-            tracing::warn!("{}", self.sequence.lag_warning(&evidence));
+            tracing::warn!("{}", to_warning(self.sequence.lag_warning(&evidence)));
         }
     }
 
@@ -273,8 +274,9 @@ impl Reader {
         let params: Params<'_> = &[(&ids, Type::UUID_ARRAY)];
         let rows = self.table.query(Purpose::Read, OPERATION, &self.sql.payloads, params).await?;
 
-        let rows: HashMap<_, _> = rows.iter().map(|row| (MessageId::from_stored(row.get(0)), row)).collect();
-        fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, 1));
+        let rows: HashMap<_, _> =
+            rows.iter().map(|row| (MessageId::from_stored(row.get("id")), row)).collect();
+        fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, "payload"));
         Ok(())
     }
 }
