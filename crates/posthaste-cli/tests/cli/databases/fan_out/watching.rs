@@ -62,7 +62,7 @@ fn only_the_paused_destination_is_behind(fixture: Fixture) {
     until_matches("all lanes are leased", || pair.ok("status"), |text| !text.contains("without a relay"));
     let lanes = &status_of(&pair, "b")["lanes"];
     let row = row(&pair, "b");
-    assert!(row.contains("destination=b&amp;state=pending\">3<"), "{row}");
+    assert!(row.contains("state=backlog&amp;destination=b\">3<"), "{row}");
     assert!(row.contains(&format!("\"Lanes\">{lanes} of {lanes}<")), "{row}");
 
     pair.ok("cancel --destination b --yes");
