@@ -8,7 +8,7 @@ use async_trait::async_trait;
 
 use crate::admin::{Admin, RelayInfo};
 use crate::diagnostics::Diagnose;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Advise, Error, ErrorKind};
 use crate::record::{Record, SOURCE_POSITION};
 use crate::store::Store;
 use crate::support::FanOutSupport;

@@ -1,6 +1,7 @@
 //! Queries about the installed schema: its version, and which objects exist.
 
 use posthaste::dialect::{SQLITE_SCHEMA, SqliteTable, missing_rows};
+use posthaste::internal::Advise;
 use posthaste::internal::history;
 use posthaste::{Error, ErrorKind};
 use rusqlite::Connection;

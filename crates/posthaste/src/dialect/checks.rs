@@ -313,6 +313,7 @@ async fn read_health(admin: &dyn Admin) -> Result<(Stats, Health), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Advise;
 
     #[test]
     fn fix_comes_from_the_advice_and_not_from_a_semicolon() {

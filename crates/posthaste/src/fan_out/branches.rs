@@ -11,7 +11,7 @@ use super::table::{Table, has_relay, has_unpublished};
 use super::tables::Tables;
 use crate::admin::{Admin, Migration, RelayInfo, Stats, unsupported};
 use crate::branching::{Branch, Branching, Transfer};
-use crate::error::{Error, ErrorKind};
+use crate::error::{Advise, Error, ErrorKind};
 use crate::id::MessageId;
 use crate::internal::backend;
 use crate::record::{Lane, Position};

@@ -34,5 +34,5 @@ pub mod value;
 pub mod waiting;
 
 pub use crate::admin::{follow, positions};
-pub use crate::error::CliHint;
+pub use crate::error::{Advise, CliHint};
 pub use crate::recovery::refused_outcome;

@@ -1,5 +1,6 @@
 //! Schema versions, and what the stores tell `posthaste migrate`.
 
+use crate::error::Advise;
 use crate::{Addition, Admin, Error, ErrorKind, Migration};
 
 /// The migration that creates the outbox.
