@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::internal::error_advice::ErrorCause;
+use crate::error_cause::ErrorCause;
 
 /// A store that can check whether its database is set up for a relay.
 ///

@@ -99,6 +99,7 @@ pub mod dialect;
 pub mod driver;
 mod drivers;
 mod error;
+mod error_cause;
 pub mod failpoint;
 pub mod fan_out;
 mod fetch;

@@ -1,6 +1,6 @@
 //! What Posthaste's own programs need to know about a finding. They never read it from the finding's wording.
 
-use super::error_advice::ErrorCause;
+use crate::error_cause::ErrorCause;
 
 /// The values behind the text of a [`Finding`](crate::ops::Finding).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

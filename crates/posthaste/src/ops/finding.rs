@@ -1,6 +1,6 @@
 //! The result of an explanation.
 
-use crate::internal::error_advice::ErrorCause;
+use crate::error_cause::ErrorCause;
 use crate::internal::facts::{Facts, last_error_sentence};
 
 /// The kind of a [`Finding`].

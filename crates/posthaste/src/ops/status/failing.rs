@@ -1,8 +1,8 @@
 //! Describes the parts of a destination that fail.
 
 use super::health::{DeliveryState, DestinationHealth, Incident, resume};
+use crate::error_cause::ErrorCause;
 use crate::fan_out::COPIER;
-use crate::internal::error_advice::ErrorCause;
 use crate::internal::text::counted;
 use crate::ops::finding::{Cause, Finding};
 

@@ -6,9 +6,9 @@ use std::time::SystemTime;
 
 use super::retries::{self, Distant};
 use crate::admin::Entry;
+use crate::error_cause::ErrorCause;
 use crate::fan_out::Table;
 use crate::internal::backend::Backend;
-use crate::internal::error_advice::ErrorCause;
 use crate::ops::budgets::retries::MAX_READ;
 use crate::ops::finding::{Cause, Finding};
 use crate::ops::search::filter::{Filter, StateFilter};
