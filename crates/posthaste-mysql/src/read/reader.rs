@@ -11,6 +11,7 @@ use crate::error::Failure;
 use crate::read::pending::PendingScanner;
 use crate::read::rows::large_json::LargeJson;
 use crate::read::rows::loader::RowLoader;
+use crate::read::snapshot::commit::{Checks, commit};
 use crate::read::snapshot::scanner::{Snapshot, SnapshotScanner};
 use crate::read::snapshot::uncommitted::{UncommittedCheck, UncommittedSql};
 use crate::read::snapshot::withdrawals::{WithdrawalCheck, WithdrawalSql};
@@ -143,35 +144,32 @@ impl Reader {
         let Snapshot { mut fetched, deferred, listed } =
             self.snapshots.read(session, order, selection, withdrawn).await?;
 
-        // The checks that must follow the snapshot share the round trip of its COMMIT.
         let uncommitted = horizon.map(|_| {
             UncommittedCheck::new(&self.uncommitted, order, request, &fetched.page.reached, &listed)
         });
         let needs_rewind_check = horizon.is_some() || resumes(selection);
-        let rewind = if needs_rewind_check { self.watermarks.rewind_check() } else { None };
         let withdrawals = WithdrawalCheck::of(&fetched.page);
-        let mut statements = vec!["COMMIT".to_owned()];
-        statements.extend(uncommitted.as_ref().and_then(UncommittedCheck::statement));
-        statements.extend(rewind.clone());
-        statements.extend(withdrawals.as_ref().map(|check| check.statement(&self.withdrawals)));
-        let level = if statements.len() > 1 { Isolation::Uncommitted } else { Isolation::Committed };
-        let mut results = session.select(&[(level, &statements.join(";"))]).await?;
+        let statements = Checks {
+            uncommitted: uncommitted.as_ref().and_then(UncommittedCheck::statement),
+            rewind: if needs_rewind_check { self.watermarks.rewind_check() } else { None },
+            withdrawals: withdrawals.as_ref().map(|check| check.statement(&self.withdrawals)),
+        };
+        let results = commit(session, statements).await?;
 
-        if let Some(check) = withdrawals {
-            let found = check.finish(&results.pop().ok_or_else(missing_result)?)?;
+        if let Some((check, result)) = withdrawals.zip(results.withdrawals) {
+            let found = check.finish(&result)?;
             if !found.is_empty() {
                 withdrawn.extend(found);
                 return Ok(None);
             }
         }
 
-        let mut is_valid = true;
-        if rewind.is_some() {
-            let last_result = results.pop().ok_or_else(missing_result)?;
-            is_valid = self.watermarks.validate(session, &last_result).await?;
-        }
+        let is_valid = match &results.rewind {
+            Some(result) => self.watermarks.validate(session, result).await?,
+            None => true,
+        };
         if let Some(check) = uncommitted {
-            fetched.uncommitted = check.finish(session, results).await?;
+            fetched.uncommitted = check.finish(session, results.uncommitted).await?;
         }
 
         if is_valid && let Some(horizon) = horizon {

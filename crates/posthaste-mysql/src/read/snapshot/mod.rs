@@ -4,6 +4,7 @@
 //! snapshot, `uncommitted.rs` finds the rows that it could not see. `gaps.rs` lets a poll skip a lane that has
 //! only the rows of a large open transaction.
 
+pub(super) mod commit;
 mod gaps;
 mod listing;
 mod page_loader;

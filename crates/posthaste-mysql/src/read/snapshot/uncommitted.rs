@@ -102,9 +102,9 @@ impl<'a> UncommittedCheck<'a> {
     pub(crate) async fn finish(
         mut self,
         session: &mut Session,
-        results: Vec<ResultSet>,
+        result: Option<ResultSet>,
     ) -> Result<Vec<Option<Position>>, Failure> {
-        let mut entries = rows(results);
+        let mut entries = rows(result);
         if entries.len() >= self.max_entries {
             entries = rows(session.select(&[(Isolation::Uncommitted, &self.statements_by_lane())]).await?);
         }
@@ -144,6 +144,6 @@ impl<'a> UncommittedCheck<'a> {
     }
 }
 
-fn rows(results: Vec<ResultSet>) -> Vec<Row> {
+fn rows(results: impl IntoIterator<Item = ResultSet>) -> Vec<Row> {
     results.into_iter().flat_map(|result| result.rows).collect()
 }
