@@ -11,13 +11,13 @@ use crate::diagnostics::{DiagnoseOptions, Finding};
 use crate::error::{Error, ErrorKind};
 use crate::fan_out::{Tables, diagnose_branches};
 use crate::internal::schema::Routine;
+use crate::ops::budgets::counts::{DOCTOR_CAP, DOCTOR_ROWS};
 use crate::ops::{CountLimit, Health, Reading, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
 const MIGRATE: &str = "run `posthaste migrate`";
 const RECREATE: &str = "create what is missing with the statements from `posthaste migrate --print`";
 const MIN_PARTITIONS_AHEAD: Duration = Duration::from_hours(72);
-const MAX_COUNTED: u64 = 10_000;
 
 /// An error finding from another program's message of the form `problem; fix`. For an [`Error`], use [`failed`].
 pub fn from_message(check: &'static str, text: &str, default_fix: &str) -> Finding {
@@ -295,12 +295,12 @@ pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
 
 async fn read_health(admin: &dyn Admin) -> Result<(Stats, Health), Error> {
     let Some(support) = admin.branching() else {
-        let stats = admin.stats(Some(MAX_COUNTED)).await?;
+        let stats = admin.stats(Some(DOCTOR_CAP)).await?;
         let health = Health::load(admin, &stats).await;
         return Ok((stats, health));
     };
 
-    let limit = CountLimit { cap: MAX_COUNTED, max_rows: 10 * MAX_COUNTED };
+    let limit = CountLimit { cap: DOCTOR_CAP, max_rows: DOCTOR_ROWS };
     let reading = Reading::load(&Tables::new(support.store()), Some(limit), None).await?;
     let mut health = Health::of(&reading).await;
     if health.uncommitted.is_none() {

@@ -3,13 +3,17 @@
 //! `docs/adr/large-tables.md` gives the reasons for them.
 
 /// For the counts of messages.
-pub(super) mod counts {
+pub(crate) mod counts {
     /// The cap of the count that precedes a larger one, and remains if that fails.
     pub(crate) const FIRST_CAP: u64 = 10_000;
     /// With this many rows, the ready or the waiting messages reach the first cap.
     pub(crate) const SECOND_CAP: u64 = 2 * FIRST_CAP;
     /// This many blocked messages can hide the oldest ready one from a first count.
     pub(crate) const MAY_HIDE_OLDEST: u64 = 100;
+
+    /// Where the counts of `doctor` stop, and the most rows that it examines for them.
+    pub(crate) const DOCTOR_CAP: u64 = 10_000;
+    pub(crate) const DOCTOR_ROWS: u64 = 100_000;
 
     /// A larger backlog is estimated.
     pub(crate) const MAX_COUNTED: u64 = 100_000;

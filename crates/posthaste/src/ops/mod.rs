@@ -27,7 +27,7 @@
 
 #[doc(hidden)]
 pub mod advice;
-mod budgets;
+pub(crate) mod budgets;
 mod command;
 mod explain;
 mod finding;
