@@ -49,7 +49,7 @@ impl Relay {
     }
 
     /// Starts building a relay with the default settings. Prefer [`recommended`](Self::recommended), because by default a
-    /// key goes on without a message that has failed for about ten seconds.
+    /// message becomes a dead letter after it has failed for about ten seconds. Its key's later messages are then published.
     pub fn builder(store: Arc<dyn Store>) -> RelayBuilder {
         RelayBuilder {
             store,
