@@ -55,14 +55,9 @@ pub(crate) fn lag(lag: Lag) -> String {
     lag.format(|age| seconds(age.as_secs_f64()))
 }
 
-/// A duration within a phrase, such as `5m ago`. It is rounded to the largest unit that fits at least twice.
+/// As [`seconds`], without fractions of a second.
 pub(crate) fn duration(duration: Duration) -> String {
-    let total = duration.as_secs();
-    let (size, unit) = [(86_400, "d"), (3_600, "h"), (60, "m")]
-        .into_iter()
-        .find(|(size, _)| total >= 2 * size)
-        .unwrap_or((1, "s"));
-    format!("{}{unit}", total.saturating_add(size / 2) / size)
+    seconds(duration.as_secs() as f64)
 }
 
 pub(crate) fn relative(at: SystemTime, now: SystemTime) -> String {
@@ -101,5 +96,9 @@ mod tests {
     fn a_duration_cannot_be_taken_for_a_count() {
         let figures = [0.0, 0.25, 4.26, 59.6, 114.0, 300.0, 7_500.0, 273_600.0].map(seconds);
         assert_eq!(figures, ["0s", "250ms", "4.3s", "1m 0s", "1m 54s", "5m 0s", "2h 5m", "3d 4h"]);
+
+        let now = SystemTime::UNIX_EPOCH + Duration::from_mins(4);
+        assert_eq!(relative(SystemTime::UNIX_EPOCH, now), "4m 0s ago");
+        assert_eq!(relative(now + Duration::from_mins(119), now), "in 1h 59m");
     }
 }
