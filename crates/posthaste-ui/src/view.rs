@@ -20,9 +20,6 @@ use maud::{Markup, Render, html};
 use crate::context::Context;
 use crate::query::Query;
 
-/// A message is also ready while its destination is down, paused or without a relay.
-pub(crate) const READY_MEANING: &str = "Due, but not yet delivered";
-
 /// A colour with a meaning. Renders as a CSS class.
 #[derive(Clone, Copy)]
 pub(crate) enum Tone {

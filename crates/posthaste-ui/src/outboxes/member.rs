@@ -83,7 +83,7 @@ impl Member {
             let reading =
                 Reading::sample(&tables, Some(COUNT_LIMIT), defined.as_deref(), &self.retries).await?;
             let health = Health::of(&reading).await;
-            Ok(Summary::new(reading, &health))
+            Ok(Summary::new(&reading, &health))
         });
         reading.await.unwrap_or_else(|error| {
             self.is_migrated.store(false, Ordering::Relaxed);

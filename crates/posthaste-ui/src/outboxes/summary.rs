@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use posthaste::fan_out::COPIER;
 use posthaste::ops::{Health, Lag, ProblemKind, Reading, problems};
-use posthaste::{Clock, DestinationInfo, Error, ErrorKind, Stats, SystemClock};
+use posthaste::{Clock, Count, DestinationInfo, Error, ErrorKind, SystemClock};
 
 /// The kinds of problem, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,16 +22,25 @@ pub(crate) enum Problem {
 pub(crate) struct Summary {
     pub(crate) at: SystemTime,
     /// `None` if the outbox could not be read.
-    pub(crate) stats: Option<Stats>,
+    pub(crate) figures: Option<Figures>,
     /// The destinations that are in use, and the move into the branches if it is paused.
     pub(crate) destinations: Vec<DestinationInfo>,
-    pub(crate) lag: Lag,
     /// Most urgent first, and one of each kind. The detail is empty if the counts explain the problem.
     pub(crate) problems: Vec<(Problem, String)>,
 }
 
+/// What the list shows of an outbox that could be read.
+#[derive(Clone, Copy)]
+pub(crate) struct Figures {
+    pub(crate) backlog: Count,
+    pub(crate) scheduled: Count,
+    pub(crate) dead: Count,
+    pub(crate) lag: Lag,
+    pub(crate) relays: usize,
+}
+
 impl Summary {
-    pub(super) fn new(reading: Reading, health: &Health) -> Self {
+    pub(super) fn new(reading: &Reading, health: &Health) -> Self {
         let paused_move = reading.info(COPIER).filter(|info| info.paused_for.is_some());
         let listed = reading.listed().filter_map(|(name, _)| reading.info(name));
         let destinations = listed.chain(paused_move).cloned().collect();
@@ -45,7 +54,18 @@ impl Summary {
         let mut problems: Vec<_> = problems(&reading.stats, health).into_iter().map(describe).collect();
         problems.sort_by_key(|(problem, _)| *problem);
         problems.dedup_by_key(|(problem, _)| *problem);
-        Self { at: SystemClock.now(), stats: Some(reading.stats), destinations, lag: health.lag, problems }
+
+        let figures = Figures {
+            backlog: Count {
+                count: reading.due.count,
+                capped: reading.due.capped || reading.due.may_lack_retries,
+            },
+            scheduled: reading.waiting.scheduled,
+            dead: reading.stats.dead,
+            lag: health.lag,
+            relays: reading.stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count(),
+        };
+        Self { at: SystemClock.now(), figures: Some(figures), destinations, problems }
     }
 
     pub(super) fn failed(error: &Error) -> Self {
@@ -64,9 +84,8 @@ impl Summary {
     fn unread(problem: Problem, detail: String) -> Self {
         Self {
             at: SystemClock.now(),
-            stats: None,
+            figures: None,
             destinations: Vec::new(),
-            lag: Lag::default(),
             problems: vec![(problem, detail)],
         }
     }

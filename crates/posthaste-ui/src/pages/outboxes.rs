@@ -8,17 +8,17 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::ops::{Lag, ProblemKind};
-use posthaste::{Clock, Count, Stats, SystemClock};
+use posthaste::ops::ProblemKind;
+use posthaste::{Clock, Count, SystemClock};
 
 use super::pause_all;
 use super::site::{Site, frame};
 use crate::context::{Settings, root_url};
-use crate::outboxes::summary::{Problem, Summary};
+use crate::outboxes::summary::{Figures, Problem, Summary};
 use crate::query::Query;
 use crate::segment::segment;
 use crate::view::layout::{Frame, Page};
-use crate::view::{READY_MEANING, Tone, badge, empty, format, notice};
+use crate::view::{Tone, badge, empty, format, notice};
 
 /// The name of an outbox, and its latest check.
 type Row<'a> = (&'a str, Option<Arc<Summary>>);
@@ -92,8 +92,8 @@ fn tiles(rows: &[Row<'_>]) -> Markup {
     let summaries = || rows.iter().filter_map(|(_, summary)| summary.as_deref());
     let number = |count: usize| Count { count: count as u64, capped: false };
     // An outbox that was not read makes the total a lower bound.
-    let total = |select: fn(&Stats) -> Count| {
-        let counts = rows.iter().map(|(_, summary)| summary.as_ref()?.stats.as_ref().map(select));
+    let total = |select: fn(Figures) -> Count| {
+        let counts = rows.iter().map(|(_, summary)| summary.as_ref()?.figures.map(select));
         counts.map(|count| count.unwrap_or(Count { count: 0, capped: true })).fold(
             Count::default(),
             |sum, next| Count { count: sum.count + next.count, capped: sum.capped || next.capped },
@@ -112,8 +112,8 @@ fn tiles(rows: &[Row<'_>]) -> Markup {
         div.tiles {
             (tile("Outboxes", number(rows.len()), Tone::Neutral, &progress))
             (tile("Unhealthy", number(unhealthy), Tone::Bad, "Listed first"))
-            (tile("Ready", total(|stats| stats.ready), Tone::Neutral, READY_MEANING))
-            (tile("Dead", total(|stats| stats.dead), Tone::Bad, "Dead-lettered or cancelled"))
+            (tile("Backlog", total(|it| it.backlog), Tone::Neutral, "Pending, without the scheduled messages"))
+            (tile("Dead", total(|it| it.dead), Tone::Bad, "Dead-lettered or cancelled"))
         }
     }
 }
@@ -123,15 +123,16 @@ fn table(settings: &Settings, root: &str, rows: &[Row<'_>]) -> Markup {
     html! {
         table.outboxes {
             thead {
-                tr { th { "Outbox" } th { "State" } th { "Ready" } th { "Waiting" } th { "Dead" } th { "Lag" } th { "Relays" } th { "Checked" } }
+                tr { th { "Outbox" } th { "State" } th { "Backlog" } th { "Scheduled" } th { "Dead" } th { "Lag" } th { "Relays" } th { "Checked" } }
             }
             tbody {
                 @for (name, summary) in rows {
+                    @let url = format!("{root}outboxes/{}/", segment(name));
                     tr {
-                        td { a href={ (root) "outboxes/" (segment(name)) "/" } { (name) } }
+                        td { a href=(url) { (name) } }
                         @if let Some(summary) = summary {
                             td { (state(settings, name, summary)) }
-                            @if let Some(stats) = &summary.stats { (counts(stats, summary.lag)) } @else { td colspan="5" {} }
+                            @if let Some(figures) = summary.figures { (counts(&url, figures)) } @else { td colspan="5" {} }
                             td.muted data-label="Checked" { (format::relative(summary.at, now)) }
                         } @else {
                             td { (badge(Tone::Neutral, "checking")) }
@@ -179,12 +180,16 @@ fn problem_badge(problem: Problem) -> Markup {
     badge(tone, label)
 }
 
-fn counts(stats: &Stats, lag: Lag) -> Markup {
+/// `url` is that of the outbox's overview.
+fn counts(url: &str, figures: Figures) -> Markup {
+    let link = |state: &str, count: Count| {
+        html! { a href={ (url) "messages?state=" (state) } { (format::count(count)) } }
+    };
     html! {
-        td data-label="Ready" { (format::count(stats.ready)) }
-        td data-label="Waiting" { (format::count(stats.waiting)) }
-        td data-label="Dead" { (format::count(stats.dead)) }
-        td data-label="Lag" { (format::lag(lag)) }
-        td data-label="Relays" { (stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count()) }
+        td data-label="Backlog" { (link("backlog", figures.backlog)) }
+        td data-label="Scheduled" { (link("scheduled", figures.scheduled)) }
+        td data-label="Dead" { (link("dead", figures.dead)) }
+        td data-label="Lag" { (format::lag(figures.lag)) }
+        td data-label="Relays" { (figures.relays) }
     }
 }

@@ -12,9 +12,7 @@ use crate::on_demand::Loaded;
 use crate::query::Query;
 use crate::view::chart::Figures;
 use crate::view::layout::Page;
-use crate::view::{
-    READY_MEANING, Tone, badge, card, charts, destinations, empty, failures, format, messages,
-};
+use crate::view::{Tone, badge, card, charts, destinations, empty, failures, format, messages};
 
 const PARTIAL: &str = "Not every pending message was examined, so this list is partial. ";
 
@@ -46,7 +44,7 @@ fn tiles(cx: &Context, reading: &Reading) -> Markup {
     };
     html! {
         div.tiles {
-            (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", READY_MEANING))
+            (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", "Due, but not yet delivered"))
             (tile("Blocked", waiting.blocked, Tone::Warn, "messages?state=blocked-due", "Due, but behind an earlier message"))
             (tile("Backoff", waiting.backoff, Tone::Warn, "messages?state=backoff", "Failed, and waiting for the retry time"))
             (tile("Scheduled", waiting.scheduled, Tone::Neutral, "messages?state=scheduled", "Delayed on purpose, and not yet due"))

@@ -90,7 +90,13 @@ async fn unhealthy_outboxes_come_first_with_their_reasons() {
     );
     list.assert(
         200,
-        &["Unhealthy<strong>9<", "Ready<strong>2+<", "\"Ready\">2<", "\"Lag\">1m 1s<", "data-refresh"],
+        &[
+            "Unhealthy<strong>9<",
+            "Backlog<strong>2+<",
+            "/c/messages?state=backlog\">2<",
+            "\"Lag\">1m 1s<",
+            "data-refresh",
+        ],
     );
     assert_eq!(rows(&get(&router, "/outboxes?name=+C").await), ["c: old backlog"]);
     get(&router, "/outboxes/?name=z").await.assert(200, &["No outboxes match"]);
@@ -147,7 +153,7 @@ async fn any_name_is_text_and_has_its_own_address() {
     let router = serve(&outboxes);
     let list = get(&router, "/").await;
     let mut pages = list.body.clone();
-    for link in list.urls().filter(|link| link.starts_with("./outboxes/")) {
+    for link in list.urls().filter(|link| link.starts_with("./outboxes/") && link.ends_with('/')) {
         pages += &get(&router, &(resolve("/", &link) + "dead")).await.assert(200, &[]).body;
     }
     for (index, name) in names.iter().enumerate() {
@@ -206,7 +212,7 @@ async fn locked_outboxes_delay_neither_the_list_nor_the_others() {
         sleep(Duration::from_secs(5)).await;
         enqueue(&store, [Message::new("paid")]);
         let started = Instant::now();
-        get(&router, "/").await.assert(200, &[&format!("\"Ready\">{ready}<")]);
+        get(&router, "/").await.assert(200, &[&format!("/other/messages?state=backlog\">{ready}<")]);
         assert_eq!(started.elapsed(), Duration::ZERO);
     }
     assert_eq!(rows(&get(&router, "/").await)[0], "locked0: unreachable");
