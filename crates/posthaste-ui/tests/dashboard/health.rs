@@ -119,8 +119,8 @@ async fn targets_are_merged_and_explain_names_them() {
     assert_eq!(
         lines,
         [
-            "default target /x unavailable since 01:39 UTC: HTTP 503",
-            "default target /y unavailable since 01:39 UTC: HTTP 503",
+            "default has failed every message for /x since 01:39 UTC: HTTP 503",
+            "default has failed every message for /y since 01:39 UTC: HTTP 503",
             "default has 3 more failing targets"
         ]
     );

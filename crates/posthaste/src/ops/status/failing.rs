@@ -40,7 +40,7 @@ impl DestinationHealth {
         let summary = match part {
             Failing::Destination(incident) => format!("{name} {incident}"),
             Failing::Relay(relay, incident) => format!("{name} for relay {relay} only, {incident}"),
-            Failing::Target(target, incident) => format!("{name} target {target} {incident}"),
+            Failing::Target(target, incident) => format!("{name} {}", self.fails_target(target, incident)),
             Failing::MoreTargets(count) => format!("{name} has {}", more_targets(count)),
         };
         self.finding(part, summary)
@@ -61,18 +61,20 @@ impl DestinationHealth {
                     incident.since_and_reason()
                 )
             }
-            Failing::Target(target, incident) => {
-                let verb = if incident.outage.throttled { "throttled" } else { "failed" };
-                let object = if self.has_event_type_targets {
-                    format!("{target} event")
-                } else {
-                    format!("message for {target}")
-                };
-                format!("has {verb} every {object} {}", incident.since_and_reason())
-            }
+            Failing::Target(target, incident) => self.fails_target(target, incident),
             Failing::MoreTargets(count) => format!("has {}", more_targets(count)),
         };
         self.finding(part, format!("{subject} {predicate}."))
+    }
+
+    fn fails_target(&self, target: &str, incident: &Incident) -> String {
+        let verb = if incident.outage.throttled { "throttled" } else { "failed" };
+        let object = if self.has_event_type_targets {
+            format!("{target} event")
+        } else {
+            format!("message for {target}")
+        };
+        format!("has {verb} every {object} {}", incident.since_and_reason())
     }
 
     fn finding(&self, part: Failing<'_>, summary: String) -> Finding {
