@@ -337,5 +337,5 @@ fn every_page_counts_more_dead_letters_than_a_sample_has(db: &Fixture) {
 #[matrix(sqlite)]
 fn a_backlog_of_many_distant_retries_is_a_lower_bound(db: &Fixture) {
     db.generate(12_000, &[("last_error", "'refused'"), ("next_attempt_at", &db.time_from_now("200000"))]);
-    Ui::start(db, &["--refresh", "1h"]).wait_for("/", |page| page.contains("Backlog</h2><strong>10k+<"));
+    Ui::start(db, &["--refresh", "1h"]).wait_for("/", |page| page.contains("Backlog</h2><strong>10,000+<"));
 }
