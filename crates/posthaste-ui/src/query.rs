@@ -16,11 +16,11 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Parses the query of a URI, and drops blank form fields. An empty `exact_error` stays: it selects the messages
-    /// without an error.
+    /// Parses the query of a URI, and drops blank form fields. A blank value of an exact filter stays. An empty
+    /// `exact_error`, for example, selects the messages without an error.
     pub(crate) fn of(uri: &Uri) -> Self {
         let mut pairs: Vec<(String, String)> = axum::extract::Query::try_from_uri(uri).unwrap_or_default().0;
-        pairs.retain(|(name, value)| !value.trim().is_empty() || name == "exact_error");
+        pairs.retain(|(name, value)| !value.trim().is_empty() || name.starts_with("exact_"));
         Self(pairs)
     }
 
@@ -87,6 +87,7 @@ fn set(filter: &mut Filter, name: &str, value: &str, now: SystemTime) -> Result<
         "state" => filter.state = Some(value.parse()?),
         "aggregate" => filter.aggregate = Some(parse_aggregate(value)?),
         "event_type" => filter.event_type = Some(Glob::new(value.trim())),
+        "exact_event_type" => filter.exact_event_type = Some(value.to_owned()),
         "idempotency_key" => filter.idempotency_key = Some(value.trim().to_owned()),
         "error" => filter.error = Some(value.trim().to_owned()),
         "exact_error" => filter.exact_error = Some(value.to_owned()),

@@ -66,6 +66,10 @@ struct Conditions {
     #[arg(long, value_name = "GLOB")]
     event_type: Option<String>,
 
+    /// The event type is exactly this text, even if it has * or ?
+    #[arg(long, value_name = "TYPE", value_parser = NonEmptyStringValueParser::new(), hide_short_help = true)]
+    exact_event_type: Option<String>,
+
     /// The id that consumers see.
     ///
     /// This is the idempotency key, or the message id if the message has no such key.
@@ -124,6 +128,7 @@ impl From<FilterArgs> for Filter {
         filter.state = args.state;
         filter.aggregate = args.aggregate;
         filter.event_type = args.event_type.map(Glob::new);
+        filter.exact_event_type = args.exact_event_type;
         filter.idempotency_key = args.idempotency_key;
         filter.since = args.since;
         filter.until = args.until;

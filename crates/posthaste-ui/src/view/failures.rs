@@ -1,9 +1,9 @@
 //! The pending messages that have failed, by event type and error.
 
 use maud::{Markup, html};
-use posthaste::Count;
 use posthaste::internal::error_advice;
-use posthaste::ops::{DestinationHealth, FailureGroup, Failures, Health, event_type_pattern};
+use posthaste::ops::{DestinationHealth, FailureGroup, Failures, Filter, Health, event_type_filter};
+use posthaste::{Count, Glob};
 
 use super::{Tone, action, actions_heading, format, messages, notice, time};
 use crate::context::Context;
@@ -88,7 +88,7 @@ fn held_back(group: &FailureGroup, health: &Health) -> Option<&'static str> {
     };
 
     if destinations().any(fails_type) {
-        Some("The others of this type are held back")
+        Some("All others of this type are held back")
     } else if destinations().any(|it| it.outage.is_some() || has_other_targets(it)) {
         Some("Others of this type may be held back")
     } else {
@@ -98,19 +98,22 @@ fn held_back(group: &FailureGroup, health: &Health) -> Option<&'static str> {
 
 /// The URL of the backlog of one event type, in a branch or in the outbox's own table.
 pub(super) fn backlog_of_type(cx: &Context, event_type: &str, branch: Option<&str>) -> String {
-    let selection =
-        Query::default().with("state", "backlog").with("event_type", event_type_pattern(event_type).as_str());
+    let selection = query("backlog", &event_type_filter(event_type));
     cx.url(messages::in_table(cx, &selection, branch).on("messages"))
 }
 
 fn selection(cx: &Context, group: &FailureGroup) -> Query {
-    let filter = group.filter();
-    let mut query = Query::default().with("state", "failed");
-    if let Some(pattern) = &filter.event_type {
-        query = query.with("event_type", pattern.as_str());
-    }
-    if let Some(error) = &filter.exact_error {
-        query = query.with("exact_error", error);
-    }
-    messages::in_table(cx, &query, filter.destination.as_deref())
+    messages::in_table(cx, &query("failed", &group.filter()), group.destination.as_deref())
+}
+
+/// The query for a state, and for the event type and the error of a filter.
+fn query(state: &str, filter: &Filter) -> Query {
+    let conditions = [
+        ("state", Some(state)),
+        ("event_type", filter.event_type.as_ref().map(Glob::as_str)),
+        ("exact_event_type", filter.exact_event_type.as_deref()),
+        ("exact_error", filter.exact_error.as_deref()),
+    ];
+    let given = conditions.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    given.fold(Query::default(), |query, (name, value)| query.with(name, value))
 }

@@ -46,8 +46,8 @@ pub(crate) async fn page(
 
 /// The value of a form field. An input cannot hold line breaks, so refining an error group searches for its first line.
 fn value<'a>(cx: &'a Context, name: &str) -> Option<&'a str> {
-    let group = cx.query.get("exact_error").filter(|_| name == "error");
-    group.and_then(|error| error.lines().next()).or(cx.query.get(name))
+    let exact = cx.query.get(&format!("exact_{name}"));
+    exact.and_then(|text| text.lines().next()).or(cx.query.get(name))
 }
 
 fn destination(cx: &Context, mut names: Vec<String>) -> Markup {

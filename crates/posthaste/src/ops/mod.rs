@@ -64,7 +64,7 @@ pub use self::status::enqueue_rate::EnqueueCounter;
 #[doc(hidden)]
 pub use self::status::failing::Failing;
 #[doc(hidden)]
-pub use self::status::failures::{FailureGroup, Failures, event_type_pattern};
+pub use self::status::failures::{FailureGroup, Failures, event_type_filter};
 #[doc(hidden)]
 pub use self::status::health::{DeliveryState, DestinationHealth, Health, Incident};
 #[doc(hidden)]

@@ -119,7 +119,9 @@ fn check_lists(db: &Fixture, ui: &Ui, page: &str) -> BTreeMap<String, usize> {
             continue;
         }
 
-        let decode = |value: &str| value.replace("%20", " ").replace("%28", "(").replace("%29", ")");
+        let escapes = [("%20", " "), ("%28", "("), ("%29", ")"), ("%2A", "*"), ("%3F", "?")];
+        let decode =
+            |value: &str| escapes.iter().fold(value.to_owned(), |text, (from, to)| text.replace(from, to));
         let option = |(name, value): (&str, &str)| format!("--{}={}", name.replace('_', "-"), decode(value));
         let options: Vec<_> = query.split('&').filter_map(|pair| pair.split_once('=')).map(option).collect();
         let mut arguments = vec!["--limit=100000", "--timeout=forever"];
@@ -238,6 +240,46 @@ fn a_cancellation_counts_scheduled_messages_separately(db: &Fixture) {
 }
 
 #[test]
+fn the_advice_to_keep_scheduled_messages_selects_only_the_others() {
+    let db = Fixture::new();
+    SMALL.insert(&db);
+    let ids = |state: &str| -> BTreeSet<_> {
+        db.list(&["--limit=1000", "--state", state]).iter().map(|it| it["id"].to_string()).collect()
+    };
+
+    for state in ["pending", "waiting", "blocked"] {
+        let preview = db.run_line(&format!("cancel --state {state} --dry-run")).stderr;
+        let advice =
+            preview.split_once("to keep the scheduled ones, use ").unwrap().1.lines().next().unwrap();
+        let advised = advice.split(" and then ").flat_map(|it| ids(it.strip_prefix("--state ").unwrap()));
+        let others = &ids(state) - &ids("scheduled");
+        let advised: BTreeSet<_> = advised.collect();
+        assert!(!advised.is_empty() && advised.is_subset(&others), "{state}: {advice}");
+    }
+}
+
+#[matrix(sqlite, postgres, mysql)]
+fn an_event_type_with_a_wildcard_links_only_to_its_own_messages(db: &Fixture) {
+    let event_type = "CASE WHEN n < 2 THEN 'x.*' WHEN n < 5 THEN 'x.?' ELSE 'x.y' END";
+    let retry = db.time("2100000000");
+    let (error, enqueued) = ("'HTTP 500'", db.time("1600000000"));
+    db.generate(
+        9,
+        &[
+            ("event_type", event_type),
+            ("last_error", error),
+            ("created_at", &enqueued),
+            ("next_attempt_at", &retry),
+        ],
+    );
+
+    let ui = Ui::start(db, &[]);
+    let figures = check_lists(db, &ui, &complete_overview(&ui));
+    let of_types = figures.iter().filter(|(query, _)| query.contains("event_type"));
+    assert_eq!(of_types.map(|(_, count)| *count).collect::<BTreeSet<_>>(), [2, 3, 4].into());
+}
+
+#[test]
 fn a_message_page_says_what_the_message_waits_for() {
     let db = Fixture::new();
     Shape { mixed: 3, reminders: 0, plain: 0, keys: 0 }.insert(&db);
@@ -270,7 +312,7 @@ fn a_failing_event_type_holds_back_only_its_own_messages() {
     let ui = Ui::start(&db, &[]);
     let parts = [
         "The destination main has failed every invoice.issued event since ",
-        "state=backlog&amp;event_type=invoice.issued\">The others of this type are held back<",
+        "state=backlog&amp;event_type=invoice.issued\">All others of this type are held back<",
     ];
     ui.wait_for("/", |page| parts.iter().all(|part| page.contains(part)));
 

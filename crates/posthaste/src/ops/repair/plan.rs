@@ -18,7 +18,7 @@ use crate::admin::{Action, Entry, Target};
 use crate::fan_out::Table;
 use crate::internal::history::with_author;
 use crate::internal::text::counted;
-use crate::ops::search::filter::Filter;
+use crate::ops::search::filter::{Filter, StateFilter};
 use crate::ops::search::reader::{Limits, Reader};
 use crate::{Error, MessageId, Route, State};
 
@@ -58,6 +58,8 @@ pub struct Plan {
     /// For a retry, the messages that have not failed. For a cancellation, those that their producer has delayed.
     scheduled: u64,
     is_by_id: bool,
+    /// The state that the filter names.
+    state: Option<StateFilter>,
     retries_if_due: bool,
     /// For each table, the keys that a redrive would publish out of order.
     overtaken: Vec<Overtaken>,
@@ -174,6 +176,7 @@ impl Plan {
             scheduled: 0,
             retries_if_due: repair.retries_if_due(),
             is_by_id: !repair.filter.ids.is_empty(),
+            state: repair.filter.state,
             overtaken: tables.iter().map(|_| Overtaken::default()).collect(),
             parked: tables.iter().map(|_| Parked::default()).collect(),
             of_others: Vec::new(),
@@ -361,14 +364,23 @@ impl Plan {
 
         let scheduled = counted(self.scheduled, "scheduled message");
         let others = self.total() - self.scheduled;
+        // The advice must not select any message that the filter leaves out.
+        let due_states = match self.state {
+            Some(StateFilter::Blocked) => "--state blocked-due",
+            Some(StateFilter::Waiting) => "--state blocked-due and then --state backoff",
+            _ => "--state backlog",
+        };
         Some(match (self.action, others) {
+            (Action::Retry, _) if self.state == Some(StateFilter::Scheduled) => {
+                format!("this sends {scheduled} early")
+            }
             (Action::Retry, _) => format!(
                 "this sends {scheduled} early, and retries {}; to retry only failed messages, select them with --state failed",
                 counted(others, "failed message")
             ),
             (_, 0) => format!("this cancels {scheduled}, and none in the backlog"),
             _ => format!(
-                "this cancels {scheduled}, and {} in the backlog; to keep the scheduled ones, select the others with --state backlog",
+                "this cancels {scheduled}, and {} in the backlog; to keep the scheduled ones, use {due_states}",
                 counted(others, "message")
             ),
         })

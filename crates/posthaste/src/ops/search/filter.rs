@@ -24,6 +24,8 @@ pub struct Filter {
     pub aggregate: Option<Key>,
     /// A pattern for the event type.
     pub event_type: Option<Glob>,
+    /// The event type, compared exactly. A pattern cannot tell a wildcard from the same character in a type.
+    pub exact_event_type: Option<String>,
     /// The id that consumers see: the idempotency key, or the id of a message without one.
     pub idempotency_key: Option<String>,
     /// Enqueued at or after this time.
@@ -72,6 +74,7 @@ impl Filter {
             state,
             aggregate,
             event_type,
+            exact_event_type,
             idempotency_key,
             since,
             until,
@@ -84,6 +87,7 @@ impl Filter {
             ("state", state.map(|state| state.to_string())),
             ("aggregate", aggregate.as_ref().map(format_aggregate)),
             ("event-type", event_type.as_ref().map(|glob| glob.as_str().to_owned())),
+            ("exact-event-type", exact_event_type.clone()),
             ("idempotency-key", idempotency_key.clone()),
             ("since", since.map(time)),
             ("until", until.map(time)),
@@ -108,6 +112,7 @@ impl Filter {
             self.aggregate.as_ref().map(Key::aggregate_type),
             self.aggregate.as_ref().map(Key::aggregate_id),
             self.event_type.as_ref().map(Glob::as_str),
+            self.exact_event_type.as_deref(),
             self.idempotency_key.as_deref(),
         ];
         if names.into_iter().flatten().any(|name| name.contains('\0')) {
@@ -133,6 +138,7 @@ impl Filter {
             self.state.is_none_or(|state| state.posthaste_matches(entry))
                 && self.aggregate.as_ref().is_none_or(|key| *key == entry.aggregate())
                 && self.event_type.as_ref().is_none_or(|glob| glob.matches(&info.event_type))
+                && self.exact_event_type.as_ref().is_none_or(|wanted| *wanted == info.event_type)
                 && self.idempotency_key.as_ref().is_none_or(|wanted| {
                     entry.idempotency_key.as_ref().map_or(key_as_id == Some(info.id), |key| key == wanted)
                 })

@@ -9,7 +9,7 @@ use crate::internal::backend::Backend;
 use crate::internal::text::clamp_time;
 use crate::ops::budgets::scans::FIRST_PROBE_ROWS;
 use crate::record::Key;
-use crate::{Addition, Error};
+use crate::{Addition, Error, Glob};
 
 /// The order of a scan. Every page of a search must have the same, even if an index is added in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +111,8 @@ pub(super) fn scan_request(filter: &Filter, rows: usize) -> ScanRequest {
     // This character may have replaced invalid UTF-8, in which case the database cannot match the string.
     const LOSSY: char = char::REPLACEMENT_CHARACTER;
     let is_exact = |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);
-    let parts = filter.event_type.iter().flat_map(|glob| glob.as_str().split(['*', '?', LOSSY]));
+    let types = filter.event_type.iter().map(Glob::as_str).chain(filter.exact_event_type.as_deref());
+    let parts = types.flat_map(|text| text.split(['*', '?', LOSSY]));
     let longest_part = parts.filter(|part| !part.is_empty()).max_by_key(|part| part.len());
     let only_retries = filter.state == Some(StateFilter::Failed);
     ScanRequest {

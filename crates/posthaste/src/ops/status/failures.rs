@@ -180,22 +180,21 @@ impl FailureGroup {
     pub fn filter(&self) -> Filter {
         Filter {
             state: Some(StateFilter::Failed),
-            event_type: Some(event_type_pattern(&self.event_type)),
             exact_error: (self.other_errors == 0).then(|| self.error.clone()),
             destination: self.destination.clone(),
-            ..Filter::default()
+            ..event_type_filter(&self.event_type)
         }
     }
 }
 
-/// The narrowest pattern that matches an event type.
-pub fn event_type_pattern(event_type: &str) -> Glob {
-    // A pattern cannot escape a wildcard, and the dashboard trims it. `?` is the narrowest replacement.
-    let mut pattern = event_type.replace('*', "?");
-    if pattern.trim() != pattern {
-        pattern = pattern.replace(char::is_whitespace, "?");
+/// The filter that selects the messages of one event type.
+pub fn event_type_filter(event_type: &str) -> Filter {
+    // The dashboard trims a pattern.
+    if event_type.contains(['*', '?']) || event_type.trim() != event_type {
+        Filter { exact_event_type: Some(event_type.to_owned()), ..Filter::default() }
+    } else {
+        Filter { event_type: Some(Glob::new(event_type)), ..Filter::default() }
     }
-    Glob::new(pattern)
 }
 
 /// The failed messages among those that are due soonest, and whether some may be missing.
