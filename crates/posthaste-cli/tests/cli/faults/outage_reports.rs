@@ -27,18 +27,17 @@ fn an_outage_is_shown_with_its_cause_until_it_ends(fixture: &Fixture) {
     wait_for_destination(fixture, "unavailable", |it| {
         it["state"] == "unavailable" && has_reason(&it["outage"], "connection refused")
     });
-    for command in [
-        &["status"][..],
-        &["explain"],
-        &["explain", &id],
-        &["explain", "--aggregate", "order/7"],
-        &["doctor"],
+    let (line, sentence) =
+        ("default unavailable since ", "The destination default has been unavailable since ");
+    for (command, expected) in [
+        (&["status"][..], line),
+        (&["explain"], line),
+        (&["explain", &id], sentence),
+        (&["explain", "--aggregate", "order/7"], sentence),
+        (&["doctor"], line),
     ] {
         let text = fixture.run(command).stdout;
-        assert!(
-            text.contains("default unavailable since ") && text.contains("connection refused"),
-            "{command:?}: {text}"
-        );
+        assert!(text.contains(expected) && text.contains("connection refused"), "{command:?}: {text}");
     }
     for command in [&["explain", "--json"][..], &["explain", "--json", &id]] {
         assert_eq!(json_lines(&fixture.ok(command))[0]["cause"], "unavailable");
