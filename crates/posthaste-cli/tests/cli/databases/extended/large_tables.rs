@@ -334,8 +334,15 @@ fn every_page_counts_more_dead_letters_than_a_sample_has(db: &Fixture) {
     Ui::start(db, &[]).wait_for("/activity", |page| page.contains(r#"<span class="badge bad">1,500<"#));
 }
 
-#[matrix(sqlite)]
-fn a_backlog_of_many_distant_retries_is_a_lower_bound(db: &Fixture) {
-    db.generate(12_000, &[("last_error", "'refused'"), ("next_attempt_at", &db.time_from_now("200000"))]);
-    Ui::start(db, &["--refresh", "1h"]).wait_for("/", |page| page.contains("Backlog</h2><strong>10,000+<"));
+#[test]
+fn a_backlog_of_many_distant_retries_is_exact_or_a_lower_bound() {
+    // Only a table in which a message can be blocked has all its rows examined.
+    for (key, backlog) in [("n", "12,000"), ("''", "10,000+")] {
+        let db = Fixture::new();
+        let due = db.time_from_now("200000");
+        db.generate(12_000, &[("aggregate_id", key), ("last_error", "'refused'"), ("next_attempt_at", &due)]);
+
+        let expected = format!("Backlog</h2><strong>{backlog}<");
+        Ui::start(&db, &["--refresh", "1h"]).wait_for("/", |page| page.contains(&expected));
+    }
 }
