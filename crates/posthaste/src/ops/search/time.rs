@@ -6,7 +6,7 @@ use crate::Error;
 
 const SECONDS_PER_DAY: u64 = 86_400;
 
-/// Parses a bound of a [`Filter`](super::Filter).
+/// Parses a bound of a [`Filter`](crate::ops::Filter).
 ///
 /// Accepts an age relative to `now` (`2h`, `2h ago`), `now`, `today`, `yesterday`, a date (`2026-01-31`), a date and time
 /// (`2026-01-31 12:00`, RFC 3339), and Unix time in seconds or milliseconds. Without an offset, the time zone is UTC.
