@@ -135,7 +135,7 @@ fn resume_and_retry_end_a_retry_after() {
         relay.until_metric("posthaste_destination_failing_targets{destination=\"default\"}", 1.0);
         let status = fixture.ok(&["status"]);
         assert!(
-            status.contains("/limited throttled since ")
+            status.contains("has throttled every message for /limited since ")
                 && status.contains("rate_limit")
                 && !status.contains("posthaste resume"),
             "{status}"
