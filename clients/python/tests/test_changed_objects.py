@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+import sqlmodel
 from pydantic import computed_field
 from sqlalchemy import JSON, Column, Computed, ForeignKeyConstraint, Integer, create_engine, event, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -11,6 +12,7 @@ from sqlalchemy.orm import (
     DeclarativeBase,
     Mapped,
     MappedAsDataclass,
+    Query,
     QueryContext,
     Session,
     column_property,
@@ -338,7 +340,7 @@ def test_a_refresh_listener_gets_its_context(session, model, request):
     seen = []
 
     def record(instance, context, names):
-        seen.append((type(context), context.session, context.query is not None, "edits" in names))
+        seen.append((context.__class__, context.session, context.query is not None, "edits" in names))
 
     instance = session.get(model, 1)
     event.listen(model, "refresh", record)
@@ -347,6 +349,29 @@ def test_a_refresh_listener_gets_its_context(session, model, request):
     outbox.enqueue(session, "e", instance)
     assert seen == [(QueryContext, session, True, True)]
     assert payloads(session)[0]["edits"] == 1
+
+
+@pytest.mark.filterwarnings("error::DeprecationWarning")
+def test_the_session_of_sqlmodel_gives_no_warning(db, session):
+    with sqlmodel.Session(db.engine) as own, own.begin():
+        post = own.get(Post, 1)
+        post.amount = 5
+        outbox.enqueue(own, "e", post)
+    assert payloads(session)[0]["edits"] == 1
+
+
+def test_a_mutable_column_compiles_no_query(session, request):
+    compiled = []
+
+    def record(query):
+        compiled.append(query)
+
+    event.listen(Query, "before_compile", record)
+    request.addfinalizer(lambda: event.remove(Query, "before_compile", record))
+    post = session.get(Post, 1)
+    post.amount = 5
+    outbox.enqueue(session, "e", post)
+    assert compiled == []
 
 
 def gather_changes(db, load, changes, listener=None):

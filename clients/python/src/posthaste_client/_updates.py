@@ -1,6 +1,7 @@
 """Predicts which columns of a changed SQLAlchemy object its flush will set, and reads them afterwards."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from operator import eq
 from typing import Any
 
@@ -101,10 +102,7 @@ def _load(session: Any, connection: Any, mapper: Any, names: Sequence[str], stat
         # For an IN with tuples, SQLite would scan the table.
         condition = or_(*(and_(*map(eq, keys, identity)) for identity in instances))
 
-    # Listeners expect the context of a query. Running that query could involve a replica, or the application's filters.
-    on_refresh = mapper.class_manager.dispatch.refresh
-    context = session.query(mapper).filter(condition)._compile_context() if on_refresh else None
-
+    context = _LazyContext(session, mapper, condition)
     columns = [getattr(mapper.class_, name) for name in names]
     for row in connection.execute(select(*keys, *columns).select_from(mapper).where(condition)):
         instance = instances.get(row[: len(keys)])
@@ -112,7 +110,31 @@ def _load(session: Any, connection: Any, mapper: Any, names: Sequence[str], stat
             for name, value in zip(names, row[len(keys) :], strict=True):
                 set_committed_value(instance, name, value)
             # Mutable types and composites depend on this event.
-            on_refresh(instance._sa_instance_state, context, set(names))
+            mapper.class_manager.dispatch.refresh(instance._sa_instance_state, context, set(names))
+
+
+class _LazyContext:
+    """Stands for the context of a query, which `refresh` listeners expect. It is costly, and few of them read it."""
+
+    def __init__(self, session: Any, mapper: Any, condition: Any) -> None:
+        self.session = session
+        self._mapper = mapper
+        self._condition = condition
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return type(self._context)
+
+    @cached_property
+    def _context(self) -> Any:
+        from sqlalchemy.orm import Query
+
+        # SQLModel deprecates `session.query`. Running the query could involve a replica, or the application's filters.
+        query: Any = Query(self._mapper, self.session)
+        return query.filter(self._condition)._compile_context()
 
 
 def updated_columns(instance: Any) -> list[str]:
