@@ -22,7 +22,7 @@ from sqlalchemy.orm import (
     undefer,
     with_expression,
 )
-from sqlalchemy.orm.attributes import flag_modified
+from sqlalchemy.orm.attributes import flag_modified, set_committed_value
 from sqlmodel import Field, Relationship, SQLModel
 from support import on
 
@@ -374,7 +374,7 @@ def test_a_mutable_column_compiles_no_query(session, request):
     assert compiled == []
 
 
-def gather_changes(db, load, changes, listener=None):
+def gather_changes(db, load, changes):
     """Each of the concurrent calls applies one change to the same object, and enqueues it."""
 
     async def call(own, instance, change):
@@ -385,8 +385,6 @@ def gather_changes(db, load, changes, listener=None):
         engine = create_async_engine(db.url_for("asyncpg" if db.kind == "postgres" else "aiosqlite"))
         async with AsyncSession(engine) as own, own.begin():
             instance = await load(own)
-            if listener:
-                event.listen(own.sync_session, "before_flush", lambda *_: listener(instance))
             await asyncio.gather(*(call(own, instance, change) for change in changes))
         await engine.dispose()
 
@@ -429,16 +427,84 @@ def test_gathered_calls_keep_their_own_changes_of_a_new_object(db, session):
     assert [(each["id"], each["tags"]) for each in payloads(session)] == [(2, ["a"]), (2, ["a", "b"])]
 
 
-@pytest.mark.parametrize("model", [Post, Note])
-def test_a_gathered_call_has_the_changes_of_a_listener_but_not_those_of_another_call(db, session, model):
-    def touch(instance):
-        instance.id = 1
+def run_async(db, work):
+    async def run():
+        engine = create_async_engine(db.url_for("aiosqlite"))
+        try:
+            async with AsyncSession(engine) as own, own.begin():
+                await work(own)
+        finally:
+            await engine.dispose()
 
-    def set_amount(instance):
-        instance.amount = 9
+    asyncio.run(run())
 
-    def listener(instance):
-        instance.edits = 7
 
-    gather_changes(db, lambda own: own.get(model, 1), [touch, set_amount], listener)
-    assert [(each["amount"], each["edits"]) for each in payloads(session)] == [(1, 7), (9, 7)]
+def listen(request, target, name, listener):
+    event.listen(target, name, listener)
+    request.addfinalizer(lambda: event.remove(target, name, listener))
+
+
+def test_a_call_has_what_a_listener_set_in_the_flush_of_a_gathered_call(db, session, request):
+    async def work(own):
+        posts = [Post(id=None), Post(id=None)]
+        own.add_all(posts)
+        await asyncio.gather(*(AsyncOutbox().enqueue(own, "e", post) for post in posts))
+
+    listen(request, Post, "before_insert", lambda mapper, connection, post: setattr(post, "amount", 7))
+    run_async(db, work)
+    assert [each["amount"] for each in payloads(session)] == [7, 7]
+
+
+def test_an_async_call_has_the_change_that_a_listener_makes_in_place(db, session, request):
+    listen(request, Post, "before_update", lambda mapper, connection, post: post.tags.append("audited"))
+    gather_changes(db, lambda own: own.get(Post, 1), [add_tag("a")])
+    assert payloads(session)[0]["tags"] == ["a", "audited"]
+
+
+def test_gathered_calls_keep_their_own_changes_beside_a_listener(db, session, request):
+    listen(request, Post, "before_update", lambda mapper, connection, post: setattr(post, "amount", 7))
+    gather_changes(db, lambda own: own.get(Post, 1), map(add_tag, "abc"))
+    events = payloads(session)
+    assert [each["tags"] for each in events] == [["a"], ["a", "b"], ["a", "b", "c"]]
+    assert events[0]["amount"] == 7
+
+
+def test_an_async_call_has_what_a_refresh_listener_sets(db, session, request):
+    async def work(own):
+        post = await own.get(Post, 1)
+        own.expire(post, ["edits"])
+        await AsyncOutbox().enqueue(own, "e", post)
+
+    listen(request, Post, "refresh", lambda post, context, names: set_committed_value(post, "amount", 7))
+    run_async(db, work)
+    assert payloads(session)[0]["amount"] == 7
+
+
+class Uncopyable(dict):
+    def __reduce_ex__(self, protocol):
+        raise RuntimeError("it was copied")
+
+
+def test_an_async_call_copies_no_column(db, session):
+    async def work(own):
+        profile = Profile(id=None, details=Uncopyable(a=1))
+        own.add(profile)
+        await AsyncOutbox().enqueue(own, "e", profile)
+
+    run_async(db, work)
+    assert payloads(session) == [{"id": 1, "details": {"a": 1}, "edits": 0}]
+
+
+def test_an_async_call_sends_the_text_of_pydantic(db, session):
+    expected = []
+
+    async def work(own):
+        for post in [await own.get(Post, 1), Post(id=None)]:
+            own.add(post)
+            post.tags.append("a")
+            await AsyncOutbox().enqueue(own, "e", post)
+            expected.append(post.model_dump(mode="json"))
+
+    run_async(db, work)
+    assert payloads(session) == expected
+    assert list(payloads(session)[1]) == list(expected[1])

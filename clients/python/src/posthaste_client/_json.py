@@ -14,7 +14,7 @@ from uuid import UUID
 from ._errors import InvalidMessage
 from ._models import contains_model, deferred_dump, dump_loaded, included_fields, is_pydantic_model, unloaded_columns
 from ._script import T
-from ._updates import ReadOwnValues, UpdatedValue, flushed_value, updated_columns
+from ._updates import UpdatedValue, flushed_value, updated_columns
 
 _EXACT_TYPES = frozenset({str, int, bool, type(None)})
 
@@ -123,13 +123,12 @@ def _simplify_dataclass(instance: Any) -> object:
     deferred: dict[str, object] = {name: partial(getattr, instance, name) for name in unloaded_columns(instance)}
     for name in updated_columns(instance):
         read = partial(_simplify_attribute, instance, name, fields.get(name))
-        deferred[name] = UpdatedValue(instance, [name], partial(read, dict), read, is_whole_object=False)
+        deferred[name] = UpdatedValue(instance, [name], read, read)
     return {name: deferred[name] if name in deferred else _simplify(value) for name, value in fields.items()}
 
 
-def _simplify_attribute(instance: object, name: str, earlier: object, own_values: ReadOwnValues) -> object:
-    value = flushed_value(instance, name, earlier)
-    return _simplify(own_values().get(name, value))
+def _simplify_attribute(instance: object, name: str, earlier: object) -> object:
+    return _simplify(flushed_value(instance, name, earlier))
 
 
 def _simplify_mapping(mapping: Mapping[Any, object]) -> dict[str, object]:

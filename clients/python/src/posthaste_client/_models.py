@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any
 
+from ._documents import Documents
 from ._script import T
-from ._updates import ReadOwnValues, UpdatedValue, flushed_value, updated_columns
+from ._updates import UpdatedValue, flushed_value, updated_columns
 
 
 def is_pydantic_model(value: object) -> bool:
@@ -66,14 +67,14 @@ def unloaded_columns(instance: Any) -> list[str]:
 
 
 def dump_loaded(model: Any) -> str:
-    _load_columns(model)
-    return str(model.model_dump_json())
+    return str(_loaded(model).model_dump_json())
 
 
-def _load_columns(model: Any) -> None:
+def _loaded(model: Any) -> Any:
     """Pydantic would leave out the expired attributes of a mapped model."""
     for name in unloaded_columns(model):
         getattr(model, name)
+    return model
 
 
 def deferred_dump(model: Any, convert: Callable[[str], T]) -> Callable[[], T] | None:
@@ -82,33 +83,24 @@ def deferred_dump(model: Any, convert: Callable[[str], T]) -> Callable[[], T] | 
         return None
 
     if unloaded_columns(model):
-        return UpdatedValue(
-            model,
-            [],
-            read_now=None,
-            read_flushed=lambda own_values: convert(_dump_unloaded(model, own_values)),
-            is_whole_object=True,
-        )
+        documents = Documents(model)
+        return UpdatedValue(model, [], None, lambda: convert(documents.dump(_loaded(model))), documents.read)
 
     names = [name for name in updated_columns(model) if not _is_left_out(type(model), name)]
     if not names:
         return None
 
     # The caller can change the object again before the flush.
-    snapshot = _take_snapshot(model)
+    snapshot = copy.copy(model)
+    object.__setattr__(snapshot, "__dict__", _SnapshotValues(vars(model)))
+    documents = Documents(model)
     return UpdatedValue(
         model,
         names,
         read_now=lambda: convert(model.model_dump_json()),
-        read_flushed=lambda own_values: convert(_dump_updated(model, snapshot, names, own_values)),
-        is_whole_object=True,
+        read_flushed=lambda: convert(documents.dump(_updated(model, snapshot, names))),
+        read_documents=documents.read,
     )
-
-
-def _take_snapshot(model: Any) -> Any:
-    snapshot = copy.copy(model)
-    object.__setattr__(snapshot, "__dict__", _SnapshotValues(vars(model)))
-    return snapshot
 
 
 class _SnapshotValues(dict[str, Any]):
@@ -131,17 +123,8 @@ def _is_left_out(cls: Any, name: str) -> bool:
     return field is not None and field.exclude is True and not getattr(cls, "model_computed_fields", None)
 
 
-def _dump_unloaded(model: Any, own_values: ReadOwnValues) -> str:
-    _load_columns(model)
-    if values := own_values():
-        model = _take_snapshot(model)
-        vars(model).update(values)
-    return str(model.model_dump_json())
-
-
-def _dump_updated(model: Any, snapshot: Any, names: list[str], own_values: ReadOwnValues) -> str:
+def _updated(model: Any, snapshot: Any, names: list[str]) -> Any:
     # An assignment would mark the original as changed, because both share their state.
     values = vars(snapshot)
     values.update({name: flushed_value(model, name, values[name]) for name in names})
-    values.update(own_values())
-    return str(snapshot.model_dump_json())
+    return snapshot

@@ -1,6 +1,6 @@
 """Predicts which columns of a changed SQLAlchemy object its flush will set, and reads them afterwards."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from operator import eq
 from typing import Any
@@ -8,9 +8,6 @@ from typing import Any
 _UNKNOWN = object()
 # Old versions of SQLite allow 999 parameters.
 _MAX_PARAMETERS = 900
-
-# Returns the values that a call's columns had before another task changed them.
-ReadOwnValues = Callable[[], Mapping[str, Any]]
 
 
 class UpdatedValue:
@@ -21,22 +18,25 @@ class UpdatedValue:
         instance: Any,
         names: list[str],
         read_now: Callable[[], Any] | None,
-        read_flushed: Callable[[ReadOwnValues], Any],
-        *,
-        is_whole_object: bool,
+        read_flushed: Callable[[], Any],
+        read_documents: Callable[[], None] | None = None,
     ) -> None:
-        """Without `read_now`, the value is not loaded yet. `names` are the columns that the flush may set."""
+        """Without `read_now`, the value is not loaded yet."""
         self.state = instance._sa_instance_state
         self.names = names
-        self.is_whole_object = is_whole_object
-        self.own_values: ReadOwnValues = dict
         self._read_now = read_now
         self._read_flushed = read_flushed
+        self._read_documents = read_documents
         self._remembered: Any = _UNKNOWN
         self._is_superseded = False
 
     def __call__(self) -> Any:
-        return self._remembered if self._is_superseded else self._read_flushed(self.own_values)
+        return self._remembered if self._is_superseded else self._read_flushed()
+
+    def before_waiting(self) -> None:
+        """Must precede the first wait of an asynchronous call, during which other tasks can change the object."""
+        if self._read_documents and not self._is_superseded:
+            self._read_documents()
 
     def remember(self) -> None:
         """Must precede any code of the application that can change the object again."""
@@ -153,31 +153,15 @@ def updated_columns(instance: Any) -> list[str]:
         # Only the query that has loaded such a value knows its expression.
         if ("query_expression", True) in attribute.strategy_key:
             return False
+        if _is_sql_expression(state.dict[attribute.key]):
+            return True
+        if any(column in linked or _is_generated(column, state.mapper) for column in attribute.columns):
+            return True
+
         was_assigned = attribute.key in state.committed_state
-        return _is_set_by_statement(state, attribute, linked) or (has_listener and not was_assigned)
+        return not was_assigned and (has_listener or any(column.onupdate is not None for column in attribute.columns))
 
     return [each.key for each in state.mapper.column_attrs if each.key in state.dict and may_change(each)]
-
-
-def application_columns(state: Any) -> list[str]:
-    """The loaded attributes that only the application can change, although it may do so in a listener of the flush."""
-    linked = _linked_columns(state)
-
-    def is_final(attribute: Any) -> bool:
-        may_get_default = state.pending and state.dict[attribute.key] is None
-        return not (may_get_default or _is_set_by_statement(state, attribute, linked))
-
-    return [each.key for each in state.mapper.column_attrs if each.key in state.dict and is_final(each)]
-
-
-def _is_set_by_statement(state: Any, attribute: Any, linked: set[Any]) -> bool:
-    if _is_sql_expression(state.dict[attribute.key]):
-        return True
-    if any(column in linked or _is_generated(column, state.mapper) for column in attribute.columns):
-        return True
-
-    was_assigned = attribute.key in state.committed_state
-    return not was_assigned and any(column.onupdate is not None for column in attribute.columns)
 
 
 def _linked_columns(state: Any) -> set[Any]:

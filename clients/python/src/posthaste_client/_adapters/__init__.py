@@ -13,7 +13,6 @@ from .._message import CheckedMessage, updated_values
 from .._script import Operation, Script, T
 from . import django, mysql, postgres, sqlalchemy, sqlalchemy_async, sqlite
 from .base import Adapter, AsyncAdapter
-from .sqlalchemy_tasks import OtherTasks
 
 _ADAPTERS: dict[str, Callable[[Any], Adapter]] = {
     "sqlalchemy.Session": sqlalchemy.Session,
@@ -100,10 +99,11 @@ async def run_async(
     """`run` for asynchronous drivers."""
     kind, connection = _identify(handle)
     if kind in _ASYNC_SQLALCHEMY:
+        for value in updated_values(messages):
+            value.before_waiting()
         blocking_run = partial(run, operation=operation, atomic=atomic, messages=messages)
-        others = OtherTasks(updated_values(messages))
         return await sqlalchemy_async.run_in_turn(
-            connection, blocking_run, others, is_single_write=atomic and len(messages) < 2
+            connection, blocking_run, is_single_write=atomic and len(messages) < 2
         )
     if kind not in _ASYNC_ADAPTERS:
         raise TypeError(f"{kind} is not asynchronous; use Outbox, Inbox or enqueue_task")

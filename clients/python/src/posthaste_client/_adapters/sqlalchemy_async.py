@@ -8,14 +8,13 @@ from weakref import WeakValueDictionary
 from .._script import T
 from .base import ended_error
 from .sqlalchemy_flush import flush_in_turn
-from .sqlalchemy_tasks import OtherTasks
 from .turns import Turn
 
 # A lock exists only while calls use it, so it is never bound to an earlier event loop.
 _locks: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
 
-async def run_in_turn(handle: Any, run: Callable[..., T], others: OtherTasks, *, is_single_write: bool) -> T:
+async def run_in_turn(handle: Any, run: Callable[..., T], *, is_single_write: bool) -> T:
     """Calls `run` with the blocking form of the handle, after the earlier calls have ended."""
     import asyncio
 
@@ -36,7 +35,7 @@ async def run_in_turn(handle: Any, run: Callable[..., T], others: OtherTasks, *,
 
     async with Turn(lock, admits_other_tasks=False) as turn:
         _check_open(blocking, transaction)
-        outcome: T = await run_sync(run, before_statement=before_statement, flush=partial(flush_in_turn, turn, others))
+        outcome: T = await run_sync(run, before_statement=before_statement, flush=partial(flush_in_turn, turn))
         return outcome
 
 

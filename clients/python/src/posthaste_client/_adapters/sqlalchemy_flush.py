@@ -8,41 +8,35 @@ from functools import partial
 from typing import Any
 
 from .._script import T
-from .sqlalchemy_tasks import OtherTasks
 from .turns import Turn
 
 _STATEMENT_METHODS = ("execute", "exec_driver_sql", "scalar")
 
 
-def flush_in_turn(turn: Turn, others: OtherTasks, session: Any, connection: Any) -> None:
+def flush_in_turn(turn: Turn, session: Any, connection: Any) -> None:
     """Wraps the connection's methods during the flush. SQLAlchemy's events would slow a call by a fifth."""
     attributes = vars(connection)
     assigned = {name: attributes[name] for name in _STATEMENT_METHODS if name in attributes}
     for name in _STATEMENT_METHODS:
-        attributes[name] = partial(_run_statement, turn, others, getattr(connection, name))
+        attributes[name] = partial(_run_statement, turn, getattr(connection, name))
 
-    others.after_waiting()
     turn.admits_other_tasks = True
     try:
         session.flush()
     finally:
-        others.before_waiting()
         for name in _STATEMENT_METHODS:
             attributes.pop(name, None)
         attributes.update(assigned)
         _reclaim(turn)
 
 
-def _run_statement(
-    turn: Turn, others: OtherTasks, method: Callable[..., T], /, *arguments: object, **options: object
-) -> T:
+def _run_statement(turn: Turn, method: Callable[..., T], /, *arguments: object, **options: object) -> T:
     if not (turn.admits_other_tasks and turn.is_current()):
         return method(*arguments, **options)
 
+    _reclaim(turn)
     try:
-        with others.during_statement():
-            _reclaim(turn)
-            return method(*arguments, **options)
+        return method(*arguments, **options)
     finally:
         turn.admits_other_tasks = True
 
