@@ -60,10 +60,11 @@ def unloaded_columns(instance: Any) -> list[str]:
         return []
 
     state = instance._sa_instance_state
+    values = state.dict
     names = state.mapper.column_attrs.keys()
     if state.pending:
-        return [name for name in names if state.dict.get(name) is None]
-    return [name for name in names if name in state.expired_attributes and name not in state.dict]
+        return [name for name in names if values.get(name) is None]
+    return [name for name in names if name in state.expired_attributes and name not in values]
 
 
 def dump_loaded(model: Any) -> str:

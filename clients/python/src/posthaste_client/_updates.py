@@ -1,9 +1,9 @@
 """Predicts which columns of a changed SQLAlchemy object its flush will set, and reads them afterwards."""
 
 from collections.abc import Callable, Sequence
-from functools import cached_property
+from functools import cached_property, lru_cache
 from operator import eq
-from typing import Any
+from typing import Any, NamedTuple
 
 _UNKNOWN = object()
 # Old versions of SQLite allow 999 parameters.
@@ -148,20 +148,38 @@ def updated_columns(instance: Any) -> list[str]:
 
     linked = _linked_columns(state)
     has_listener = bool(state.mapper.dispatch.before_update or state.session.dispatch.before_flush)
+    values = state.dict
 
-    def may_change(attribute: Any) -> bool:
+    def may_change(column: _Column) -> bool:
+        if column.is_generated or _is_sql_expression(values[column.name]) or not linked.isdisjoint(column.columns):
+            return True
+        return (has_listener or column.has_onupdate) and column.name not in state.committed_state
+
+    columns = _columns(state.mapper, state.mapper.column_attrs)
+    return [each.name for each in columns if each.name in values and may_change(each)]
+
+
+class _Column(NamedTuple):
+    name: str
+    columns: frozenset[Any]
+    is_generated: bool
+    has_onupdate: bool
+
+
+@lru_cache(maxsize=1024)
+def _columns(mapper: Any, attributes: Any) -> list[_Column]:
+    """A mapper replaces its collection of `attributes` when it gains one."""
+    return [
+        _Column(
+            each.key,
+            frozenset(each.columns),
+            any(_is_generated(column, mapper) for column in each.columns),
+            any(getattr(column, "onupdate", None) is not None for column in each.columns),
+        )
+        for each in attributes
         # Only the query that has loaded such a value knows its expression.
-        if ("query_expression", True) in attribute.strategy_key:
-            return False
-        if _is_sql_expression(state.dict[attribute.key]):
-            return True
-        if any(column in linked or _is_generated(column, state.mapper) for column in attribute.columns):
-            return True
-
-        was_assigned = attribute.key in state.committed_state
-        return not was_assigned and (has_listener or any(column.onupdate is not None for column in attribute.columns))
-
-    return [each.key for each in state.mapper.column_attrs if each.key in state.dict and may_change(each)]
+        if ("query_expression", True) not in each.strategy_key
+    ]
 
 
 def _linked_columns(state: Any) -> set[Any]:

@@ -26,7 +26,7 @@ class Connection:
                 started.close()
             raise autocommit_error("use a connection whose isolation level is not AUTOCOMMIT")
 
-    @never_failing()
+    @never_failing
     def watch(self, messages: Sequence[CheckedMessage]) -> None:
         """Warns if messages that were just enqueued can be reordered or lost."""
         if any(message.aggregate_id for message in messages):
@@ -78,7 +78,7 @@ class Session(Connection):
         if values := updated_values(messages):
             load_updated(self._session, self._connection, values)
 
-    @never_failing()
+    @never_failing
     def watch(self, messages: Sequence[CheckedMessage]) -> None:
         if self._session._flushing:
             super().watch(messages)

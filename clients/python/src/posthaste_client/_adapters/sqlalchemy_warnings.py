@@ -2,13 +2,15 @@
 
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from itertools import chain, islice
 from types import FrameType
-from typing import Any
+from typing import Any, ParamSpec
 from weakref import WeakKeyDictionary, WeakSet
 
 from .._log import warn
+
+_P = ParamSpec("_P")
 
 # A listener gets a plain connection, so only the functions that call it reveal its event.
 _LISTENER_CALLERS = {"_organize_states_for_save": "update", "_organize_states_for_delete": "delete"}
@@ -20,11 +22,14 @@ _CLEANUP_FUNCTIONS = frozenset({"__exit__", "__aexit__", "do_teardown_appcontext
 _borrowers: WeakKeyDictionary[Any, WeakSet["_Uncommitted"]] = WeakKeyDictionary()
 
 
-@contextmanager
-def never_failing() -> Iterator[None]:
+def never_failing(function: Callable[_P, None]) -> Callable[_P, None]:
     """Decorates each entry point, because the warnings read private attributes that SQLAlchemy may remove."""
-    with suppress(Exception):
-        yield
+
+    def guarded(*arguments: _P.args, **options: _P.kwargs) -> None:
+        with suppress(Exception):
+            function(*arguments, **options)
+
+    return guarded
 
 
 def warn_in_early_listener(connection: Any) -> None:
@@ -85,16 +90,16 @@ class _Uncommitted:
         if not all(map(_is_open, self._event_types)):
             self._are_kept = False
 
-    @never_failing()
+    @never_failing
     def _committed(self, session: Any) -> None:
         if not session.in_nested_transaction():
             self._event_types.clear()
 
-    @never_failing()
+    @never_failing
     def _rolled_back(self, session: Any) -> None:
         self._event_types.pop(_innermost(session), None)
 
-    @never_failing()
+    @never_failing
     def _ended(self, session: Any, transaction: Any) -> None:
         event_type = self._event_types.pop(transaction, None)
         if transaction.parent is not None:
@@ -131,7 +136,7 @@ def _borrowers_of(connection: Any) -> WeakSet[_Uncommitted]:
     return _borrowers[connection]
 
 
-@never_failing()
+@never_failing
 def _notify_borrowers(connection: Any, *savepoint: object) -> None:
     for uncommitted in _borrowers[connection]:
         uncommitted.connection_rolls_back()
