@@ -167,7 +167,7 @@ impl Diagnose for PostgresStore {
             }
             Err(error) => {
                 let engine = self.other_engine().map(OtherEngine::finding);
-                engine.into_iter().chain([checks::failed("connection", &error)]).collect()
+                engine.into_iter().chain([checks::from_error("connection", &error)]).collect()
             }
         }
     }

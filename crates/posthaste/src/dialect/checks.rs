@@ -34,17 +34,32 @@ pub fn to_warning(finding: Finding) -> String {
     }
 }
 
-/// The finding for an error that would also stop a relay.
+/// The finding for an error that would also stop a relay. Its message can have the form `problem; fix`.
 pub fn failed(check: &'static str, error: &Error) -> Finding {
-    let fix = match error.kind() {
+    if error.advice().is_some() {
+        return from_error(check, error);
+    }
+    with_cause(from_message(check, &error.to_string(), usual_fix(error)), error)
+}
+
+/// [`failed`] for our own errors. They carry their advice as a value, so a semicolon in a name stays in the message.
+#[doc(hidden)]
+pub fn from_error(check: &'static str, error: &Error) -> Finding {
+    with_cause(Finding::error(check, error.problem(), error.advice().unwrap_or(usual_fix(error))), error)
+}
+
+fn usual_fix(error: &Error) -> &'static str {
+    match error.kind() {
         ErrorKind::NotMigrated => MIGRATE,
         ErrorKind::SchemaTooNew => "upgrade Posthaste",
         ErrorKind::ForeignTable => "name the outbox with --table",
         ErrorKind::PermissionDenied => "check the user's credentials and privileges",
         ErrorKind::ReadOnly => "connect to a database that accepts writes",
         _ => "check that the database is available, and the address and TLS settings in its URL",
-    };
-    let mut finding = Finding::error(check, error.problem(), error.advice().unwrap_or(fix));
+    }
+}
+
+fn with_cause(mut finding: Finding, error: &Error) -> Finding {
     let cause = std::iter::successors(error.source(), |&cause| cause.source()).last();
     if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !finding.message.contains(cause)) {
         finding.message = format!("{}: {cause}", finding.message);
@@ -127,7 +142,7 @@ impl Schema {
     /// Checks the schema version.
     pub fn version(&self) -> Finding {
         match &self.0 {
-            Err(error) => failed("schema", error),
+            Err(error) => from_error("schema", error),
             Ok(_) if self.may_be_current() => Finding::ok("schema", "up to date"),
             Ok(pending) => {
                 let names: Vec<_> = pending.iter().map(|migration| migration.name.as_str()).collect();
@@ -321,11 +336,17 @@ mod tests {
         let error = || Error::new(ErrorKind::SchemaTooNew, problem);
         let advised = error().with_advice("create it").with_advice("or not").in_context("connecting");
 
-        assert_eq!(failed("schema", &error()), Finding::error("schema", problem, "upgrade Posthaste"));
+        assert_eq!(from_error("schema", &error()), Finding::error("schema", problem, "upgrade Posthaste"));
         assert_eq!(advised.to_string(), format!("connecting: {problem}; create it; or not"));
         assert_eq!(
             failed("schema", &advised),
             Finding::error("schema", format!("connecting: {problem}"), "create it; or not")
         );
+    }
+
+    #[test]
+    fn another_store_gives_its_fix_after_a_semicolon() {
+        let error = Error::new(ErrorKind::Database, "no table; create it");
+        assert_eq!(failed("schema", &error), Finding::error("schema", "no table", "create it"));
     }
 }

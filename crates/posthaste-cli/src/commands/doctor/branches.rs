@@ -1,6 +1,6 @@
 //! Compares the branches of an outbox with a relay's settings. The store checks their tables.
 
-use posthaste::dialect::checks::{failed, incomplete};
+use posthaste::dialect::checks::{from_error, incomplete};
 use posthaste::fan_out::{Identity, branch_problems, refuse_rival, stranded_fix};
 use posthaste::{DiagnoseOptions, Error, ErrorKind, Finding, Severity};
 
@@ -106,7 +106,7 @@ async fn backlog(
     if let Some(refusal) =
         own.filter(|it| matches!(it, Identity::Known(_))).and_then(|_| refuse_rival(&relays, name))
     {
-        failed(CHECK, &refusal)
+        from_error(CHECK, &refusal)
     } else if let Some(fix) = own.and_then(Identity::fix) {
         Finding::error(CHECK, waiting("and the relay cannot tell whether that is the branch of --to"), fix)
     } else if is_served {

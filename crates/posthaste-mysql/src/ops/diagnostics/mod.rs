@@ -76,12 +76,12 @@ impl Diagnostics<'_> {
     pub(crate) async fn run(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
         let mut findings = match self.warnings.other_engine().await {
             Ok(engine) => Vec::from_iter(engine),
-            Err(error) => return vec![checks::failed("connection", &error)],
+            Err(error) => return vec![checks::from_error("connection", &error)],
         };
         let server = match self.server().await {
             Ok(server) => server,
             Err(failure) => {
-                findings.push(checks::failed("connection", &self.table.error("connecting", failure)));
+                findings.push(checks::from_error("connection", &self.table.error("connecting", failure)));
                 return findings;
             }
         };

@@ -40,12 +40,12 @@ impl Diagnostics<'_> {
     pub(crate) async fn run(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
         let mut findings = match self.warnings.other_engine().await {
             Ok(engine) => Vec::from_iter(engine),
-            Err(error) => return vec![checks::failed("connection", &error)],
+            Err(error) => return vec![checks::from_error("connection", &error)],
         };
         let server = match self.row(include_str!("server.sql")).await {
             Ok(server) => server,
             Err(error) => {
-                findings.push(checks::failed("connection", &error));
+                findings.push(checks::from_error("connection", &error));
                 return findings;
             }
         };
@@ -202,7 +202,7 @@ impl Diagnostics<'_> {
         match session.finish(checked) {
             Ok(()) => Ok(Finding::ok("row_security", "no policy hides rows from this role")),
             Err(Failure::Mapped(error)) if error.kind() == ErrorKind::PermissionDenied => {
-                Ok(checks::failed("row_security", &error))
+                Ok(checks::from_error("row_security", &error))
             }
             Err(failure) => Err(self.table.error(OPERATION, failure)),
         }

@@ -30,7 +30,7 @@ pub(crate) async fn run(
         connections.run(Purpose::General, table, |table, session| File::inspect(table, session.connection()));
     let file = match inspect.await {
         Ok(file) => file,
-        Err(error) => return vec![checks::failed("connection", &error)],
+        Err(error) => return vec![checks::from_error("connection", &error)],
     };
     let path = connections.settings().path.display();
     let schema = Schema::load(store).await;
