@@ -85,8 +85,8 @@ pub enum Purpose {
 }
 
 /// What follows "the database did not answer in time" if that happened while connecting.
-pub const SLOW_CONNECT_ADVICE: &str =
-    "if it is running but slow to accept connections, raise connect_timeout in its URL";
+pub const SLOW_CONNECT_ADVICE: &str = "check that the database is available, and the address and TLS settings in its URL; \
+     if it is only slow to accept connections, raise connect_timeout there";
 
 /// Opens the connections of a [`Pool`].
 pub trait Connector: Send + Sync {

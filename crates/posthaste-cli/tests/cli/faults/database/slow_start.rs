@@ -27,6 +27,7 @@ fn the_error_names_connect_timeout_and_raising_it_helps(db: &Fixture) {
         let result = run_at(&url(1), command);
         let output = format!("{}{}", result.stdout, result.stderr);
         assert!(result.code == 1 && output.contains("connect_timeout"), "{command:?}: {result:?}");
+        assert!(output.contains("check that the database is available"), "{command:?}: {result:?}");
     }
 
     let patient = url(120);
