@@ -10,6 +10,7 @@ use posthaste::ops::{Filter, Search, parse_aggregate, parse_time};
 use posthaste::{Error, ErrorKind, Glob, MessageId};
 use uuid::Uuid;
 
+const EXACT_FILTERS: [&str; 2] = ["exact_error", "exact_event_type"];
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'/').remove(b':');
 
 #[derive(Clone, Default)]
@@ -20,7 +21,7 @@ impl Query {
     /// `exact_error`, for example, selects the messages without an error.
     pub(crate) fn of(uri: &Uri) -> Self {
         let mut pairs: Vec<(String, String)> = axum::extract::Query::try_from_uri(uri).unwrap_or_default().0;
-        pairs.retain(|(name, value)| !value.trim().is_empty() || name.starts_with("exact_"));
+        pairs.retain(|(name, value)| !value.trim().is_empty() || EXACT_FILTERS.contains(&name.as_str()));
         Self(pairs)
     }
 
