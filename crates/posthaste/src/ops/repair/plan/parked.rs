@@ -42,7 +42,7 @@ impl Parked {
         let to = table.destination().map(|name| format!(" to {name}")).unwrap_or_default();
         let keys = match (freed.as_slice(), is_complete) {
             ([], true) => return None,
-            ([], false) => "the parked keys".to_owned(),
+            ([], false) => "a parked key".to_owned(),
             ([only], true) => format!("the parked key {}", format_aggregate(only)),
             ([first, ..], _) => {
                 let bound = if is_complete { "" } else { "at least " };
@@ -53,8 +53,9 @@ impl Parked {
                 )
             }
         };
+        let verb = if freed.is_empty() { "may" } else { "will" };
         Some(format!(
-            "{keys} will continue: the messages behind a purged dead letter are sent{to}, unless you cancel them first"
+            "{keys} {verb} continue: the messages behind a purged dead letter are sent{to}, unless you cancel them first"
         ))
     }
 
