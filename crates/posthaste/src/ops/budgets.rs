@@ -71,9 +71,6 @@ pub(super) mod scans {
 
 /// For the search for blocked messages.
 pub(super) mod blocked {
-    use std::ops::RangeInclusive;
-    use std::time::Duration;
-
     /// The rows that one query of the summary examines.
     pub(crate) const SUMMARY_ROWS: u32 = 20_000;
     /// A query examines at least this many rows of each window.
@@ -84,10 +81,8 @@ pub(super) mod blocked {
     pub(crate) const KEY_ROWS: usize = 1_000;
 
     /// The rows that the complete search reads.
-    pub(crate) const UNSCHEDULED_ROWS: RangeInclusive<u64> = 200_000..=1_000_000;
-    pub(crate) const SCHEDULED_ROWS: RangeInclusive<u64> = 40_000..=200_000;
-    /// With a shorter time limit, only the rows of one step are certain to be read.
-    pub(crate) const SHORT_TIME_LIMIT: Duration = Duration::from_secs(1);
+    pub(crate) const UNSCHEDULED_ROWS: u64 = 1_000_000;
+    pub(crate) const SCHEDULED_ROWS: u64 = 200_000;
 }
 
 /// For repairs and their warnings.

@@ -8,7 +8,6 @@ mod sweep;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use self::counts::{Counts, add, raise};
 use self::sweep::{Allowance, Sweep};
@@ -21,7 +20,7 @@ use crate::admin::Entry;
 use crate::internal::backend::{Backend, DueRange};
 use crate::internal::pending::{Entries, PendingIndexes, Window};
 use crate::ops::budgets::blocked::{
-    KEY_ROWS, MAX_STUCK, MIN_WINDOW_ROWS, SCHEDULED_ROWS, SHORT_TIME_LIMIT, SUMMARY_ROWS, UNSCHEDULED_ROWS,
+    KEY_ROWS, MAX_STUCK, MIN_WINDOW_ROWS, SCHEDULED_ROWS, SUMMARY_ROWS, UNSCHEDULED_ROWS,
 };
 use crate::ops::budgets::retries::FIRST_ROWS;
 use crate::{Count, Error, Lane};
@@ -49,11 +48,13 @@ fn blocked() -> Filter {
     Filter { state: Some(StateFilter::Blocked), ..Filter::default() }
 }
 
-/// Adapts the usual numbers of rows to the time limit. A limit above the default lifts the budget.
-fn allowance(limits: Limits, rows: &RangeInclusive<u64>) -> Allowance {
+/// Adapts a budget of rows to the time limit. A limit above the default lifts it.
+fn allowance(limits: Limits, budget: u64) -> Allowance {
+    let default = Limits::DEFAULT.time;
+    let share = u128::from(budget) * limits.time.min(default).as_millis() / default.as_millis();
     Allowance {
-        guaranteed: if limits.time < SHORT_TIME_LIMIT { limits.rows as u64 } else { *rows.start() },
-        budget: (limits.time <= Limits::DEFAULT.time).then_some(*rows.end()),
+        guaranteed: u64::try_from(share).unwrap_or(budget).max(limits.rows as u64),
+        budget: (limits.time <= default).then_some(budget),
     }
 }
 
@@ -162,7 +163,7 @@ impl Summary {
         let reader = reader.restarted();
         let mut sweep = Sweep::new(&self.unfinished, &stuck);
         reader.unless_unreadable(
-            sweep.run(reader, indexes, allowance(reader.limits, &UNSCHEDULED_ROWS)).await,
+            sweep.run(reader, indexes, allowance(reader.limits, UNSCHEDULED_ROWS)).await,
         )?;
         if sweep.is_finished() {
             self.unfinished.clear();
@@ -184,7 +185,7 @@ impl Summary {
         reader: Reader<'_>,
         indexes: &dyn PendingIndexes,
     ) -> Result<(), Error> {
-        let Allowance { guaranteed, budget } = allowance(reader.limits, &SCHEDULED_ROWS);
+        let Allowance { guaranteed, budget } = allowance(reader.limits, SCHEDULED_ROWS);
         let limit = budget.unwrap_or(guaranteed);
         let found = indexes.census(Entries { unscheduled: 0, due: limit, later: limit }).await?.entries;
 

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use super::counts::{Counts, add};
 use crate::Error;
 use crate::admin::Entry;
-use crate::internal::pending::{PendingIndexes, Window};
+use crate::internal::pending::{Entries, PendingIndexes, Window};
 use crate::ops::budgets::blocked::MIN_WINDOW_ROWS;
 use crate::ops::search::reader::Reader;
 
 /// How many rows a part of the search reads.
 #[derive(Clone, Copy)]
 pub(super) struct Allowance {
-    /// It reads this many even after the time limit, so that a busy server still gives a complete answer for them.
+    /// If there are fewer rows, it reads them even after the time limit, so that a busy server gives a complete answer too.
     pub(super) guaranteed: u64,
     pub(super) budget: Option<u64>,
 }
@@ -21,6 +21,7 @@ pub(super) struct Sweep {
     /// The unread ranges that follow a stuck message, and then the others. No two overlap.
     stages: [Vec<Window>; 2],
     counts: Counts,
+    examined: u64,
     /// Whether a range was abandoned, because its positions do not ascend.
     has_gap: bool,
 }
@@ -44,7 +45,7 @@ impl Sweep {
                 others.push(rest);
             }
         }
-        Self { stages: [behind_stuck, others], counts: Counts::new(), has_gap: false }
+        Self { stages: [behind_stuck, others], counts: Counts::new(), examined: 0, has_gap: false }
     }
 
     /// Reads until the time limit, or until the budget is spent. Each stage gets at least the rows of one step.
@@ -55,14 +56,29 @@ impl Sweep {
         Allowance { guaranteed, budget }: Allowance,
     ) -> Result<(), Error> {
         let one_step = u32::try_from(reader.limits.rows).unwrap_or(u32::MAX);
-        let mut examined = 0;
+        let is_in_time = |examined| reader.has_time() && budget.is_none_or(|budget| examined < budget);
+        self.run_while(indexes, one_step, is_in_time).await?;
+
+        if !self.is_finished() && self.examined < guaranteed {
+            let census = indexes.census(Entries { unscheduled: guaranteed, ..Entries::default() }).await?;
+            if census.entries.unscheduled < guaranteed {
+                self.run_while(indexes, one_step, |examined| examined < guaranteed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_while(
+        &mut self,
+        indexes: &dyn PendingIndexes,
+        one_step: u32,
+        may_continue: impl Fn(u64) -> bool,
+    ) -> Result<(), Error> {
         for stage in 0..self.stages.len() {
-            let guaranteed = guaranteed.max(examined + u64::from(one_step));
-            let may_continue = |examined| {
-                examined < guaranteed || reader.has_time() && budget.is_none_or(|budget| examined < budget)
-            };
-            while !self.stages[stage].is_empty() && may_continue(examined) {
-                examined += self.step(indexes, stage, one_step).await?;
+            let at_least = self.examined + u64::from(one_step);
+            while !self.stages[stage].is_empty() && (self.examined < at_least || may_continue(self.examined))
+            {
+                self.examined += self.step(indexes, stage, one_step).await?;
             }
         }
         Ok(())
