@@ -1,10 +1,10 @@
 //! What the live pages show besides their charts. Each part is read separately, and only while someone looks at it.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use posthaste::ops::{BlockingKey, CountLimit, Failures, Operations, Ranking, Reading};
-use posthaste::{Clock, Count, Error, SystemClock};
+use posthaste::{Count, Error};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -17,19 +17,13 @@ const RANKING_TIME_LIMIT: Duration = Duration::from_secs(1);
 /// `None` if nothing is blocked.
 pub(crate) type BlockingKeys = Option<Ranking<BlockingKey>>;
 
-/// A reading whose messages were counted up to [`COUNT_LIMIT`].
-#[derive(Clone)]
-pub(crate) struct Recount {
-    pub(crate) started: SystemTime,
-    pub(crate) reading: Reading,
-}
-
 #[derive(Clone)]
 pub(crate) struct Details {
     operations: Operations,
     /// Held during a recount. A store runs one such query at a time, so others could time out behind it.
     counting: Arc<Mutex<()>>,
-    counts: OnDemand<Recount>,
+    /// A reading whose messages were counted up to [`COUNT_LIMIT`].
+    counts: OnDemand<Reading>,
     failures: OnDemand<Failures>,
     blocking_keys: OnDemand<Ranking<BlockingKey>>,
     uncommitted: OnDemand<Option<u64>>,
@@ -48,7 +42,7 @@ impl Details {
     }
 
     /// Larger counts for a reading that has lower bounds. There are none if counting is slow or fails.
-    pub(crate) async fn recounted(&self, reading: &Reading, version: Version) -> Option<Recount> {
+    pub(crate) async fn recounted(&self, reading: &Reading, version: Version) -> Option<Reading> {
         if !reading.has_lower_bounds() {
             return None;
         }
@@ -60,13 +54,13 @@ impl Details {
     }
 
     /// Lets the other parts go first, because a recount can be the slowest and matters least.
-    async fn recount(self, reading: Reading) -> Result<Recount, Error> {
+    async fn recount(self, reading: Reading) -> Result<Reading, Error> {
         let others =
             async { tokio::join!(self.failures.idle(), self.blocking_keys.idle(), self.uncommitted.idle()) };
         let _ = timeout(LONG_WAIT, others).await;
 
         let _counting = self.counting.lock().await;
-        Ok(Recount { started: SystemClock.now(), reading: reading.recount(COUNT_LIMIT).await? })
+        reading.recount(COUNT_LIMIT).await
     }
 
     /// Delays a query until no recount is running.
@@ -88,10 +82,7 @@ impl Details {
         }
 
         let recount = self.counts.peek(version).filter(|_| stats.dead.capped);
-        recount
-            .map(|it| it.reading.stats.dead)
-            .filter(|dead| dead.count >= stats.dead.count)
-            .unwrap_or(stats.dead)
+        recount.map(|it| it.stats.dead).filter(|dead| dead.count >= stats.dead.count).unwrap_or(stats.dead)
     }
 
     pub(crate) async fn failures(&self, reading: &Reading, version: Version) -> Loaded<Failures> {

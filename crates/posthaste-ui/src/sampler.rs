@@ -31,8 +31,6 @@ pub(crate) struct Sample {
 pub(crate) struct Snapshot {
     /// The last successful reading and its time.
     pub(crate) latest: Option<(SystemTime, Reading)>,
-    /// When its messages were counted, if the figures are those of a recount.
-    pub(crate) recounted_at: Option<SystemTime>,
     /// What the relays reported at that reading.
     pub(crate) health: Health,
     version: Version,
@@ -137,11 +135,8 @@ impl Sampler {
                 self.details.uncommitted(reading, snapshot.version),
                 self.details.recounted(reading, snapshot.version)
             );
-            if let Some(recount) = recount
-                && reading.take_figures(&recount.reading)
-            {
-                snapshot.recounted_at = Some(recount.started);
-                snapshot.health.lag = reading.lag;
+            if let Some(recount) = recount {
+                reading.apply(&recount);
             }
             snapshot.health.uncommitted = uncommitted;
         }

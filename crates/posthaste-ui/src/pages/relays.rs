@@ -1,7 +1,5 @@
 //! Relays and destinations.
 
-use std::time::Duration;
-
 use axum::response::Response;
 use maud::{Markup, html};
 use posthaste::dialect::checks::to_warning;
@@ -15,9 +13,6 @@ use crate::sampler::Snapshot;
 use crate::view::format;
 use crate::view::layout::Page;
 use crate::view::{Tone, badge, command, destinations, empty, notice, time};
-
-/// A page says when its messages were counted, if that is longer ago.
-const NOTABLE_AGE: Duration = Duration::from_secs(10);
 
 pub(super) async fn show(cx: Context) -> Response {
     let snapshot = cx.app.sampler.snapshot().await;
@@ -46,9 +41,6 @@ pub(super) fn sampled_page(
                 }))
             } @else if let Some((_, reading)) = &snapshot.latest {
                 (warnings(cx, &reading.stats, &snapshot.health))
-                @if let Some(at) = snapshot.recounted_at.filter(|at| *at + NOTABLE_AGE < cx.now) {
-                    (notice(Tone::Neutral, html! { "Counting this many messages takes time. The figures are from " (time(cx, at)) "." }))
-                }
                 @if let Some(delayed) = reading.delayed_move() { (destinations::delayed_move(cx, delayed)) }
                 @if let Some(error) = &reading.lag_error {
                     (notice(Tone::Warn, format!("The lag covers only ready messages: {error}")))

@@ -227,7 +227,7 @@ fn improve(count: &mut Count, other: Count) {
     }
 }
 
-fn all_counts(Counts { stats, waiting }: &mut Counts) -> impl Iterator<Item = &mut Count> {
+pub(super) fn all_counts(Counts { stats, waiting }: &mut Counts) -> impl Iterator<Item = &mut Count> {
     let Stats { ready, waiting: all_waiting, blocked: all_blocked, dead, .. } = stats;
     let Waiting { blocked, backoff, scheduled, unexplained } = waiting;
     [ready, all_waiting, all_blocked, dead, blocked, backoff, scheduled, unexplained].into_iter()

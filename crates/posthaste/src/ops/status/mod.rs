@@ -11,5 +11,6 @@ pub(super) mod lag;
 pub(super) mod leftover;
 pub(super) mod problems;
 pub(super) mod reading;
+mod recount;
 pub(super) mod retries;
 mod route_mismatch;

@@ -10,10 +10,11 @@ use super::counts::CountLimit;
 use super::destination::{DestinationReading, Undelivered};
 use super::failures::{Effort, Failures};
 use super::lag::{self, Lag, TableLag};
+use super::recount::complete;
 use super::retries::RetryMemory;
 use crate::fan_out::{Table, Tables};
 use crate::internal::backend::{self, Backend};
-use crate::internal::ops::Waiting;
+use crate::internal::ops::{Counts, Waiting};
 use crate::ops::merge;
 use crate::ops::search::reader::Limits;
 use crate::{Admin, Error, Stats};
@@ -137,20 +138,30 @@ impl Reading {
         Ok(self)
     }
 
-    /// Takes every figure about messages from the [recount](Self::recount) of an earlier reading, so that they agree with
-    /// each other. It keeps the relays and the destinations. Returns `false` if the outbox had other tables then.
-    pub fn take_figures(&mut self, recount: &Self) -> bool {
+    /// Replaces its lower bounds with the counts of a [recount](Self::recount), which may be that of an earlier reading.
+    /// It keeps its backlog, its lag and its exact counts, because those are newer.
+    pub fn apply(&mut self, recount: &Self) {
         if !self.branches().eq(recount.branches()) {
-            return false;
+            return;
         }
 
-        for ((_, stats), (_, recounted)) in self.tables.iter_mut().zip(&recount.tables) {
-            copy_counts(recounted, stats);
+        let recounted = recount.tables.iter().zip(&recount.measured);
+        let sampled = self.tables.iter_mut().zip(&mut self.measured);
+        for (((_, stats), measured), ((_, earlier_stats), earlier)) in sampled.zip(recounted) {
+            let mut counts = Counts { stats: stats.clone(), waiting: measured.waiting };
+            let changed_due = measured.due.filter(|due| earlier.due.is_none_or(|it| it.count != due.count));
+            complete(
+                &mut counts,
+                Counts { stats: earlier_stats.clone(), waiting: earlier.waiting },
+                changed_due,
+            );
+
+            copy_counts(&counts.stats, stats);
+            measured.waiting = counts.waiting;
         }
-        self.measured.clone_from(&recount.measured);
+
         self.limit = recount.limit;
         self.summarize();
-        true
     }
 
     /// The destinations whose branch is in use.
