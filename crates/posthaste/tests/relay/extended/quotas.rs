@@ -1,16 +1,19 @@
 //! A destination that gives the same error for an exceeded quota and for a bad message.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use posthaste::{FailureHint, FailureScope, Message, PublishError, Publisher, Record, State, async_trait};
+use posthaste::{
+    FailureHint, FailureScope, Message, MessageId, PublishError, Publisher, Record, State, async_trait,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::support::*;
 
 const PERIOD: Duration = Duration::from_mins(2);
 
-/// Accepts `rate` messages a second until `ends`, and never one of the event type `bad`.
+/// Accepts `rate` messages a second until `ends`, and never one of the event type `bad`. A `flaky` one fails once.
 #[derive(Debug)]
 struct Gateway {
     partitions: u64,
@@ -18,12 +21,19 @@ struct Gateway {
     ends: Instant,
     /// The unused part of the quota, and when it was computed.
     bucket: Mutex<(f64, Instant)>,
+    seen: Mutex<HashSet<MessageId>>,
 }
 
 impl Gateway {
     fn new(partitions: u64, rate: f64, duration: Duration) -> Arc<Self> {
         let now = Instant::now();
-        Arc::new(Self { partitions, rate, ends: now + duration, bucket: Mutex::new((0.0, now)) })
+        Arc::new(Self {
+            partitions,
+            rate,
+            ends: now + duration,
+            bucket: Mutex::new((0.0, now)),
+            seen: Mutex::default(),
+        })
     }
 
     fn take_from_quota(&self) -> bool {
@@ -42,6 +52,9 @@ impl Gateway {
 impl Publisher for Gateway {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         sleep(millis(20)).await;
+        if record.event_type == "flaky" && self.seen.lock().expect("no test has panicked").insert(record.id) {
+            return Err(PublishError::failed("try again").with_scope(FailureScope::Unknown));
+        }
         if record.event_type != "bad" && self.take_from_quota() {
             return Ok(());
         }
@@ -98,6 +111,18 @@ async fn a_message_that_is_always_refused_becomes_a_dead_letter_after_the_quota_
         within(duration + PERIOD + secs(60), store.until(|store| count(store, State::Dead) == 1)).await;
         assert_eq!(count(&store, State::Processed), 300);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_after_other_errors_do_not_extend_the_period() {
+    let (store, gateway) = (database(4), Gateway::new(4, 5.0, Duration::ZERO));
+    let _relay = start(relay(&store, &gateway));
+    enqueue_one(&store, message("bad", 1_000));
+    for key in 0..40 {
+        enqueue_one(&store, message("flaky", key));
+        pass(secs(5)).await;
+    }
+    assert_eq!(count(&store, State::Dead), 1);
 }
 
 #[tokio::test(start_paused = true)]

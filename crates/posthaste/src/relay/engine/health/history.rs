@@ -35,7 +35,7 @@ pub(super) struct Histories {
     poison: Option<(usize, Instant)>,
     /// The first and the latest failure of each target that had a grace period of the publisher.
     refusals: HashMap<Scope, (Instant, Instant)>,
-    /// When a message that had failed was last accepted.
+    /// When a message was last accepted whose failure may have meant an exceeded quota.
     recovered_at: Option<Instant>,
 }
 
@@ -71,7 +71,9 @@ impl Histories {
             self.poison = None;
             // Only a message that had failed ends the period, because a target may accept some and never others.
             self.refusals.remove(&history.scope);
-            self.recovered_at = Some(now);
+            if history.over_quota_since.is_some() {
+                self.recovered_at = Some(now);
+            }
         }
     }
 
@@ -87,8 +89,8 @@ impl Histories {
         now - since
     }
 
-    /// When the period without attempts began, for a message whose failure may mean an exceeded quota. A retry that succeeds
-    /// at any target begins it again, because that shows that the refusals pass.
+    /// When the period without attempts began, for a message whose failure may mean an exceeded quota. The success of another
+    /// such message at any target begins it again, because that shows that the refusals pass.
     pub(super) fn over_quota_since(&self, id: MessageId, now: Instant) -> Instant {
         let since = self.get(id).and_then(|history| history.over_quota_since).unwrap_or(now);
         self.recovered_at.map_or(since, |recovered_at| since.max(recovered_at))
