@@ -643,6 +643,10 @@ impl Buffer {
         })
     }
 
+    pub(super) fn is_scheduled(&self, id: MessageId) -> bool {
+        self.entries.get(&id).is_some_and(|entry| entry.metadata.scheduled)
+    }
+
     /// Ends an attempt. The key stays stopped until `resume_key`, `requeue` or `remove`.
     pub(super) fn finish(&mut self, id: MessageId) {
         self.set_stage(id, Stage::Finished);

@@ -7,11 +7,12 @@ use std::time::Instant;
 use super::blame::Judge;
 use super::circuit::Circuit;
 use super::circuits::Circuits;
+use super::flood::Flood;
 use super::repeats::RepeatOrder;
 use super::slots::SharedSlots;
 use crate::id::MessageId;
 use crate::relay::engine::buffer::{Buffer, Pick};
-use crate::relay::engine::protocol::{QueueKey, TARGET_CURSORS};
+use crate::relay::engine::protocol::QueueKey;
 use crate::relay::scope::Scope;
 
 /// A read-only view of a destination's health, for the dispatcher.
@@ -22,6 +23,7 @@ pub(crate) struct Admission<'a> {
     pub(super) circuits: &'a Circuits,
     pub(super) judge: &'a Judge,
     pub(super) slots: Option<&'a SharedSlots>,
+    pub(super) flood: &'a Flood,
     pub(super) repeats: &'a RepeatOrder,
 }
 
@@ -50,10 +52,7 @@ impl Admission<'_> {
     /// Whether a target's backlog would delay the other targets for long. The buffer then keeps only a limited number
     /// of its records. A cursor of that target reads the others from the table again.
     fn is_flooding(&self, scope: Scope, buffer: &Buffer) -> bool {
-        let dest = self.dest;
-        let has_large_part =
-            || buffer.in_flight_at(dest, scope) * TARGET_CURSORS >= buffer.in_flight_to(dest).max(1);
-        scope.is_target() && buffer.quota(dest).is_slow() && has_large_part()
+        scope.is_target() && self.flood.is_of(scope) && buffer.quota(self.dest).is_slow()
     }
 
     /// Whether a queue competes for the shared slots as a failing one.

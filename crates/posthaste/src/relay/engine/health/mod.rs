@@ -29,6 +29,7 @@ mod concurrency;
 mod decision;
 mod endpoint;
 mod failure;
+mod flood;
 mod history;
 mod outages;
 mod refusals;
@@ -51,6 +52,7 @@ use self::decision::{Impact, Policy, may_be_busy};
 use self::endpoint::concerns_endpoint;
 use self::failure::FailedRequest;
 pub(super) use self::failure::Verdict;
+use self::flood::Flood;
 use self::outages::Outages;
 use self::repeats::RepeatOrder;
 use self::slots::SharedSlots;
@@ -78,6 +80,7 @@ pub(super) struct HealthTracker {
     judge: Judge,
     /// Set if the targets compete for the slots of one endpoint, or for the few that their publisher allows.
     slots: Option<SharedSlots>,
+    flood: Flood,
     repeats: RepeatOrder,
     batches: Batches,
     standby: Standby,
@@ -96,6 +99,7 @@ impl HealthTracker {
             judge: Judge::new(ledger.clone()),
             ledger,
             slots: (config.has_one_endpoint || config.has_own_limit).then(SharedSlots::default),
+            flood: Flood::default(),
             repeats: RepeatOrder::default(),
             batches: Batches::new(relay.settings.window_rows),
             standby: Standby::default(),
@@ -157,6 +161,7 @@ impl HealthTracker {
             circuits: self.circuits(),
             judge: &self.judge,
             slots: self.slots.as_ref(),
+            flood: &self.flood,
             repeats: &self.repeats,
         }
     }
@@ -205,6 +210,10 @@ impl HealthTracker {
         }
         if attempt.queue_key.is_repeat {
             self.repeats.started();
+        } else {
+            // A batch needs the buffer to fill, and only a sweep would find a scheduled record again.
+            let may_flood = attempt.followers.is_empty() && !buffer.is_scheduled(attempt.record.id);
+            self.flood.started(may_flood.then_some(attempt.queue_key.scope));
         }
         let has_one_endpoint = self.config().has_one_endpoint;
         self.outages.circuits_mut().started(attempt, buffer, has_one_endpoint, share);
