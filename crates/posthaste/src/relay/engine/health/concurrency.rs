@@ -66,6 +66,8 @@ pub(super) struct Controller {
     bounds: Bounds,
     /// Created once requests overlap, because a destination can have thousands of targets with one key each.
     search: Option<Box<Search>>,
+    /// Whether the destination's controller answers for the latency now, so that the search sets no limit.
+    follows: bool,
     window: Window,
     /// A lower limit for records that have failed before. They may just hang, so the other records keep their slots.
     repeat_limit: usize,
@@ -88,6 +90,7 @@ impl Controller {
         Self {
             bounds,
             search: None,
+            follows: false,
             window: Window::new(bounds.initial, bounds.max),
             repeat_limit: usize::MAX,
             latest: 0,
@@ -102,7 +105,8 @@ impl Controller {
     }
 
     pub(super) fn limit(&self) -> usize {
-        self.window.size().min(self.search.as_ref().map_or(usize::MAX, |search| search.limit()))
+        let search = self.search.as_ref().filter(|_| !self.follows);
+        self.window.size().min(search.map_or(usize::MAX, |search| search.limit()))
     }
 
     pub(super) fn check(&self) {
@@ -159,6 +163,7 @@ impl Controller {
     /// `in_flight` includes the new attempt.
     pub(super) fn on_start(&mut self, start: Start, in_flight: usize, role: Role) {
         self.latest = start.number;
+        self.follows = role == Role::Follows;
         self.load = in_flight;
         self.in_flight = in_flight;
         self.window.started(start, in_flight);
@@ -224,6 +229,7 @@ impl Controller {
             Some(congestion) => self.on_refusal(attempt.start, congestion, now),
             None => {}
         }
+        self.timeouts.failed_early(attempt.start);
         self.forget(attempt.start);
     }
 
@@ -289,15 +295,14 @@ impl Controller {
         }
     }
 
-    /// A refusal costs its slot until the next success. Frequent ones halve the window, unless the relay keeps up.
+    /// A refusal costs its slot until the next success. Frequent ones also halve the window, unless the relay keeps up.
     fn refused(&mut self, start: Start, now: Instant) {
         if self.load >= self.limit() {
             self.refusals.refused(now);
         }
 
-        if !self.refusals.are_frequent() {
-            self.window.lower(self.in_flight);
-        } else if self.is_new_overload(start) {
+        self.window.lower(self.in_flight);
+        if self.refusals.are_frequent() && self.is_new_overload(start) {
             self.window.halve(self.load);
             if !self.refusals.cut(self.load, now) {
                 self.window.end_caution();

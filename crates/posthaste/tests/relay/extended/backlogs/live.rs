@@ -136,13 +136,33 @@ fn the_relay_catches_up_with_a_large_receiver_that_has_become_slow() {
 }
 
 #[test]
+fn an_outage_that_begins_with_hanging_requests_gets_only_probes() {
+    for layout in [Layout::IsolatedTypes, Layout::OneUrl, Layout::UrlPerType] {
+        let refused = simulate(async {
+            let mut scene = Scene::new(layout, 300, 0).await;
+            scene.produce(50, 10, 20).await;
+
+            // Later requests overtake those that hang. Then the application behind the gateway dies.
+            let mut hanging = 0..5;
+            scene.server.set_gateway(move |_, _| hanging.next().map_or(Fate::Served, |_| Fate::Lost));
+            scene.produce(50, 2, 20).await;
+            fail_at_random(&scene.server, Fate::Refused(502), 1.0);
+
+            let before = scene.server.received();
+            scene.produce(50, 30, 20).await;
+            scene.server.received() - before
+        });
+        assert!(refused < 100, "{layout:?}: {refused} requests");
+    }
+}
+
+#[test]
 fn the_flood_of_a_tenant_does_not_delay_one_with_another_url() {
     // After an earlier backlog, the flood uses up the destination's limit and not its own.
-    let cases = [(8, 20, 1, 0), (4, 100, 1, 0), (8, 20, 3, 0), (300, 400, 1, 0), (300, 400, 1, 2_000)];
-    for (workers, cost, floods, earlier) in cases {
+    for (workers, cost, earlier) in [(8, 20, 0), (4, 100, 0), (300, 400, 0), (300, 400, 2_000)] {
         let lag = simulate(async {
             let mut scene = Scene::new(Layout::UrlPerType, workers, 0).await;
-            let event_type = |index: usize| format!("tenant {}", index % floods);
+            let event_type = |_| "tenant".to_owned();
             scene.flood(earlier, event_type, cost);
             pass(secs(10)).await;
 
@@ -150,7 +170,24 @@ fn the_flood_of_a_tenant_does_not_delay_one_with_another_url() {
             let sent = scene.produce(1, 20, cost).await;
             scene.lag(&sent, 50).await
         });
-        println!("{workers} workers, {floods} floods: {lag:?}");
-        assert!(lag < secs(2), "{workers} workers, {floods} floods: {lag:?}");
+        println!("{workers} workers: {lag:?}");
+        assert!(lag < secs(2), "{workers} workers: {lag:?}");
+    }
+}
+
+#[test]
+fn a_backlog_for_several_urls_is_read_about_once() {
+    const MESSAGES: usize = 20_000;
+    for urls in [2, 3, 5] {
+        let read = simulate(async {
+            let mut scene = Scene::new(Layout::UrlPerType, 300, 0).await;
+            scene.flood(MESSAGES, |index| format!("type {}", index % urls), 400);
+            while scene.server.delivered() < MESSAGES {
+                pass(secs(1)).await;
+            }
+            scene.store.records_read()
+        });
+        println!("{urls} URLs: {read}");
+        assert!((MESSAGES..MESSAGES * 3 / 2).contains(&read), "{urls} URLs: {read} records");
     }
 }

@@ -18,6 +18,8 @@ const JUMPED_LATENCY: f64 = 0.8;
 pub(super) struct Sample {
     /// The mean number of requests in flight when its own were sent.
     pub(super) load: f64,
+    /// The earlier requests that have outlasted it. They hold slots, but do not wait in its queue.
+    pub(super) stuck: f64,
     pub(super) latency: f64,
     /// The standard deviation of the latency, relative to its mean.
     pub(super) spread: f64,
@@ -74,6 +76,9 @@ pub(super) struct Round {
     /// Those of the members, from the fastest.
     results: Vec<Outcome>,
     timeouts: usize,
+    /// The number of its first start, and the requests from before it that have no result yet.
+    first: u64,
+    earlier: usize,
     /// The number of requests that have ended, including those that are not members.
     ended: usize,
     /// Whether the limit has been used up.
@@ -94,6 +99,10 @@ impl Round {
         if self.skipped > 0 {
             self.skipped -= 1;
         } else if self.members.len() < self.size {
+            if self.first == 0 {
+                self.first = start.number;
+                self.earlier = load.saturating_sub(1);
+            }
             self.members.push(Member { start, load, peers, ended: self.ended });
         }
     }
@@ -110,6 +119,7 @@ impl Round {
     /// Records a success or a timeout. Returns whether the request is a member.
     pub(super) fn ended(&mut self, start: Start, is_timeout: bool, now: Instant) -> bool {
         self.ended += 1;
+        self.release(start);
         let Some(index) = self.index(start) else { return false };
 
         let member = &self.members[index];
@@ -122,8 +132,14 @@ impl Round {
         true
     }
 
+    /// Notes that a request no longer holds its slot.
+    pub(super) fn release(&mut self, start: Start) {
+        self.earlier = self.earlier.saturating_sub(usize::from(start.number < self.first));
+    }
+
     /// Leaves out a request whose failure says nothing about the latency. A later one takes its place.
     pub(super) fn forget(&mut self, start: Start) {
+        self.release(start);
         if let Some(index) = self.index(start) {
             self.members.remove(index);
         }
@@ -150,6 +166,7 @@ impl Round {
         };
         Some(Sample {
             load: self.members.iter().map(|member| member.load).sum::<usize>() as f64 / size,
+            stuck: self.earlier as f64,
             latency,
             spread,
             error: spread / size.sqrt(),

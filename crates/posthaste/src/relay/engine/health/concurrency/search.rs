@@ -25,6 +25,7 @@ const TARGET_ERROR: f64 = 0.1;
 const MIN_ROUND: usize = 8;
 const MAX_ROUND: usize = 128;
 const MAX_ROUND_TRIPS: usize = 6;
+const MAX_ROUND_SECONDS: f64 = 8.0;
 /// The most rounds between two trials of a higher limit, and between two of a lower one, which costs throughput.
 const MAX_REST_UP: u32 = 8;
 const MAX_REST_DOWN: u32 = 32;
@@ -89,6 +90,9 @@ pub(super) struct Search {
     is_climbing: bool,
     /// The latency at the base before the latest trial of a lower limit.
     checked_latency: f64,
+    /// The requests in flight at the latest start, and the latency of the latest round.
+    load: usize,
+    latency: f64,
     /// The mean spread and the highest parallelism of the latest rounds.
     spread: f64,
     parallelism: f64,
@@ -111,6 +115,8 @@ impl Search {
             down: Rest::SHORT,
             is_climbing: true,
             checked_latency: 0.0,
+            load: 0,
+            latency: f64::EPSILON,
             spread: 0.0,
             parallelism: 0.0,
             latest_above_base: 0,
@@ -134,6 +140,7 @@ impl Search {
             self.latest_above_base = start.number;
         }
         self.receiver.share = share;
+        self.load = load;
         self.round.is_saturated |= load >= self.limit;
         self.round.started(start, load, self.burst.add(start));
     }
@@ -156,6 +163,7 @@ impl Search {
     }
 
     pub(super) fn forget(&mut self, start: Start) {
+        self.previous.release(start);
         self.round.forget(start);
     }
 
@@ -165,8 +173,11 @@ impl Search {
         if self.limit == self.base { self.begin_round(self.base) } else { self.reject(self.limit) }
     }
 
-    /// Ends any trial, and continues from a base of at least this limit.
+    /// Ends any trial, and continues from a base of at least this limit. A trial of no more than that has won.
     pub(super) fn raise(&mut self, limit: usize) {
+        if (self.base..=limit).contains(&self.limit) {
+            self.base = self.limit;
+        }
         self.interrupt();
         self.base = self.base.max(limit).min(self.max);
         self.limit = self.base;
@@ -197,6 +208,7 @@ impl Search {
     }
 
     fn complete(&mut self, sample: Sample) {
+        self.latency = sample.latency;
         self.spread = self.spread.midpoint(sample.spread);
         self.parallelism = sample.parallelism.max(self.parallelism * PARALLELISM_DECAY);
 
@@ -327,7 +339,9 @@ impl Search {
 
     fn try_lower(&mut self, sample: Sample) {
         self.checked_latency = sample.latency;
-        let half = (sample.load / 2.0).round() as usize;
+        // If the limit was not used up, the load has grown with the latency since the round began.
+        let load = if self.round.is_saturated { sample.load } else { sample.load.max(self.load as f64) };
+        let half = (load / 2.0).round() as usize;
         self.begin_round(if self.receiver.is_harmless(sample) {
             self.base
         } else {
@@ -337,7 +351,8 @@ impl Search {
 
     fn begin_round(&mut self, limit: usize) {
         let for_noise = (self.spread / TARGET_ERROR).powi(2) as usize;
-        let largest = MAX_ROUND.min(limit.max(self.base) * MAX_ROUND_TRIPS);
+        let in_time = ((limit as f64 * MAX_ROUND_SECONDS / self.latency) as usize).max(MIN_ROUND);
+        let largest = MAX_ROUND.min(limit.max(self.base) * MAX_ROUND_TRIPS).min(in_time);
         let size = for_noise.max(limit / 2).max(MIN_ROUND).min(largest);
         // The first requests that raise the load do not meet the whole queue yet.
         let skipped = limit.saturating_sub(self.limit) * 3 / 5;

@@ -76,6 +76,27 @@ fn the_limit_doubles_while_it_is_used() {
 }
 
 #[test]
+fn a_limit_that_is_raised_during_a_trial_keeps_climbing() {
+    let mut scene = Scene::new(Some(TIMEOUT));
+    assert_eq!(scene.waves(1_000, &[200]), 16);
+
+    scene.controller.raise(32);
+    assert_eq!(scene.waves(1_000, &[200]), 64);
+}
+
+#[test]
+fn a_trial_of_a_low_limit_is_short_if_responses_are_slow() {
+    let mut scene = Scene::with_limit(100);
+    // The round in which the latency changes has a large spread.
+    let mut latencies = [10, 10, 10, 2_500].into_iter().cycle().take(100);
+    while scene.waves(6, &[latencies.next().expect("a trial begins")]) > 3 {}
+
+    let began = scene.now;
+    while scene.waves(6, &[2_500]) == 3 {}
+    assert!(scene.now - began <= Duration::from_secs(35), "{:?}", scene.now - began);
+}
+
+#[test]
 fn latency_cuts_nothing_without_a_latency_limit() {
     assert_eq!(Scene::new(None).waves(1_000, &[10, 9_000, 4_500]), 100);
 }
@@ -96,6 +117,13 @@ fn a_rare_refusal_costs_its_slot_until_the_next_success() {
 
     scene.accept(&attempts[..1], 10);
     assert!(scene.controller.limit() >= 32);
+}
+
+#[test]
+fn a_burst_that_is_mostly_refused_leaves_the_slots_that_the_receiver_has_taken() {
+    let mut scene = Scene::with_limit(100);
+    let attempts = scene.start(100);
+    assert_eq!(scene.fail(&attempts[16..], Congestion::Failure, Duration::ZERO), 16);
 }
 
 #[test]
@@ -179,6 +207,7 @@ fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
 fn a_latency_that_follows_the_load_shows_a_queue() {
     let sample = |load, latency, timed_out| Sample {
         load,
+        stuck: 0.0,
         latency,
         spread: 0.1,
         error: 0.02,
@@ -200,5 +229,22 @@ fn a_latency_that_follows_the_load_shows_a_queue() {
         let low = sample(16.0, low, 0.0);
         let high = sample(32.0, high, timed_out);
         assert_eq!([receiver.compare(low, high), receiver.compare(high, low)], [verdict; 2], "{name}");
+    }
+}
+
+#[test]
+fn requests_that_hang_are_not_part_of_the_load() {
+    let sample = |load, stuck, latency| Sample {
+        load,
+        stuck,
+        latency,
+        spread: 0.1,
+        error: 0.02,
+        timed_out: 0.0,
+        parallelism: 1.0,
+    };
+    let receiver = Receiver { timeout: TIMEOUT, share: 1.0 };
+    for (stuck, verdict) in [(0.0, Verdict::Queue), (100.0, Verdict::Room)] {
+        assert_eq!(receiver.compare(sample(128.0, stuck, 0.3), sample(256.0, stuck, 0.7)), verdict);
     }
 }

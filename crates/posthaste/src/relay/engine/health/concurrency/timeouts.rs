@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::relay::engine::protocol::Attempt;
+use crate::relay::engine::protocol::{Attempt, Start};
 
 /// Fewer timeouts than this can be those of single messages.
 pub(super) const SEVERAL_TIMEOUTS: usize = 3;
@@ -38,7 +38,7 @@ pub(super) struct Timeouts {
     /// The first attempts that have timed out since a success, and those of them that no request has overtaken.
     in_a_row: usize,
     in_order: usize,
-    /// The latest start when the first of them timed out. It is `None` once their retries have failed too, or they show a queue.
+    /// The latest start when the first of them timed out. It is `None` once a later request has failed too, or they show a queue.
     row_began: Option<u64>,
     /// The load at that time. The first retries can start before the last of the row has timed out.
     load: usize,
@@ -103,6 +103,11 @@ impl Timeouts {
         let is_overloaded = is_queued || self.second_wave >= SEVERAL_TIMEOUTS;
         self.row_began = self.row_began.filter(|began| number <= *began && !is_overloaded);
         is_overloaded.then(|| (self.recent_timeouts() / TIMEOUTS_PER_SLOT).max(1))
+    }
+
+    /// Records any other failure. After a row of timeouts, it shows that more is wrong than a few messages that hang.
+    pub(super) fn failed_early(&mut self, start: Start) {
+        self.row_began = self.row_began.filter(|began| start.number <= *began);
     }
 
     /// Counts the timeout of a first attempt.

@@ -49,7 +49,8 @@ impl Receiver {
 
     pub(super) fn compare(self, first: Sample, second: Sample) -> Verdict {
         let (low, high) = if first.load < second.load { (first, second) } else { (second, first) };
-        let load = (high.load / low.load).ln();
+        let stuck = low.stuck.min(high.stuck).min(low.load - 1.0);
+        let load = ((high.load - stuck) / (low.load - stuck)).ln();
         let latency = (high.latency / low.latency).ln();
         let error = high.error.hypot(low.error);
 
