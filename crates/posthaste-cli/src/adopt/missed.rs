@@ -157,11 +157,29 @@ impl<'a> Rows<'a> {
         self.custom_statuses_where(session, "{has_receipt}", "TRUE").await
     }
 
-    pub(super) async fn custom_statuses_without_receipt(
+    pub(super) async fn all_custom_statuses(&self, session: &mut Session) -> Result<StatusCounts, Fault> {
+        self.custom_statuses_where(session, "TRUE", "TRUE").await
+    }
+
+    /// The custom statuses of the rows that were certainly missed, and meet a condition.
+    pub(super) async fn statuses_of_missed(
         &self,
         session: &mut Session,
+        condition: &str,
     ) -> Result<StatusCounts, Fault> {
-        self.custom_statuses_where(session, "NOT {has_receipt}", "TRUE").await
+        let uncertain = self.uncertain(session).await?;
+        let missed = self.missed(session, uncertain.as_deref()).await?;
+        let Some(missed) = missed.filter(|it| it.count > 0) else { return Ok(StatusCounts::default()) };
+
+        let is_certain = uncertain.map_or("TRUE".to_owned(), |uncertain| format!("NOT {uncertain}"));
+        self.statuses_in_backlog(session, &missed.and(&format!("{is_certain} AND {condition}"))).await
+    }
+
+    /// Whether an unsent row has the default status.
+    pub(super) async fn has_default_status(&self, session: &mut Session) -> Result<bool, Fault> {
+        let Some(is_reset) = self.row.is_reset("NEW.") else { return Ok(false) };
+        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} LIMIT 1";
+        Ok(self.number(session, sql, &is_reset).await?.is_some())
     }
 
     /// Whether a forwarded row has the default status again.

@@ -10,8 +10,9 @@ use super::health::has_forwarding_trigger;
 use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
-use super::status_counts::StatusCounts;
+use super::statuses::ADD_SENT_VALUE;
 use crate::database::session::{Fault, Session};
+use crate::failure::Failure;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -81,15 +82,17 @@ pub(super) async fn judge(
     let has_lost_marks = rows.has_lost_marks(session).await?;
     let custom = rows.custom_statuses(session).await?;
     let may_be_new = was_bypassed && may_have_reused_ids(session, &rows, adoption, row).await?;
-    if may_be_new
-        && (has_lost_marks
-            || choice == Some(Backlog::Import)
-            || may_be_inserted(session, &rows, &custom).await?)
-    {
-        // An import that cannot mark a row needs the receipt, or it would import that row in every pass.
-        if obstacles.against_mark().is_some() {
-            return Ok(Some(Verdict::Unknown));
-        }
+    // An import that cannot mark a row needs the receipt, or it would import that row in every pass.
+    if may_be_new && obstacles.against_mark().is_some() {
+        return Ok(Some(Verdict::Unknown));
+    }
+
+    let are_new = match choice {
+        _ if !may_be_new => false,
+        Some(choice) => has_lost_marks || choice == Backlog::Import,
+        None => are_inserted(session, adoption, row, has_lost_marks).await?,
+    };
+    if are_new {
         // The import marks every unsent row, so the marks are complete again.
         if backlog == Backlog::Import {
             adoption.loses_marks = false;
@@ -108,18 +111,42 @@ pub(super) async fn judge(
     Ok(verdict)
 }
 
-/// Whether producers may insert rows with one of these custom statuses. The missed rows show what they insert.
-async fn may_be_inserted(
+/// Whether the unsent rows have the statuses that producers insert, as the missed rows show. Fails if the rows with a
+/// receipt could be either new or sent, because nothing raises that doubt again once the trigger is back.
+async fn are_inserted(
     session: &mut Session,
-    rows: &Rows<'_>,
-    statuses: &StatusCounts,
+    adoption: &Adoption,
+    row: &Expressions<'_>,
+    has_lost_marks: bool,
 ) -> Result<bool, Fault> {
-    if rows.maybe_sent().is_some() {
-        return Ok(false);
+    let mut adoption = adoption.clone();
+    adoption.has_custom_statuses = true;
+    let rows = Rows::all(session, &adoption, row);
+
+    let inserted = rows.statuses_of_missed(session, "TRUE").await?;
+    let forwarded = rows.custom_statuses(session).await?;
+    let others = rows.statuses_in_backlog(session, "TRUE").await?;
+    if inserted.includes(&forwarded) && inserted.includes(&others) {
+        return Ok(true);
     }
 
-    let missed = rows.custom_statuses_without_receipt(session).await?;
-    Ok(missed.is_empty() || missed.overlaps(statuses))
+    let knows_inserted = !inserted.is_empty() || rows.has_default_status(session).await?;
+    if knows_inserted && !has_lost_marks && !inserted.overlaps(&forwarded) {
+        return Ok(false);
+    }
+    if !knows_inserted && rows.maybe_sent().is_none() {
+        return Ok(true);
+    }
+
+    let statuses = rows.all_custom_statuses(session).await?;
+    let problem = format!(
+        "the trigger is missing and ids may have been reused, so nothing tells whether some unsent rows were published \
+         ({statuses})"
+    );
+    let hint = format!(
+        "nothing was changed; {ADD_SENT_VALUE}; otherwise pass --backlog to publish all unsent rows, or --no-backlog"
+    );
+    Err(Failure::bad_input(problem).hint(hint).into())
 }
 
 /// Whether the database reuses ids, or the table may be a new one that counts from the start.

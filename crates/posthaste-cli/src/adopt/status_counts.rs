@@ -20,7 +20,16 @@ impl StatusCounts {
 
     /// Whether both have a status in common.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        self.0.iter().any(|(status, _)| other.0.iter().any(|(known, _)| known == status))
+        other.0.iter().any(|(status, _)| self.has(status.as_deref()))
+    }
+
+    /// Whether it has every status of `other`.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        other.0.iter().all(|(status, _)| self.has(status.as_deref()))
+    }
+
+    fn has(&self, status: Option<&str>) -> bool {
+        self.0.iter().any(|(known, _)| known.as_deref() == status)
     }
 }
 

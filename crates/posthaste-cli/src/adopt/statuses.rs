@@ -42,9 +42,10 @@ impl CustomRows {
             found.forwarded = rows.custom_statuses(session).await?;
         }
 
-        // The receipts of reused ids say nothing about the order of the rows.
-        let has_reused_ids = verdict == Some(Verdict::ReusedIds);
-        found.uncertain = if has_reused_ids { rows.maybe_sent() } else { rows.uncertain(session).await? };
+        // With reused ids, every unsent row is imported.
+        if verdict != Some(Verdict::ReusedIds) {
+            found.uncertain = rows.uncertain(session).await?;
+        }
         if let Some(uncertain) = &found.uncertain {
             found.maybe_published = rows.statuses_in_backlog(session, uncertain).await?;
         }
@@ -98,13 +99,7 @@ async fn hidden_by_new_values(
     let mut earlier = earlier.clone();
     earlier.has_custom_statuses = true;
 
-    let rows = Rows::all(session, &earlier, &earlier_row);
-    let uncertain = rows.uncertain(session).await?;
-    let missed = rows.missed(session, uncertain.as_deref()).await?;
-    let Some(missed) = missed.filter(|it| it.count > 0) else { return Ok(StatusCounts::default()) };
-
-    let is_certain = uncertain.map_or("TRUE".to_owned(), |uncertain| format!("NOT {uncertain}"));
-    rows.statuses_in_backlog(session, &missed.and(&format!("{is_certain} AND {is_sent}"))).await
+    Rows::all(session, &earlier, &earlier_row).statuses_of_missed(session, &is_sent).await
 }
 
 /// The key and the status as the earlier adoption had them. `None` unless sent values were added since.

@@ -6,6 +6,7 @@ use serde_json::Value;
 use crate::support::{Fixture, field, run_mysql_client};
 
 const WITH_DEFAULT: &str = "VARCHAR(9) NOT NULL DEFAULT 'new'";
+const WITH_OTHER_DEFAULT: &str = "VARCHAR(9) NOT NULL DEFAULT 'pending'";
 const WITHOUT_DEFAULT: &str = "VARCHAR(9) NOT NULL";
 const NULLABLE: &str = "VARCHAR(9)";
 
@@ -88,6 +89,18 @@ impl Table {
                 && it["fix"].as_str().unwrap().contains("--sent-value")
         };
         assert!(findings.iter().any(names_both), "{findings:?}");
+    }
+
+    /// Forwards two rows, and then replaces them while the trigger is missing.
+    fn reuse_ids(&self) {
+        self.insert(1);
+        self.insert(2);
+        assert_eq!(self.published(), "1 2");
+
+        self.drop_forwarding_triggers();
+        self.db.execute("DELETE FROM t");
+        self.insert(1);
+        self.insert(2);
     }
 
     fn drop_forwarding_triggers(&self) {
@@ -396,4 +409,41 @@ fn an_interrupted_adoption_imports_what_it_would_have(db: &Fixture) {
         table.db.execute("DROP TRIGGER refuse");
         assert_eq!(table.adopt("")["imported"], imported + 1);
     }
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn reused_ids_are_imported_if_a_missed_row_has_their_status(db: &Fixture) {
+    for (status, options) in [(WITHOUT_DEFAULT, "--keep-rows"), (WITH_OTHER_DEFAULT, "")] {
+        let table = Table::adopted(db, status, true, options);
+        table.reuse_ids();
+        table.insert(3);
+
+        assert_eq!(table.adopt("")["imported"], 3);
+        assert_eq!(table.published(), "1 2 3");
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn reused_ids_that_look_like_archived_rows_need_a_choice(db: &Fixture) {
+    for (status, options) in [(WITHOUT_DEFAULT, "--keep-rows"), (WITH_OTHER_DEFAULT, "")] {
+        let table = Table::adopted(db, status, true, options);
+        table.reuse_ids();
+
+        let result = table.db.run_line(&format!("adopt {}", table.options));
+        assert!(result.code == 2 && result.stderr.contains("--backlog"), "{result:?}");
+        assert_eq!(table.adopt("--backlog")["imported"], 2);
+    }
+}
+
+#[matrix(sqlite)]
+fn archived_rows_beside_reused_ids_need_a_sent_value(db: &Fixture) {
+    let table = Table::adopted(db, WITHOUT_DEFAULT, true, "");
+    table.reuse_ids();
+    table.db.execute("UPDATE t SET state = 'archived' WHERE topic = '1'");
+    table.insert(3);
+
+    let result = table.db.run_line(&format!("adopt {}", table.options));
+    assert!(result.code == 2 && result.stderr.contains("--sent-value"), "{result:?}");
+    assert_eq!(table.adopt("--sent-value archived")["imported"], 2);
+    assert_eq!((table.count("archived"), table.published()), (1, "2 3".to_owned()));
 }
