@@ -96,8 +96,10 @@ fn expiry_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption, 
 
     // A row that has lost its mark unexpectedly is kept. Without its receipt it would look missed, so it is marked again.
     let is_deletable = match row.is_sent("") {
-        Some(is_sent) if adoption.expects_unmarked_rows() => {
-            format!("({is_sent} OR {owns_receipt})")
+        Some(is_sent) if adoption.may_stay_unmarked => format!("({is_sent} OR {owns_receipt})"),
+        Some(is_sent) if adoption.loses_marks => {
+            let is_reset = row.is_reset("").unwrap_or_else(|| "1 = 1".to_owned());
+            format!("({is_sent} OR {is_reset} AND {owns_receipt})")
         }
         Some(is_sent) => is_sent,
         None => "1 = 1".to_owned(),

@@ -305,15 +305,21 @@ fn the_default_is_recognized_in_each_type(db: &Fixture) {
 }
 
 #[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
-fn rows_with_a_custom_status_expire_after_a_repeated_adoption(db: &Fixture) {
-    let table = Table::adopted(db, WITHOUT_DEFAULT, false, "");
-    table.insert(1);
-    table.db.execute("UPDATE t SET state = 'new'");
-    assert_eq!(table.adopt("")["marked"], 0);
+fn retention_keeps_an_archived_row_after_a_repeated_adoption(db: &Fixture) {
+    for (status, is_saved_twice) in [(WITH_DEFAULT, false), (WITHOUT_DEFAULT, false), (WITH_DEFAULT, true)] {
+        let table = Table::adopted(db, status, false, "");
+        table.insert(1);
+        table.archive();
+        table.insert(2);
+        if is_saved_twice {
+            table.db.execute("UPDATE t SET state = 'new' WHERE topic = '2'");
+        }
+        table.adopt("");
 
-    table.expire_receipts();
-    assert_eq!(table.count("new"), 0);
-    assert_eq!(field(&table.findings(), "severity"), ["ok"]);
+        table.expire_receipts();
+        assert_eq!([table.count("archived"), table.count("sent"), table.count("new")], [1, 0, 0]);
+        assert_eq!(table.adopt("")["imported"], 0);
+    }
 }
 
 #[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
