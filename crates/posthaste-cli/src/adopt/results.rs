@@ -76,6 +76,8 @@ impl Results {
         let dialect = session.dialect;
         let source = adoption.source(session);
         let again = format!("run `{}` again with the table's columns", command(&source));
+        let has_skipped = adoption.marks_rows && adoption.skipped.is_some_and(|it| it.rows > 0);
+        let renew = if has_skipped { format!("{again} and --no-backlog") } else { again.clone() };
         let code = forwarding_code(session, &adoption).await?.unwrap_or_default();
         let Some(columns) = recorded_columns(&adoption, table, dialect, &code) else { return Ok(()) };
         let obstacles = Obstacles::find(session, &source, table, &columns).await?;
@@ -95,7 +97,7 @@ impl Results {
         }
         for reason in reasons {
             let message = format!("{source} must be adopted again: {reason}");
-            self.findings.push(Finding::warning(CHECK, message, again.as_str()));
+            self.findings.push(Finding::warning(CHECK, message, renew.as_str()));
         }
         if let Some((problem, fix)) = obstacles.check_publication(&source).filter(|_| !adoption.keeps_rows) {
             self.findings.push(Finding::warning(CHECK, problem, fix));
@@ -106,6 +108,7 @@ impl Results {
             row: &Expressions { dialect, columns: &columns },
             obstacles: &obstacles,
             again: &again,
+            renew: &renew,
             findings: &mut self.findings,
             has_checked_rows: &mut self.has_checked_rows,
         };

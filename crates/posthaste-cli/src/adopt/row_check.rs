@@ -17,6 +17,8 @@ pub(super) struct RowCheck<'a> {
     pub(super) obstacles: &'a Obstacles,
     /// The advice to repeat the adoption.
     pub(super) again: &'a str,
+    /// The same advice, with the option that leaves the skipped rows unpublished.
+    pub(super) renew: &'a str,
     pub(super) findings: &'a mut Vec<Finding>,
     /// Whether missed rows can be told from the others.
     pub(super) has_checked_rows: &'a mut bool,
@@ -25,7 +27,7 @@ pub(super) struct RowCheck<'a> {
 impl RowCheck<'_> {
     /// Looks for missed rows, and for forwarded rows that look unsent.
     pub(super) async fn run(&mut self, session: &mut Session, mut adoption: Adoption) -> Result<(), Fault> {
-        let Self { row, obstacles, again, .. } = *self;
+        let Self { row, obstacles, renew, .. } = *self;
         let source = adoption.source(session);
         let rows = Rows::all(session, &adoption, row).recent(session).await?;
         let has_unmarked = match rows.has_unmarked(session).await {
@@ -55,19 +57,19 @@ impl RowCheck<'_> {
             let message = format!(
                 "forwarded rows of {source} are not marked as sent, as when an ORM saves a row twice"
             );
-            let fix = format!("{again}, to record that; it does not publish these rows again");
+            let fix = format!("{renew}, to record that; it does not publish these rows again");
             self.findings.push(Finding::warning(CHECK, message, fix));
         } else if has_lost_marks || has_unmarked && obstacles.against_mark().is_some() {
             let cause = obstacles.against_mark().map(|it| format!(", because of {it}")).unwrap_or_default();
             let message = format!("forwarded rows of {source} are not marked as sent{cause}");
-            let fix = if adoption.version == 0 { again } else { "keep the old relay stopped" };
+            let fix = if adoption.version == 0 { renew } else { "keep the old relay stopped" };
             self.findings.push(Finding::warning(CHECK, message, fix));
         }
         if !custom.is_empty() {
             let message =
                 format!("forwarded rows of {source} have a status that is not a --sent-value ({custom})");
             let fix = format!(
-                "{ADD_SENT_VALUE}; otherwise {again} once, which neither overwrites these statuses nor publishes the rows"
+                "{ADD_SENT_VALUE}; otherwise {renew} once, which neither overwrites these statuses nor publishes the rows"
             );
             self.findings.push(Finding::warning(CHECK, message, fix));
         }

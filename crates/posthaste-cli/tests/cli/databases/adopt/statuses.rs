@@ -453,3 +453,20 @@ fn archived_rows_beside_reused_ids_need_a_sent_value(db: &Fixture) {
     assert_eq!(table.adopt("--sent-value archived")["imported"], 2);
     assert_eq!((table.count("archived"), table.published()), (1, "2 3".to_owned()));
 }
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn the_advice_to_adopt_again_leaves_skipped_rows_unpublished(db: &Fixture) {
+    let table = Table::create(db, WITH_DEFAULT, true, "");
+    table.insert(1);
+    table.adopt("--no-backlog");
+    table.insert(2);
+    table.archive();
+    // The trigger of 0.1.7 gets the same advice as one that was made for another default.
+    table.db.execute("UPDATE outbox_adopted SET definition = replace(definition, 'new', 'old')");
+
+    let findings = table.findings();
+    assert_eq!(findings.len(), 2, "{findings:?}");
+    assert!(findings.iter().all(|it| it["fix"].as_str().unwrap().contains("--no-backlog")), "{findings:?}");
+    table.adopt("--no-backlog");
+    assert_eq!(table.published(), "2");
+}
