@@ -31,7 +31,8 @@ impl ColumnDefault {
 
 /// The length of the word, number or string with which an expression begins. A string can have a prefix, as in `b'1'`.
 fn value_length(expression: &str, dialect: Dialect) -> usize {
-    let is_in_word = |character: char| character.is_alphanumeric() || ['_', '-'].contains(&character);
+    let is_in_word =
+        |character: char| character.is_alphanumeric() || ['_', '-', '+', '.'].contains(&character);
     let word = expression.find(|character| !is_in_word(character)).unwrap_or(expression.len());
 
     let mut characters = expression[word..].char_indices().peekable();
@@ -56,7 +57,9 @@ fn is_only_casts(rest: &str) -> bool {
 }
 
 fn literal(value: &str, dialect: Dialect) -> Option<String> {
-    let is_number = value.parse::<i64>().is_ok();
+    let number = integer(value).map(|number| number.to_string());
+    let is_number = number.is_some();
+    let value = number.as_deref().unwrap_or(value);
     let is_boolean = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
     match dialect {
         _ if value.starts_with('\'') => Some(value.to_owned()),
@@ -70,10 +73,20 @@ fn literal(value: &str, dialect: Dialect) -> Option<String> {
         }
         // SQLite takes a name for a string.
         Dialect::Sqlite => {
-            let is_name = !value.contains('\'') && !value.to_ascii_lowercase().starts_with("current_");
+            let is_word = value.starts_with('"') || !value.contains(['\'', '-', '+', '.']);
+            let is_name = is_word && !value.to_ascii_lowercase().starts_with("current_");
             is_name.then(|| dialect.literal(value.trim_matches('"')))
         }
     }
+}
+
+/// The value of an integer, which can be hexadecimal or have a fraction of zero.
+fn integer(value: &str) -> Option<i64> {
+    if let Some(digits) = value.strip_prefix("0x") {
+        return i64::from_str_radix(digits, 16).ok();
+    }
+    let (whole, fraction) = value.split_once('.').unwrap_or((value, ""));
+    whole.parse().ok().filter(|_| fraction.bytes().all(|digit| digit == b'0'))
 }
 
 #[cfg(test)]
@@ -99,6 +112,10 @@ mod tests {
             (Sqlite, "pending", "'pending'"),
             (Sqlite, "FALSE", "FALSE"),
             (Sqlite, "''", "''"),
+            (Sqlite, "+0", "0"),
+            (Sqlite, "0x10", "16"),
+            (MySql, "1.00", "1"),
+            (Postgres, "0.0", "'0'"),
         ] {
             let expected = ColumnDefault::Constant(expected.to_owned());
             assert_eq!(ColumnDefault::parse(expression, true, dialect), expected, "{expression}");
@@ -114,6 +131,7 @@ mod tests {
             (MySql, "concat('a','b')"),
             (MySql, "`other`"),
             (Sqlite, "1 + 1"),
+            (Sqlite, "1+1"),
             (Sqlite, "CURRENT_TIMESTAMP"),
             (Sqlite, "'unclosed"),
         ] {

@@ -83,6 +83,9 @@ impl Expressions<'_> {
         let column = name(&status.column);
         match &status.column.default {
             ColumnDefault::Constant(default) => {
+                // MySQL's catalog shows a question mark for a character of four bytes.
+                let is_garbled = self.dialect == MySql && default.contains('?');
+                let default = if is_garbled { &format!("DEFAULT({column})") } else { default };
                 Some(format!("({column} = {default} AND {column} NOT IN ({}))", status.sent.join(", ")))
             }
             ColumnDefault::Null => Some(format!("{column} IS NULL")),

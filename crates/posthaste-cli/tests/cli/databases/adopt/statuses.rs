@@ -275,9 +275,17 @@ fn the_default_is_recognized_in_each_type(db: &Fixture) {
         ("VARCHAR(9) DEFAULT ('new')", "'new'", "sent"),
     ];
     columns.extend(db.pick(
-        vec![("TEXT DEFAULT \"new\"", "'new'", "sent")],
+        vec![
+            ("TEXT DEFAULT \"new\"", "'new'", "sent"),
+            ("TINYINT NOT NULL DEFAULT '0'", "0", "1"),
+            ("TEXT DEFAULT 0", "0", "1"),
+        ],
         vec![("progress DEFAULT 'new'", "'new'", "sent"), ("label", "'new'", "sent")],
-        vec![("ENUM('new', 'sent') DEFAULT 'new'", "'new'", "sent"), ("BIT(1) DEFAULT b'0'", "0", "1")],
+        vec![
+            ("ENUM('new', 'sent') DEFAULT 'new'", "'new'", "sent"),
+            ("BIT(1) DEFAULT b'0'", "0", "1"),
+            ("VARCHAR(9) CHARACTER SET utf8mb4 DEFAULT '🕒'", "DEFAULT", "sent"),
+        ],
     ));
     if db.pick(false, true, false) {
         db.execute("CREATE TYPE progress AS ENUM ('new', 'sent'); CREATE DOMAIN label AS text DEFAULT 'new'");
