@@ -129,15 +129,16 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// Whether no receipt has expired yet, and the rows from before the adoption are still marked as sent.
+    /// Whether no row has outlived its receipt, and the rows from before the adoption are still marked as sent.
     async fn has_forgotten_nothing(&self, session: &mut Session) -> Result<bool, Fault> {
         let Some(at_start) = self.adoption.sent_rows_at_start else { return Ok(false) };
         let first_receipt = "SELECT 1 FROM {keys} WHERE {receipt_column} = {first_receipt}";
-        Ok(session.count(&self.fill(first_receipt, "TRUE")).await? > 0
-            && self.count_sent_without_receipt(session).await? == at_start)
+        let has_all_receipts = !self.adoption.rows_outlive_receipts()
+            || session.count(&self.fill(first_receipt, "TRUE")).await? > 0;
+        Ok(has_all_receipts && self.count_sent_without_receipt(session).await? == at_start)
     }
 
-    async fn count_sent_without_receipt(&self, session: &mut Session) -> Result<u64, Fault> {
+    pub(super) async fn count_sent_without_receipt(&self, session: &mut Session) -> Result<u64, Fault> {
         let sql =
             "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND NOT ({unsent}) AND NOT {has_receipt}";
         Ok(self.number(session, sql, "TRUE").await?.unwrap_or_default().unsigned_abs())

@@ -77,9 +77,13 @@ impl Plan {
         let mut warnings = Vec::from_iter(draft.choose_id_prefix(session, &source.name, mapping));
         let verdict = judge(session, &mut draft, &expressions, &obstacles, choice, backlog).await?;
         warnings.extend(verdict.map(|it| it.warning().to_owned()));
-        let Draft { adoption, earlier, state, is_renamed, .. } = draft;
+        let Draft { mut adoption, earlier, state, is_renamed, .. } = draft;
 
         warnings.extend(source.check_safety(session, mapping, &obstacles, &adoption).await?);
+        if earlier.is_none() && source.columns.status.is_some() {
+            let rows = Rows::all(session, &adoption, &expressions);
+            adoption.sent_rows_at_start = Some(rows.count_sent_without_receipt(session).await?);
+        }
         let values = source.sql_values(session, &obstacles, &adoption, &mut warnings).await?;
         let recent = if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" };
 
@@ -131,7 +135,6 @@ impl Plan {
         if self.backlog == Backlog::Import && self.unsent > 0 {
             self.record_last_id(session, &source.columns).await?;
         }
-        self.record_start(session, &source.columns).await?;
 
         if self.unsent > 0 && !is_repair {
             self.check_backlog(&expressions, is_working, is_undecided, layout)?;
@@ -170,16 +173,6 @@ impl Plan {
         if columns.key.is_serial && columns.status.is_some() {
             let last = session.query(&self.sql.fill("SELECT max({key_name}) FROM {source}").concat()).await?;
             self.adoption.last_id_at_import = Some(last.concat().concat().parse().unwrap_or_default());
-        }
-        Ok(())
-    }
-
-    /// Counts the sent rows at the first adoption of a table whose statuses cannot tell a missed row from an old one.
-    async fn record_start(&mut self, session: &mut Session, columns: &Columns) -> Result<(), Failure> {
-        let lacks_default = columns.status.is_some() && columns.default_status().is_none();
-        if self.earlier.is_none() && lacks_default {
-            let sent = self.sql.fill("SELECT count(*) FROM {source} AS NEW WHERE {state} = 1").concat();
-            self.adoption.sent_rows_at_start = Some(session.count(&sent).await?);
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ pub(super) struct Adoption {
     /// The table's highest key at the last import, if the keys count up. Receipts up to it may be out of order.
     /// Releases up to 0.1.7 did not record it.
     pub(super) last_id_at_import: Option<i64>,
-    /// The number of sent rows before the first import. Set only if the status has no default.
+    /// The number of sent rows before the first import, if the table has a status. The pruning trigger can remove it.
     pub(super) sent_rows_at_start: Option<u64>,
     /// Whether an unfinished adoption repeats one that was finished.
     pub(super) is_repeated: bool,
@@ -120,7 +120,7 @@ impl Adoption {
     /// Records the default of the status column. Returns whether the triggers were made for another one.
     pub(super) fn record_default(&mut self, default: Option<&str>) -> bool {
         let earlier = std::mem::replace(&mut self.default_status, default.map(str::to_owned));
-        // A trigger for a column with a default does not record the rows that it leaves.
+        // A trigger for a column with a default does not set this flag.
         self.may_stay_undeleted |= earlier.is_some() && default.is_none();
         earlier.is_some() && earlier != self.default_status
     }

@@ -9,10 +9,6 @@ use crate::database::dialect::{Dialect, Values, fill};
 use crate::database::session::Session;
 use crate::failure::Failure;
 
-/// The assignment with which a trigger sets [`Adoption::may_stay_undeleted`] in the registry.
-const RECORD_LEFTOVER: &str =
-    r#"definition = replace(definition, '"may_stay_undeleted":false', '"may_stay_undeleted":true')"#;
-
 /// The names of the adoption's objects, and the expressions over a row.
 pub(super) fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption) -> Values {
     let dialect = row.dialect;
@@ -109,24 +105,36 @@ fn expiry_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption, 
         .filter(|_| !adoption.may_stay_unmarked)
         .map(|is_reset| format!("{is_reset} AND {owns_receipt}"));
 
-    // A custom status stays. Without a default, only the registry can tell that such a row need not be a missed one.
-    let needs_record = row.columns.default_status().is_none() && !adoption.rows_outlive_receipts();
-    let stays_unmarked = row
-        .is_sent("")
-        .filter(|_| row.columns.status.is_some() && needs_record)
-        .map(|is_sent| format!("NOT coalesce({is_sent}, FALSE) AND {owns_receipt}"));
+    // Only the registry can tell that a row that stays need not be a missed one. A sent row can get a custom status later,
+    // but without a default, recording it would make every missed row uncertain.
+    let is_leftover = match row.columns.default_status() {
+        Some(_) => Some("1 = 1".to_owned()),
+        None => row.is_sent("").map(|is_sent| format!("NOT coalesce({is_sent}, FALSE)")),
+    };
+    let is_leftover =
+        is_leftover.filter(|_| row.columns.status.is_some() && !adoption.rows_outlive_receipts());
 
     let highest_id = format!("(SELECT max({}) FROM {source})", dialect.quote(&key.name));
     vec![
         ("expired", Some(row.expired(&prefix))),
         ("has_lost_mark", has_lost_mark),
-        ("stays_unmarked", stays_unmarked),
-        ("record_leftover", Some(RECORD_LEFTOVER.to_owned())),
+        ("is_leftover", is_leftover),
+        ("record_leftover", record_leftover(row.columns, adoption)),
         ("is_deletable", Some(is_deletable)),
         ("if_deleting", (!adoption.keeps_rows).then(String::new)),
         ("if_keeping", adoption.keeps_rows.then(String::new)),
         ("highest_id", adoption.publishes_reused(key).then_some(highest_id)),
     ]
+}
+
+/// The assignment with which the pruning trigger records that it has left a row. With a default, it only forgets
+/// [`Adoption::sent_rows_at_start`], because rows with the default status still do not outlive their receipts.
+fn record_leftover(columns: &Columns, adoption: &Adoption) -> Option<String> {
+    let (field, old, new) = match columns.default_status() {
+        Some(_) => ("sent_rows_at_start", adoption.sent_rows_at_start?.to_string(), "null"),
+        None => ("may_stay_undeleted", "false".to_owned(), "true"),
+    };
+    Some(format!(r#"definition = replace(definition, '"{field}":{old},', '"{field}":{new},')"#))
 }
 
 /// The values that depend on the rules and the partitions of a PostgreSQL table.

@@ -5,8 +5,9 @@ SECURITY DEFINER SET search_path = {prune_path} AS $posthaste$
 #variable_conflict use_column
 BEGIN
     {if_deleting}DELETE FROM {source} AS expired WHERE {expired} AND {is_deletable};
-    IF NOT FOUND THEN UPDATE {source} AS expired SET {mark} WHERE {expired} AND {has_lost_mark}; END IF;
-    IF NOT FOUND THEN UPDATE {registry} SET {record_leftover} WHERE name = {name} AND EXISTS (SELECT FROM {source} AS expired WHERE {expired} AND {stays_unmarked}); END IF;
+    IF FOUND THEN RETURN NULL; END IF;
+    UPDATE {source} AS expired SET {mark} WHERE {expired} AND {has_lost_mark};
+    UPDATE {registry} SET {record_leftover} WHERE name = {name} AND EXISTS (SELECT FROM {source} AS expired WHERE {expired} AND {is_leftover});
     RETURN NULL;
 EXCEPTION
     -- After a lock conflict, the relay retries.

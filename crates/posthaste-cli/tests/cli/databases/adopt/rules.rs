@@ -52,7 +52,8 @@ fn a_trigger_that_refuses_deletes_stops_no_retention(db: &Fixture) {
     }
     db.adopt(&format!("{EVENTS} {}", db.pick("--keep-rows", "", "")));
     db.execute("INSERT INTO events (topic) VALUES ('1'), ('2')");
-    assert_eq!(db.connect().execute("DELETE FROM outbox_key"), 2);
+    // Kept rows have a further receipt, which precedes theirs.
+    assert_eq!(db.connect().execute("DELETE FROM outbox_key"), db.pick(3, 2, 2));
     assert!(db.findings().starts_with("ok"), "{}", db.findings());
 }
 

@@ -91,6 +91,12 @@ impl Table {
         assert!(findings.iter().any(names_both), "{findings:?}");
     }
 
+    #[track_caller]
+    fn expect_to_import_one_missed_row(&self) {
+        assert!(self.db.findings().starts_with("error \"1 row of"), "{}", self.db.findings());
+        assert_eq!(self.adopt("")["imported"], 1);
+    }
+
     /// Forwards two rows, and then replaces them while the trigger is missing.
     fn reuse_ids(&self) {
         self.insert(1);
@@ -410,6 +416,7 @@ fn an_interrupted_adoption_imports_what_it_would_have(db: &Fixture) {
         let table = Table::create(db, WITH_DEFAULT, true, "--keep-rows");
         if is_repeated {
             table.adopt("");
+            table.expire_receipts();
             table.drop_forwarding_triggers();
         }
         table.db.execute(&table.statement(1, "archived"));
@@ -477,4 +484,29 @@ fn the_advice_to_adopt_again_leaves_skipped_rows_unpublished(db: &Fixture) {
     assert!(findings.iter().all(|it| it["fix"].as_str().unwrap().contains("--no-backlog")), "{findings:?}");
     table.adopt("--no-backlog");
     assert_eq!(table.published(), "2");
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn a_missed_row_with_another_status_than_the_default_is_imported(db: &Fixture) {
+    for options in ["--keep-rows", ""] {
+        let table = Table::adopted(db, WITH_OTHER_DEFAULT, false, options);
+        table.insert(1);
+        if options.is_empty() {
+            table.expire_receipts();
+        }
+        table.miss(2);
+        table.expect_to_import_one_missed_row();
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn a_row_that_retention_has_left_is_not_published_when_it_is_archived(db: &Fixture) {
+    let table = Table::adopted(db, WITH_DEFAULT, false, "");
+    table.insert(1);
+    table.db.execute("UPDATE t SET state = 'new'");
+    table.expire_receipts();
+    table.archive();
+
+    table.expect_only_a_warning_about("archived");
+    assert_eq!(table.adopt("")["imported"], 0);
 }
