@@ -15,6 +15,8 @@ const RECENT_ROWS: u32 = 100_000;
 
 const FIND_UNMARKED: &str =
     "SELECT 1 FROM {source} AS NEW WHERE {examined} AND {unsent} AND {has_receipt} LIMIT 1";
+const FIND_WITHOUT_RECEIPT: &str =
+    "SELECT 1 FROM {source} AS NEW WHERE {examined} AND NOT {has_receipt} LIMIT 1";
 const COUNT_BACKLOG: &str =
     "SELECT count(*) FROM {source} AS NEW WHERE {examined} AND {backlog} AND {is_traceable}";
 
@@ -110,13 +112,32 @@ impl<'a> Rows<'a> {
             return Ok(None);
         }
 
-        // A row that follows one with a receipt would have one too. But an import gives new receipts to old rows.
-        let last_import = self.adoption.last_id_at_import.filter(|_| self.row.columns.key.is_serial);
-        let Some(last_import) = last_import else { return Ok(Some(is_custom)) };
-        Ok(Some(match self.first_with_receipt(session, "TRUE").await? {
-            Some(first) => format!("({is_custom} AND NOT {})", self.above(first.max(last_import))),
+        Ok(Some(match self.last_uncertain_id(session).await? {
+            Some(id) => format!("({is_custom} AND NOT {})", self.above(id)),
             None => is_custom,
         }))
+    }
+
+    /// The key above which every forwarded row still has its receipt.
+    async fn last_uncertain_id(&self, session: &mut Session) -> Result<Option<i64>, Fault> {
+        if !self.row.columns.key.is_serial {
+            return Ok(None);
+        }
+
+        // A row that follows one with a receipt would have one too. But an import gives new receipts to old rows.
+        let Some(first) = self.first_with_receipt(session, "TRUE").await? else { return Ok(None) };
+        if let Some(last_import) = self.adoption.last_id_at_import {
+            return Ok(Some(first.max(last_import)));
+        }
+        if self.row.columns.default_status().is_some() {
+            return Ok(None);
+        }
+
+        // Without that record, a sent row without a receipt shows an import, and an unsent row with one shows that the
+        // application changes statuses.
+        let find = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND ({unsent}) = ({has_receipt}) LIMIT 1";
+        let irregular = self.number(session, find, &self.above(first - 1)).await?;
+        Ok(irregular.is_none().then_some(first))
     }
 
     /// Whether the application sets custom statuses, and some rows from before the adoption are no longer marked as sent.
@@ -176,6 +197,12 @@ impl<'a> Rows<'a> {
         self.statuses_in_backlog(session, &missed.and(&format!("{is_certain} AND {condition}"))).await
     }
 
+    /// Whether a row has a custom status, but no receipt.
+    pub(super) async fn has_custom_without_receipt(&self, session: &mut Session) -> Result<bool, Fault> {
+        let Some(is_custom) = self.row.has_custom_status() else { return Ok(false) };
+        Ok(self.number(session, FIND_WITHOUT_RECEIPT, &is_custom).await?.is_some())
+    }
+
     /// Whether an unsent row has the default status.
     pub(super) async fn has_default_status(&self, session: &mut Session) -> Result<bool, Fault> {
         let Some(is_reset) = self.row.is_reset("NEW.") else { return Ok(false) };
@@ -215,9 +242,8 @@ impl<'a> Rows<'a> {
     /// Whether marks have been lost for long, and a row has neither a mark nor a receipt.
     async fn may_have_forgotten(&self, session: &mut Session) -> Result<bool, Fault> {
         let Some(is_reset) = self.row.is_reset("NEW.") else { return Ok(false) };
-        let sql = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND NOT {has_receipt} LIMIT 1";
         Ok(self.has_old_receipt(session, &is_reset).await?
-            && self.number(session, sql, &is_reset).await?.is_some())
+            && self.number(session, FIND_WITHOUT_RECEIPT, &is_reset).await?.is_some())
     }
 
     /// Whether a row that meets a condition was forwarded over an hour ago.

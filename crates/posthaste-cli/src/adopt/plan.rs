@@ -80,9 +80,12 @@ impl Plan {
         let Draft { mut adoption, earlier, state, is_renamed, .. } = draft;
 
         warnings.extend(source.check_safety(session, mapping, &obstacles, &adoption).await?);
-        if earlier.is_none() && source.columns.status.is_some() {
+        if adoption.sent_rows_at_start.is_none() && source.columns.status.is_some() {
             let rows = Rows::all(session, &adoption, &expressions);
-            adoption.sent_rows_at_start = Some(rows.count_sent_without_receipt(session).await?);
+            let sent = rows.count_sent_without_receipt(session).await?;
+            if earlier.is_none() || !rows.has_custom_without_receipt(session).await? {
+                adoption.sent_rows_at_start = Some(sent);
+            }
         }
         let values = source.sql_values(session, &obstacles, &adoption, &mut warnings).await?;
         let recent = if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" };
@@ -435,8 +438,11 @@ impl Plan {
             };
             statements.extend([self.sql.fill(template), self.sql.revoke("{prune}")].concat());
         }
-        if self.earlier.is_none() && self.adoption.keeps_rows && self.adoption.sent_rows_at_start.is_some() {
-            statements.extend(self.sql.fill(sql!(dialect, "first_receipt")));
+        let was_counted = self.earlier.as_ref().is_some_and(|it| it.sent_rows_at_start.is_some());
+        if !was_counted && self.adoption.keeps_rows && self.adoption.sent_rows_at_start.is_some() {
+            let is_repeated = self.earlier.is_some().to_string();
+            statements
+                .extend(self.sql.fill_with(sql!(dialect, "first_receipt"), &[("is_repeated", &is_repeated)]));
         }
         statements.push(unfinished.save(session));
         statements

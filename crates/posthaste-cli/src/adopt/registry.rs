@@ -70,7 +70,8 @@ pub(super) struct Adoption {
     /// The table's highest key at the last import, if the keys count up. Receipts up to it may be out of order.
     /// Releases up to 0.1.7 did not record it.
     pub(super) last_id_at_import: Option<i64>,
-    /// The number of sent rows before the first import, if the table has a status. The pruning trigger can remove it.
+    /// The number of sent rows without a receipt, counted before any row with a custom status had outlived its receipt.
+    /// The pruning trigger can remove it.
     pub(super) sent_rows_at_start: Option<u64>,
     /// Whether an unfinished adoption repeats one that was finished.
     pub(super) is_repeated: bool,

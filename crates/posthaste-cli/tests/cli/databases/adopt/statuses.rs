@@ -91,6 +91,20 @@ impl Table {
         assert!(findings.iter().any(names_both), "{findings:?}");
     }
 
+    /// Removes the fields and the first receipt that 0.1.7 does not write.
+    fn downgrade_record(&self) {
+        let db = &self.db;
+        let mut record: Value =
+            serde_json::from_str(&db.value("SELECT definition FROM outbox_adopted")).unwrap();
+        for name in ["default_status", "has_custom_statuses", "last_id_at_import", "sent_rows_at_start"] {
+            record.as_object_mut().unwrap().remove(name);
+        }
+        db.execute(&format!("UPDATE outbox_adopted SET definition = '{record}'"));
+
+        let receipt = db.pick("idempotency_key", "key", "idempotency_key");
+        db.execute(&format!("DELETE FROM outbox_key WHERE {receipt} NOT LIKE 'posthaste:adopted:%:%'"));
+    }
+
     #[track_caller]
     fn expect_to_import_one_missed_row(&self) {
         assert!(self.db.findings().starts_with("error \"1 row of"), "{}", self.db.findings());
@@ -497,6 +511,46 @@ fn a_missed_row_with_another_status_than_the_default_is_imported(db: &Fixture) {
         table.miss(2);
         table.expect_to_import_one_missed_row();
     }
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn a_missed_row_after_a_receipt_of_a_release_is_imported(db: &Fixture) {
+    let table = Table::adopted(db, WITHOUT_DEFAULT, true, "--keep-rows");
+    table.downgrade_record();
+    table.insert(1);
+    table.miss(2);
+    table.expect_to_import_one_missed_row();
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
+fn archived_rows_after_an_import_by_a_release_are_not_imported(db: &Fixture) {
+    for archived in ["'1', '2'", "'2'"] {
+        let table = Table::create(db, WITHOUT_DEFAULT, true, "--keep-rows");
+        table.insert(1);
+        table.db.execute(&table.statement(2, "sent"));
+        table.db.execute(&table.statement(3, "sent"));
+        table.adopt("");
+        table.downgrade_record();
+        table.db.execute(&format!("UPDATE t SET state = 'archived' WHERE topic IN ({archived})"));
+
+        assert_eq!([0, 1].map(|_| table.adopt("")["imported"].clone()), [0, 0]);
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn a_repeated_adoption_starts_to_track_the_receipts_of_a_release(db: &Fixture) {
+    let table = Table::adopted(db, WITHOUT_DEFAULT, false, "--keep-rows");
+    table.downgrade_record();
+    table.insert(1);
+    let time = |year: u16| db.pick(year.to_string(), format!("'{year}-01-01'"), format!("'{year}-01-01'"));
+    table.db.execute(&format!("UPDATE outbox_key SET created_at = {}", time(2020)));
+    table.adopt("");
+    table.miss(2);
+    table.expect_to_import_one_missed_row();
+
+    table.archive();
+    table.db.execute(&format!("DELETE FROM outbox_key WHERE created_at < {}", time(2021)));
+    assert_eq!(table.adopt("")["imported"], 0);
 }
 
 #[matrix(sqlite, extended(postgres, mysql, mariadb))]
