@@ -41,6 +41,14 @@ pub(super) struct Column {
     pub(super) default: ColumnDefault,
 }
 
+impl Column {
+    /// Whether its type is a boolean, or one that MySQL uses for booleans.
+    pub(super) fn is_boolean(&self) -> bool {
+        let is_named = |name: &&str| self.type_name == *name || self.rules.starts_with(name);
+        ["bool", "boolean", "tinyint(1)", "bit(1)"].iter().any(is_named)
+    }
+}
+
 pub(super) struct Table {
     /// The kind of relation, such as `a view`. `None` if the kind is supported.
     pub(super) unsupported_kind: Option<String>,

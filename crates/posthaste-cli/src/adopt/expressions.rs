@@ -88,6 +88,11 @@ impl Expressions<'_> {
                 let default = if is_garbled { &format!("DEFAULT({column})") } else { default };
                 Some(format!("({column} = {default} AND {column} NOT IN ({}))", status.sent.join(", ")))
             }
+            // A boolean has only one value besides the sent one, which therefore means unsent.
+            _ if status.column.is_boolean() => Some(format!(
+                "({column} IS NULL OR {column} IN (FALSE, TRUE) AND {column} NOT IN ({}))",
+                status.sent.join(", ")
+            )),
             ColumnDefault::Null => Some(format!("{column} IS NULL")),
             ColumnDefault::Unknown => None,
         }

@@ -554,6 +554,23 @@ fn a_repeated_adoption_starts_to_track_the_receipts_of_a_release(db: &Fixture) {
 }
 
 #[matrix(sqlite, extended(postgres, mysql, mariadb))]
+fn a_boolean_has_no_custom_status(db: &Fixture) {
+    for (column, unsent, sent) in [("BOOLEAN NOT NULL", "FALSE", "true"), ("BOOLEAN", "TRUE", "false")] {
+        let db = &Fixture::on(db.engine);
+        db.execute(&format!("CREATE TABLE t (id VARCHAR(9) PRIMARY KEY, payload TEXT, state {column})"));
+        let options =
+            format!("--from t --event-type e --status-column state --sent-value {sent} --keep-rows");
+        db.adopt(&options);
+        db.execute(&format!("INSERT INTO t (id, state) VALUES ('a', {unsent})"));
+        db.execute("DELETE FROM outbox_key");
+        db.bypass_triggers(&format!("INSERT INTO t (id, state) VALUES ('b', {unsent})"));
+
+        assert!(db.findings().starts_with("error \"1 row of"), "{column}: {}", db.findings());
+        assert_eq!(db.adopt(&options)["imported"], 1);
+    }
+}
+
+#[matrix(sqlite, extended(postgres, mysql, mariadb))]
 fn a_row_that_retention_has_left_is_not_published_when_it_is_archived(db: &Fixture) {
     let table = Table::adopted(db, WITH_DEFAULT, false, "");
     table.insert(1);
