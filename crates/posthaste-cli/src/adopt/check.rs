@@ -56,7 +56,7 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
 /// Checks the triggers and the rows of one adopted table.
 async fn table_findings(session: &mut Session, adoption: &Adoption) -> Result<Vec<Finding>, Fault> {
     let source = adoption.source(session);
-    let mut health = health(session, adoption).await?;
+    let health = health(session, adoption).await?;
     if matches!(health, AdoptionHealth::Broken(_))
         && let Some(finding) = renamed(session, adoption).await?
     {
@@ -69,7 +69,10 @@ async fn table_findings(session: &mut Session, adoption: &Adoption) -> Result<Ve
     {
         match results.check(session, adoption.clone(), &table).await {
             Err(fault) if fault.is_denied() && matches!(health, AdoptionHealth::Unknown(_)) => {}
-            Err(fault) if fault.is_denied() => health = AdoptionHealth::Unverified("its rows"),
+            Err(fault) if fault.is_denied() => {
+                let health = AdoptionHealth::Unverified("its rows");
+                results.findings.push(health_finding(session, &source, health, false));
+            }
             Err(fault) if fault.is_late() || fault.is_busy() => {
                 let message = format!("{source} has its triggers, but its rows could not be checked in time");
                 results.findings.push(Finding::info(

@@ -68,6 +68,16 @@ fn doctor_only_warns_about_archived_rows(engine: Engine) {
     assert!(findings(&report.stdout).starts_with("error \"1 row of"), "{report:?}");
 }
 
+#[matrix(postgres)]
+fn a_warning_does_not_hide_that_the_rows_were_not_checked(engine: Engine) {
+    let site = site_with_adopted_events(engine);
+    site.db.execute(&format!("REVOKE SELECT ON events FROM {}", site.name("operator")));
+    site.db.execute("ALTER TABLE events ALTER state SET DEFAULT 'pending'");
+
+    let findings = findings(&site.run_as("operator", "doctor --json").stdout);
+    assert!(findings.contains("adopted again") && findings.contains("cannot check its rows"), "{findings}");
+}
+
 #[matrix(postgres, mysql, slow(mariadb))]
 fn show_finds_a_row_by_its_uuid(engine: Engine) {
     let site = site_with_operator(engine);
