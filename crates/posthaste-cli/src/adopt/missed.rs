@@ -125,15 +125,19 @@ impl<'a> Rows<'a> {
         }
 
         // A row that follows one with a receipt would have one too. But an import gives new receipts to old rows.
-        let Some(first) = self.first_with_receipt(session, "TRUE").await? else { return Ok(None) };
         if let Some(last_import) = self.adoption.last_id_at_import {
-            return Ok(Some(first.max(last_import)));
+            let first = self.first_with_receipt(session, "TRUE").await?;
+            return Ok(first.map(|first| first.max(last_import)));
         }
         if self.row.columns.default_status().is_some() {
             return Ok(None);
         }
 
-        // Without that record, a sent row without a receipt shows an import, and an unsent row with one shows that the
+        let lowest =
+            "SELECT {key} FROM {source} AS NEW WHERE {examined} AND {has_receipt} ORDER BY {key} LIMIT 1";
+        let Some(first) = self.number(session, lowest, "TRUE").await? else { return Ok(None) };
+
+        // Without that record, a sent row without a receipt shows disorder, and an unsent row with one shows that the
         // application changes statuses.
         let find = "SELECT 1 FROM {source} AS NEW WHERE {examined} AND ({unsent}) = ({has_receipt}) LIMIT 1";
         let irregular = self.number(session, find, &self.above(first - 1)).await?;

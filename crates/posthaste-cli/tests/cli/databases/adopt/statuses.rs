@@ -518,6 +518,8 @@ fn a_missed_row_after_a_receipt_of_a_release_is_imported(db: &Fixture) {
     let table = Table::adopted(db, WITHOUT_DEFAULT, true, "--keep-rows");
     table.downgrade_record();
     table.insert(1);
+    let long_ago = db.pick("1", "'2020-01-01'", "'2020-01-01'");
+    table.db.execute(&format!("UPDATE outbox_key SET created_at = {long_ago}"));
     table.miss(2);
     table.expect_to_import_one_missed_row();
 }
