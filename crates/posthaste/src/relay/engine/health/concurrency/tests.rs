@@ -78,7 +78,7 @@ fn the_limit_doubles_while_it_is_used() {
 #[test]
 fn a_limit_that_is_raised_during_a_trial_keeps_climbing() {
     let mut scene = Scene::new(Some(TIMEOUT));
-    assert_eq!(scene.waves(1_000, &[200]), 16);
+    assert_eq!(scene.waves(1_000, &[200; 2]), 16);
 
     scene.controller.raise(32);
     assert_eq!(scene.waves(1_000, &[200]), 64);
@@ -89,10 +89,10 @@ fn a_trial_of_a_low_limit_is_short_if_responses_are_slow() {
     let mut scene = Scene::with_limit(100);
     // The round in which the latency changes has a large spread.
     let mut latencies = [10, 10, 10, 2_500].into_iter().cycle().take(100);
-    while scene.waves(6, &[latencies.next().expect("a trial begins")]) > 3 {}
+    while scene.waves(12, &[latencies.next().expect("a trial begins")]) >= 12 {}
 
     let began = scene.now;
-    while scene.waves(6, &[2_500]) == 3 {}
+    while scene.waves(12, &[2_500]) < 12 {}
     assert!(scene.now - began <= Duration::from_secs(35), "{:?}", scene.now - began);
 }
 
