@@ -8,6 +8,7 @@ mod population;
 mod refusals;
 mod retries;
 mod server;
+mod tenants;
 
 use posthaste::Message;
 

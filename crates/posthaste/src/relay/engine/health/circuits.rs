@@ -206,11 +206,10 @@ impl Circuits {
 /// The roles of the destination's and the target's controller. `own` counts the requests of a target with its own endpoint.
 #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
 fn roles(own: Option<usize>, total: usize, share: f64) -> [Role; 2] {
-    match own {
-        // A queue that one endpoint has filled must not lower the limit for the others.
-        Some(own) if own > 1 && own * 4 > total * 3 => {
-            [Role::Delegates { slots: own * 2 }, Role::Searches { share: share * own as f64 / total as f64 }]
-        }
-        _ => [Role::Searches { share }, Role::Follows],
-    }
+    let Some(own) = own else { return [Role::Searches { share }, Role::Follows] };
+
+    // A queue that one endpoint has filled must not lower the limit for the others.
+    let is_dominant = own > 1 && own * 4 > total * 3;
+    let of_whole = if is_dominant { Role::Delegates { slots: own * 2 } } else { Role::Searches { share } };
+    [of_whole, Role::Searches { share: share * own as f64 / total as f64 }]
 }

@@ -66,8 +66,6 @@ pub(super) struct Controller {
     bounds: Bounds,
     /// Created once requests overlap, because a destination can have thousands of targets with one key each.
     search: Option<Box<Search>>,
-    /// Whether the destination's controller answers for the latency now, so that the search sets no limit.
-    follows: bool,
     window: Window,
     /// A lower limit for records that have failed before. They may just hang, so the other records keep their slots.
     repeat_limit: usize,
@@ -90,7 +88,6 @@ impl Controller {
         Self {
             bounds,
             search: None,
-            follows: false,
             window: Window::new(bounds.initial, bounds.max),
             repeat_limit: usize::MAX,
             latest: 0,
@@ -105,8 +102,7 @@ impl Controller {
     }
 
     pub(super) fn limit(&self) -> usize {
-        let search = self.search.as_ref().filter(|_| !self.follows);
-        self.window.size().min(search.map_or(usize::MAX, |search| search.limit()))
+        self.window.size().min(self.search.as_ref().map_or(usize::MAX, |search| search.limit()))
     }
 
     pub(super) fn check(&self) {
@@ -163,7 +159,6 @@ impl Controller {
     /// `in_flight` includes the new attempt.
     pub(super) fn on_start(&mut self, start: Start, in_flight: usize, role: Role) {
         self.latest = start.number;
-        self.follows = role == Role::Follows;
         self.load = in_flight;
         self.in_flight = in_flight;
         self.window.started(start, in_flight);

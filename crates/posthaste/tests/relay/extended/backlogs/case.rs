@@ -192,9 +192,8 @@ pub(super) fn start_relays(count: usize, stores: &[TestStore], server: &Server, 
     for _ in 0..count {
         let group = RelayGroup::new();
         for store in stores {
-            let view = if count > 1 { store.other_view() } else { store.clone() };
             // As in the command line, the relay's timeout only backs up the publisher's.
-            let relay = Relay::recommended(Arc::new(view))
+            let relay = Relay::recommended(Arc::new(store.other_view()))
                 .publisher(server.clone())
                 .publish_timeout(server.timeout() * 2)
                 .seed(seed * 100 + relays.len() as u64);

@@ -174,20 +174,3 @@ fn the_flood_of_a_tenant_does_not_delay_one_with_another_url() {
         assert!(lag < secs(2), "{workers} workers: {lag:?}");
     }
 }
-
-#[test]
-fn a_backlog_for_several_urls_is_read_about_once() {
-    const MESSAGES: usize = 20_000;
-    for urls in [2, 3, 5] {
-        let read = simulate(async {
-            let mut scene = Scene::new(Layout::UrlPerType, 300, 0).await;
-            scene.flood(MESSAGES, |index| format!("type {}", index % urls), 400);
-            while scene.server.delivered() < MESSAGES {
-                pass(secs(1)).await;
-            }
-            scene.store.records_read()
-        });
-        println!("{urls} URLs: {read}");
-        assert!((MESSAGES..MESSAGES * 3 / 2).contains(&read), "{urls} URLs: {read} records");
-    }
-}

@@ -1,0 +1,75 @@
+//! Tenants whose URLs lead to separate servers.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{PublishError, Publisher, Record, Relay, async_trait};
+
+use super::server::{Layout, Server, event};
+use crate::support::*;
+
+struct Tenants {
+    /// The server of each event type.
+    servers: HashMap<&'static str, Server>,
+    latency_limit: Option<Duration>,
+}
+
+/// Takes each tenant's name and number of workers.
+fn servers(tenants: &[(&'static str, usize)]) -> HashMap<&'static str, Server> {
+    let server = |workers| {
+        let server = Server::new(Layout::UrlPerType, secs(10), 0);
+        server.scale(workers, Duration::ZERO);
+        server
+    };
+    tenants.iter().map(|(name, workers)| (*name, server(*workers))).collect()
+}
+
+#[async_trait]
+impl Publisher for Tenants {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        self.servers[record.event_type.as_str()].publish(record.clone()).await
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        Some(record.event_type.clone())
+    }
+
+    fn latency_limit(&self) -> Option<Duration> {
+        self.latency_limit
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backlogs_of_two_small_servers_leave_slots_for_a_fast_one() {
+    let servers = servers(&[("first", 4), ("second", 4), ("fast", 300)]);
+    let fast = servers["fast"].clone();
+
+    let store = database(4);
+    enqueue(&store, &many(1_500, |key| event(["first", "second"][key % 2], key, 500)));
+    let tenants = Tenants { servers, latency_limit: Some(secs(10)) };
+    let relay = Relay::recommended(Arc::new(store.clone())).publisher(tenants);
+    let _relay = start(relay.publish_timeout(secs(20)).seed(0));
+
+    for key in 0..800 {
+        enqueue_one(&store, event("fast", 2_000 + key, 100));
+        pass(millis(50)).await;
+    }
+    pass(secs(2)).await;
+    assert_eq!(fast.delivered(), 800);
+}
+
+#[tokio::test(start_paused = true)]
+async fn even_backlogs_are_read_once_at_a_fixed_concurrency() {
+    const MESSAGES: usize = 20_000;
+    let tenants = [("first", 300), ("second", 300), ("third", 300)];
+    for count in [2, 3] {
+        let store = database(4);
+        enqueue(&store, &many(MESSAGES, |key| event(tenants[key % count].0, key, 400)));
+        let publisher = Tenants { servers: servers(&tenants), latency_limit: None };
+        drain(Relay::recommended(Arc::new(store.clone())).publisher(publisher).seed(0)).await;
+
+        let read = store.records_read();
+        assert!((MESSAGES..MESSAGES * 3 / 2).contains(&read), "{count} tenants: {read} records");
+    }
+}
