@@ -14,25 +14,20 @@ pub(super) fn complete(counts: &mut Counts, mut recount: Counts, changed_due: Op
         }
     }
 
-    // The ready and the blocked messages must add up to the backlog. The larger of the recounted figures follows it.
-    let Some(due) = changed_due else { return };
+    // The ready and the blocked messages must not contradict the backlog.
+    let Some(due) = changed_due.map(|due| due.count) else { return };
     let (ready, blocked) = (&mut counts.stats.ready, &mut counts.waiting.blocked);
-    let gain_of_ready = ready.count - sampled_ready.count;
-    let gain_of_blocked = blocked.count - sampled_blocked.count;
-    if gain_of_blocked > gain_of_ready {
-        *blocked = rest_of(due, *ready, *blocked);
-    } else if gain_of_ready > 0 {
-        *ready = rest_of(due, *blocked, *ready);
-    }
-}
+    let is_ready_recounted = ready.count > sampled_ready.count;
+    let is_blocked_recounted = blocked.count > sampled_blocked.count;
 
-/// The messages of a backlog that `others` leaves. There were `earlier` of them.
-fn rest_of(due: Backlog, others: Count, earlier: Count) -> Count {
-    let rest = due.count.saturating_sub(others.count);
-    if others.capped {
-        Count { count: rest.min(earlier.count), capped: true }
-    } else {
-        Count { count: rest, capped: due.capped || due.is_estimate }
+    if is_blocked_recounted && blocked.count + sampled_ready.count > due {
+        (*ready, *blocked) = (sampled_ready, sampled_blocked);
+    } else if ready.count + blocked.count < due {
+        // Nothing tells which of them have become more.
+        ready.capped |= is_ready_recounted;
+        blocked.capped |= is_blocked_recounted && !is_ready_recounted;
+    } else if is_ready_recounted {
+        ready.count = due.saturating_sub(blocked.count).max(sampled_ready.count);
     }
 }
 
@@ -75,15 +70,15 @@ mod tests {
     }
 
     #[test]
-    fn the_larger_count_follows_the_backlog() {
+    fn the_counts_fit_a_backlog_that_has_changed() {
         let sample = [at_least(1_000), at_least(7), exactly(0), exactly(0)];
-        for (recount, due, expected) in [
-            ([90_000, 50, 0, 0], None, [90_000, 50, 0, 0]),
-            ([90_000, 50, 0, 0], Some(57_050), [57_000, 50, 0, 0]),
-            ([20_000, 50, 0, 0], Some(57_050), [57_000, 50, 0, 0]),
-            ([2_000, 30_000, 0, 0], Some(42_000), [2_000, 40_000, 0, 0]),
+        for ([ready, blocked], due, expected) in [
+            ([90_000, 50], None, [exactly(90_000), exactly(50)]),
+            ([90_000, 50], Some(57_050), [exactly(57_000), exactly(50)]),
+            ([20_000, 50], Some(57_050), [at_least(20_000), exactly(50)]),
+            ([15_000, 12_000], Some(5_000), [at_least(1_000), at_least(7)]),
         ] {
-            assert_eq!(completed(sample, recount.map(exactly), due), expected.map(exactly));
+            assert_eq!(completed(sample, [ready, blocked, 0, 0].map(exactly), due)[..2], expected);
         }
     }
 
