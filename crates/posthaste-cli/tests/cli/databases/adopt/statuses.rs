@@ -572,6 +572,20 @@ fn a_boolean_has_no_custom_status(db: &Fixture) {
     }
 }
 
+#[matrix(extended(postgres))]
+fn a_row_whose_deletion_was_refused_is_not_published_when_it_is_archived(db: &Fixture) {
+    let table = Table::adopted(db, WITH_DEFAULT, false, "");
+    table.insert(1);
+    table.db.execute("CREATE TABLE referrer AS SELECT id FROM t");
+    table.db.execute("ALTER TABLE referrer ADD FOREIGN KEY (id) REFERENCES t (id)");
+    table.expire_receipts();
+    table.db.execute("DROP TABLE referrer");
+    table.archive();
+
+    table.expect_only_a_warning_about("archived");
+    assert_eq!(table.adopt("")["imported"], 0);
+}
+
 #[matrix(sqlite, extended(postgres, mysql, mariadb))]
 fn a_row_that_retention_has_left_is_not_published_when_it_is_archived(db: &Fixture) {
     let table = Table::adopted(db, WITH_DEFAULT, false, "");
