@@ -100,7 +100,9 @@ def _has_listener(state: Any) -> bool:
     if mapper.before_insert or mapper.before_update or mapper.after_insert or mapper.after_update:
         return True
 
-    session = state.session
-    return session is not None and bool(
-        session.dispatch.before_flush or session.dispatch.after_flush or session.dispatch.after_flush_postexec
+    if state.session is None:
+        return False
+    session = state.session.dispatch
+    return bool(
+        session.before_flush or session.after_flush or session.after_flush_postexec or session.pending_to_persistent
     )
