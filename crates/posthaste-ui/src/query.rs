@@ -104,3 +104,17 @@ fn set(filter: &mut Filter, name: &str, value: &str, now: SystemTime) -> Result<
 pub(crate) fn invalid_input(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidInput, message)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_filters_keep_a_blank_value() {
+        let query = Query::of(&Uri::from_static("/messages?error=&exact_error=&exact_other="));
+        assert_eq!(
+            ["error", "exact_error", "exact_other"].map(|name| query.get(name)),
+            [None, Some(""), None]
+        );
+    }
+}

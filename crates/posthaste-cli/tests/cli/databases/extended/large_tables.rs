@@ -1,6 +1,9 @@
 //! What the operator's tools answer beside many pending messages, and how many rows they read for it.
 
+use std::time::Duration;
+
 use posthaste_test_macros::matrix;
+use posthaste_testkit::FaultProxy;
 use serde_json::{Value, json};
 
 use super::rows_read::rows_read;
@@ -197,6 +200,21 @@ fn reminders_beyond_the_budget_hide_no_key_that_is_blocked_in_a_backlog(db: &Fix
     fill_with_blocked_keys_in_the_middle(db, 22_000, 205_000);
     assert_eq!(blocked_keys(db, ""), (both_keys(), true));
     assert_eq!(blocked_keys(db, "--timeout forever"), (both_keys(), false));
+}
+
+#[matrix(postgres)]
+fn a_slow_server_gives_a_complete_list_of_blocked_keys_within_the_budget(db: &Fixture) {
+    fill_with_blocked_keys_in_the_middle(db, 22_000, 45_000);
+    let direct = db.url();
+    let server = direct.split(['@', '/']).find(|part| part.starts_with("127.0.0.1:")).unwrap();
+    let proxy = FaultProxy::start(server);
+    proxy.set_latency(Duration::from_millis(150));
+
+    let separator = if direct.contains('?') { '&' } else { '?' };
+    let url =
+        format!("{}{separator}connect_timeout=60", direct.replace(server, &proxy.address().to_string()));
+    let result = run_at(&url, &["explain", "--json", "--timeout", "1200ms"]);
+    assert!(!result.stderr.contains("is partial") && result.stdout.contains("order/delayed"), "{result:?}");
 }
 
 #[matrix(sqlite, postgres, slow(mysql, mariadb))]
