@@ -10,7 +10,7 @@ use super::health::has_forwarding_trigger;
 use super::missed::Rows;
 use super::obstacles::Obstacles;
 use super::registry::Adoption;
-use super::statuses::ADD_SENT_VALUE;
+use super::status_counts::ADD_SENT_VALUE;
 use crate::database::session::{Fault, Session};
 use crate::failure::Failure;
 

@@ -4,6 +4,8 @@ use std::fmt;
 
 /// A message lists at most this many statuses.
 const MAX_LISTED: usize = 5;
+/// The advice for a custom status. A wrong `--sent-value` would keep new rows from being published.
+pub(super) const ADD_SENT_VALUE: &str = "if only sent rows get such a status, and no INSERT does, repeat the adoption with a further --sent-value for it";
 
 /// The number of rows with each status, most frequent first. NULL has no text.
 #[derive(Default)]

@@ -9,13 +9,10 @@ use super::mapping::{Columns, Status};
 use super::missed::Rows;
 use super::receipts::Verdict;
 use super::registry::Adoption;
-use super::status_counts::StatusCounts;
+use super::status_counts::{ADD_SENT_VALUE, StatusCounts};
 use super::triggers::{Role, Trigger};
 use crate::database::session::{Fault, Session};
 use crate::output::counted;
-
-/// The advice for a custom status. A wrong `--sent-value` would keep new rows from being published.
-pub(super) const ADD_SENT_VALUE: &str = "if only sent rows get such a status, and no INSERT does, repeat the adoption with a further --sent-value for it";
 
 /// The rows with a custom status, as a repeated adoption finds them.
 #[derive(Default)]
