@@ -2,7 +2,6 @@
 
 use super::backlog::Backlog;
 use super::counts::all_counts;
-use crate::Count;
 use crate::internal::ops::Counts;
 
 /// `changed_due` is the sample's backlog, if that has changed since the recount.
@@ -34,8 +33,8 @@ pub(super) fn complete(counts: &mut Counts, mut recount: Counts, changed_due: Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Stats;
     use crate::internal::ops::Waiting;
+    use crate::{Count, Stats};
 
     fn exactly(count: u64) -> Count {
         Count { count, capped: false }
