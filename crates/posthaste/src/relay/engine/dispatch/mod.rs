@@ -313,7 +313,8 @@ impl Dispatcher {
         buffer: &Buffer,
         now: Instant,
     ) -> Option<Allowance> {
-        allowance(&self.gates[dest].health, buffer, dest, queue_key, now)
+        let gate = &self.gates[dest];
+        allowance(&gate.health, &gate.cursors, buffer, dest, queue_key, now)
     }
 
     /// The target cursor that is to read a row beyond its queue's allowance. Without one, a sweep finds the row.
@@ -334,6 +335,11 @@ impl Dispatcher {
 
         gate.health.swept(queue_key.scope, now);
         None
+    }
+
+    /// Whether the target of a cursor is taking records.
+    pub(super) fn is_draining(&self, cursor: usize, now: Instant) -> bool {
+        self.gates[cursor / TARGET_CURSORS].cursors.is_active(cursor % TARGET_CURSORS, now)
     }
 
     /// How many rows a target cursor should read now.

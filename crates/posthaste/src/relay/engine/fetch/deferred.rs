@@ -31,6 +31,17 @@ pub(super) enum Cursor {
     NextSweep,
 }
 
+/// What a sweep knows about a shared cursor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It is working through a backlog, so the sweep need not read the rows that lie ahead of it.
+    Draining,
+    /// It cannot read now. Unless it has moved, the sweep takes over its members. The rows that they waited for may be
+    /// gone, and the next may be for another destination.
+    Stuck,
+    Unknown,
+}
+
 #[derive(Debug)]
 struct KeyCursor {
     span: Span,
@@ -168,23 +179,32 @@ impl Deferred {
         }
     }
 
-    /// Starts a sweep of everything up to `last`. It also takes over the members of each cursor that `is_stuck` and has
-    /// not moved, because the rows that they waited for may be gone and the next may be for another destination.
-    pub(super) fn begin_sweep(&mut self, last: Position, is_stuck: impl Fn(Cursor) -> bool) {
-        let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
+    /// Starts a sweep of the rows up to `covered`. It always includes the rows that wait for it.
+    pub(super) fn begin_sweep(&mut self, covered: Position, progress: impl Fn(Cursor) -> Progress) {
+        let waiting = self.shared.remove(&Cursor::NextSweep);
+        let mut needed = waiting.as_ref().map_or(Position::START, |waiting| waiting.span.last);
+        let mut members = waiting.map(|waiting| waiting.members).unwrap_or_default();
+        let mut last = covered;
+
         for (cursor, shared) in &mut self.shared {
             let has_moved = std::mem::take(&mut shared.is_moving);
-            if !has_moved && is_stuck(*cursor) {
-                for (member, span) in std::mem::take(&mut shared.members).iter() {
-                    if let Some(unread) = span.beyond(shared.span.after) {
-                        members.insert(member, unread);
+            match progress(*cursor) {
+                Progress::Draining => last = last.min(shared.span.after),
+                Progress::Stuck if !has_moved => {
+                    needed = needed.max(shared.span.last);
+                    for (member, span) in std::mem::take(&mut shared.members).iter() {
+                        if let Some(unread) = span.beyond(shared.span.after) {
+                            members.insert(member, unread);
+                        }
                     }
                 }
+                Progress::Stuck | Progress::Unknown => {}
             }
         }
 
         debug_assert!(!self.shared.contains_key(&Cursor::Sweep), "one sweep at a time");
-        self.extend(Cursor::Sweep, Span { after: Position::START, last }).members = members;
+        let span = Span { after: Position::START, last: last.max(needed).min(covered) };
+        self.extend(Cursor::Sweep, span).members = members;
     }
 
     /// The keys whose own cursor reads everything that a scan from `after` would find of them.
@@ -264,7 +284,7 @@ mod tests {
         Defer(&'static str, Cursor, i64, i64),
         Advance(Cursor, i64),
         Unblock,
-        BeginSweep { is_stuck: bool },
+        BeginSweep(Progress),
     }
 
     /// The cursor of key `a`, and its first and last deferred position.
@@ -282,7 +302,7 @@ mod tests {
                 Advance(OWN, reached) => deferred.advance_keys(&[key("a")], at(reached)),
                 Advance(cursor, reached) => deferred.advance_shared(cursor, at(reached)),
                 Unblock => deferred.unblock(&key("a")),
-                BeginSweep { is_stuck } => deferred.begin_sweep(at(99), |_| is_stuck),
+                BeginSweep(progress) => deferred.begin_sweep(at(99), |_| progress),
             }
             deferred.check(Some(at(99)));
             let actual = deferred
@@ -319,17 +339,35 @@ mod tests {
 
     #[test]
     fn a_sweep_takes_over_waiting_keys_and_those_of_a_cursor_that_has_not_moved() {
-        for (cursor, is_stuck, reached, expected) in [
-            (Cursor::NextSweep, false, None, Cursor::Sweep),
-            (SHARED, true, None, Cursor::Sweep),
-            (SHARED, true, Some(1), SHARED),
-            (SHARED, false, None, SHARED),
-            (OWN, true, None, OWN),
+        for (cursor, progress, reached, expected) in [
+            (Cursor::NextSweep, Progress::Unknown, None, Cursor::Sweep),
+            (SHARED, Progress::Stuck, None, Cursor::Sweep),
+            (SHARED, Progress::Stuck, Some(1), SHARED),
+            (SHARED, Progress::Unknown, None, SHARED),
+            (OWN, Progress::Stuck, None, OWN),
         ] {
             let mut table = vec![(Defer("a", cursor, 3, 5), Some((cursor, 3, 5)))];
             table.extend(reached.map(|reached| (Advance(cursor, reached), Some((cursor, 3, 5)))));
-            table.push((BeginSweep { is_stuck }, Some((expected, 3, 5))));
+            table.push((BeginSweep(progress), Some((expected, 3, 5))));
             run(&table);
+        }
+    }
+
+    #[test]
+    fn a_sweep_ends_at_a_draining_cursor_unless_later_rows_wait_for_it() {
+        const TARGET: Cursor = Cursor::Target(0);
+        for (progress, waiting, expected) in [
+            (Progress::Draining, None, 19),
+            (Progress::Draining, Some(7), 19),
+            (Progress::Draining, Some(50), 50),
+            (Progress::Unknown, Some(50), 99),
+        ] {
+            let mut table = vec![(Defer("b", TARGET, 20, 80), None)];
+            table.extend(waiting.map(|last| (Defer("c", Cursor::NextSweep, 3, last), None)));
+            table.push((BeginSweep(progress), None));
+
+            let sweep = run(&table).remaining(Cursor::Sweep).expect("a sweep has begun");
+            assert_eq!(sweep.last.major, expected, "{progress:?}, {waiting:?}");
         }
     }
 

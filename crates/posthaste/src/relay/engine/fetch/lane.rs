@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use hashbrown::{HashMap, HashSet};
 
-use super::deferred::{Cursor, Deferred};
+use super::deferred::{Cursor, Deferred, Progress};
 use super::exclusions::Exclusions;
 use super::job::{Job, LanePage, LanePlan};
 use super::span::{Span, before};
@@ -715,11 +715,11 @@ impl LaneReader {
     }
 
     /// Starts a sweep, unless the tail reads the whole lane anyway and nothing waits. Returns the due rows to be read again.
-    pub(super) fn begin_sweep(&mut self, is_stuck: impl Fn(Cursor) -> bool) -> usize {
+    pub(super) fn begin_sweep(&mut self, progress: impl Fn(Cursor) -> Progress) -> usize {
         let is_needed =
             self.tail.finalized().is_some() || !self.deferred.is_empty() || self.exclusions.ready_len() > 0;
         if is_needed && let Some(last) = self.tail.covered() {
-            self.deferred.begin_sweep(last, is_stuck);
+            self.deferred.begin_sweep(last, progress);
         }
 
         self.unrouted = [self.unrouted[1], 0];

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 
-use self::deferred::Cursor;
+use self::deferred::{Cursor, Progress};
 use self::job::{Job, LanePage, LanePlan, PageShape, Schedule, sparse_lanes};
 use self::lane::{LaneReader, PageContext};
 use self::poll::{Poll, Polled};
@@ -724,15 +724,19 @@ impl Fetcher {
             return;
         }
 
-        let is_stuck = |cursor| match cursor {
-            Cursor::Destination(dest) => {
-                self.config.destinations.len() > 1 && buffer.quota(dest).is_congested()
+        // Only a complete sweep counts the rows without a route.
+        let is_complete = self.sweep.needs_complete(now) || self.unrouted() > 0;
+        let has_others = self.config.destinations.len() > 1;
+        let progress = |cursor| match cursor {
+            Cursor::Destination(dest) if has_others && buffer.quota(dest).is_congested() => Progress::Stuck,
+            Cursor::Target(cursor) if dispatcher.is_draining(cursor, now) && !is_complete => {
+                Progress::Draining
             }
-            Cursor::Target(cursor) => dispatcher.demand(cursor, buffer, now) == 0,
-            _ => false,
+            Cursor::Target(cursor) if dispatcher.demand(cursor, buffer, now) == 0 => Progress::Stuck,
+            _ => Progress::Unknown,
         };
-        let due_rows = self.lanes.values_mut().map(|lane| lane.begin_sweep(is_stuck)).sum();
-        self.sweep.began(due_rows, now);
+        let due_rows = self.lanes.values_mut().map(|lane| lane.begin_sweep(progress)).sum();
+        self.sweep.began(due_rows, is_complete, now);
     }
 
     /// A probe of the whole table that skips what the cursors have completed.

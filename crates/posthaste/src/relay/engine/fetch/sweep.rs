@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between sweeps is at least this many times the cost of the last one.
 const COOLDOWN_FACTOR: u32 = 20;
+/// Sweeps skip the backlog of a slow target, but include it after this time, because its rows may have been edited.
+const COMPLETE_INTERVAL: Duration = Duration::from_secs(30);
 /// The same two limits for a sweep that a target is waiting for, and while keys pass between relays.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(50);
 const HURRIED_FACTOR: u32 = 2;
@@ -20,6 +22,8 @@ const TARGET_DURATION: Duration = Duration::from_millis(4);
 pub(super) struct SweepPacer {
     /// `None`: the next sweep is due.
     last_active: Option<Instant>,
+    /// When the latest sweep began that skipped nothing. `None`: the next one must skip nothing.
+    completed_at: Option<Instant>,
     cost: Duration,
     is_hurried: bool,
     /// When a key last came back from another relay.
@@ -31,6 +35,7 @@ impl SweepPacer {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             last_active: Some(now),
+            completed_at: Some(now),
             cost: Duration::ZERO,
             is_hurried: false,
             hopped_at: None,
@@ -67,6 +72,12 @@ impl SweepPacer {
 
     pub(super) fn expedite(&mut self) {
         self.last_active = None;
+        self.completed_at = None;
+    }
+
+    /// Whether the next sweep must include the backlogs that other cursors are reading.
+    pub(super) fn needs_complete(&self, now: Instant) -> bool {
+        self.completed_at.is_none_or(|at| now >= at + COMPLETE_INTERVAL)
     }
 
     /// How many lanes one fetch may sweep.
@@ -74,7 +85,10 @@ impl SweepPacer {
         self.max_lanes
     }
 
-    pub(super) fn began(&mut self, due_rows: usize, now: Instant) {
+    pub(super) fn began(&mut self, due_rows: usize, is_complete: bool, now: Instant) {
+        if is_complete {
+            self.completed_at = Some(now);
+        }
         self.last_active = Some(now);
         self.cost = cost_of(due_rows);
         self.is_hurried = false;
@@ -103,6 +117,22 @@ fn cost_of(rows: usize) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sweep_skips_nothing_after_an_interval_or_when_a_probe_has_found_a_row() {
+        let start = crate::clock::test_instant();
+        let due = start + COMPLETE_INTERVAL;
+        let mut pacer = SweepPacer::new(start);
+
+        pacer.began(0, false, start + MIN_INTERVAL);
+        assert!(!pacer.needs_complete(start + MIN_INTERVAL * 2));
+        assert!(pacer.needs_complete(due));
+
+        pacer.began(0, true, due);
+        assert!(!pacer.needs_complete(due));
+        pacer.expedite();
+        assert!(pacer.needs_complete(due));
+    }
 
     #[test]
     fn a_slow_sweep_reads_fewer_lanes_at_a_time() {

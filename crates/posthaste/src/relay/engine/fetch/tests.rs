@@ -35,7 +35,7 @@ impl Harness {
             Job::Tail => self.lane.plan_tail(&mut [0], false, 9, self.now),
             Job::Keys => self.lane.plan_keys(|_, _| 4, 9).unwrap(),
             _ => {
-                self.lane.begin_sweep(|_| false);
+                self.lane.begin_sweep(|_| Progress::Unknown);
                 self.lane.plan_rescan(Cursor::Sweep, 9).unwrap()
             }
         };

@@ -157,6 +157,11 @@ impl Circuits {
 
     // Load
 
+    /// Whether a scope is responding, and its limit follows from its latency rather than from failures.
+    pub(crate) fn is_paced(&self, scope: Scope, now: Instant) -> bool {
+        self.get(scope).is_some_and(|circuit| circuit.concurrency.is_paced(now))
+    }
+
     /// Whether the concurrency of an attempt's scope can be lower than when it started.
     pub(super) fn can_shed(&self, attempt: &Attempt) -> bool {
         let can_reduce =

@@ -105,6 +105,12 @@ impl Controller {
         self.window.size().min(self.search.as_ref().map_or(usize::MAX, |search| search.limit()))
     }
 
+    /// Whether responses arrive, and the search sets the limit.
+    pub(super) fn is_paced(&self, now: Instant) -> bool {
+        let has_lower_limit = |search: &Search| search.limit() <= self.window.size();
+        self.search.as_deref().is_some_and(has_lower_limit) && !self.silence.is_unusual(now)
+    }
+
     pub(super) fn check(&self) {
         ensure(
             (1..=self.bounds.max).contains(&self.limit()),
@@ -182,11 +188,11 @@ impl Controller {
         if !self.silence.is_extra(start) && !is_newest {
             self.unanswered = 0;
         }
-        let was_stalled = self.silence.covers(start) || self.is_timing_out();
+        let was_stalled = self.silence.is_unusual(start.at) || self.is_timing_out();
         let is_prompt_extra = self.silence.accepted(start, self.bounds.timeout, now);
 
+        self.refusals.accepted(self.in_flight);
         self.in_flight = self.in_flight.saturating_sub(1);
-        self.refusals.accepted();
         self.timeouts.accepted(attempt, self.pace(start, now), self.latest);
         self.search.iter_mut().for_each(|search| search.ended(start, false, now));
 

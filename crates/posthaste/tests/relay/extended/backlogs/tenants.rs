@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{PublishError, Publisher, Record, Relay, async_trait};
+use tokio::time::Instant;
 
 use super::server::{Layout, Server, event};
 use crate::support::*;
@@ -71,5 +72,34 @@ async fn even_backlogs_are_read_once_at_a_fixed_concurrency() {
 
         let read = store.records_read();
         assert!((MESSAGES..MESSAGES * 3 / 2).contains(&read), "{count} tenants: {read} records");
+    }
+}
+
+/// Drains even backlogs to servers with four workers. Returns the seconds that it took, and the reads of each row.
+async fn drain_small_servers(tenants: usize, messages: usize, cost: u64) -> (f64, f64) {
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let servers = servers(&names.map(|name| (name, 4)));
+    let store = database(4);
+    enqueue(&store, &many(messages, |key| event(names[key % tenants], key, cost)));
+
+    let began = Instant::now();
+    let publisher = Tenants { servers, latency_limit: Some(secs(10)) };
+    let relay = Relay::recommended(Arc::new(store.clone())).publisher(publisher);
+    drain(relay.publish_timeout(secs(20)).seed(0)).await;
+    (began.elapsed().as_secs_f64(), store.records_read() as f64 / messages as f64)
+}
+
+#[tokio::test(start_paused = true)]
+async fn sweeps_skip_the_backlogs_of_slow_servers() {
+    let (_, reads) = drain_small_servers(2, 10_000, 100).await;
+    assert!(reads < 8.0, "each row is read {reads} times");
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_small_servers_than_cursors_are_kept_busy() {
+    for tenants in [6, 8] {
+        let (seconds, reads) = drain_small_servers(tenants, 30_000, 40).await;
+        let ideal_seconds = 300.0 / tenants as f64;
+        assert!(seconds * 0.9 <= ideal_seconds && reads < 6.0, "{tenants}: {seconds} s, {reads} reads");
     }
 }

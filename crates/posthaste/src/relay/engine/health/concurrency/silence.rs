@@ -46,9 +46,9 @@ impl Silence {
         start.number == self.latest_extra
     }
 
-    /// Whether nothing has been answered since well before this attempt.
-    pub(super) fn covers(&self, start: Start) -> bool {
-        start.at >= self.since + self.normal()
+    /// Whether nothing has been answered since well before this time.
+    pub(super) fn is_unusual(&self, at: Instant) -> bool {
+        at >= self.since + self.normal()
     }
 
     pub(super) fn started(&mut self, start: Start, in_flight: usize, limit: usize) {

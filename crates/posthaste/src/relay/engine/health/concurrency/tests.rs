@@ -102,6 +102,18 @@ fn latency_cuts_nothing_without_a_latency_limit() {
 }
 
 #[test]
+fn a_receiver_is_paced_only_while_it_responds_and_does_not_throttle() {
+    let mut scene = Scene::new(Some(TIMEOUT));
+    scene.waves(1_000, &[200; 2]);
+    assert!(scene.controller.is_paced(scene.now));
+    assert!(!scene.controller.is_paced(scene.now + TIMEOUT / 2));
+
+    let attempts = scene.start(16);
+    scene.fail(&attempts, Congestion::Throttling, Duration::ZERO);
+    assert!(!scene.controller.is_paced(scene.now));
+}
+
+#[test]
 fn throttling_halves_the_limit_once_and_growth_is_then_slow() {
     let mut scene = Scene::with_limit(32);
     let attempts = scene.start(32);
