@@ -296,9 +296,11 @@ impl Controller {
         }
     }
 
-    /// A refusal costs its slot until the next success. Frequent ones also halve the window, unless the relay keeps up.
+    /// A refusal costs its slot until the next success. Frequent ones also halve the window.
+    ///
+    /// They do not count while the relay keeps up at a load that the receiver has served.
     fn refused(&mut self, start: Start, now: Instant) {
-        if self.load >= self.limit() {
+        if self.load >= self.limit() || self.refusals.exceeds_served(self.load) {
             self.refusals.refused(now);
         }
 

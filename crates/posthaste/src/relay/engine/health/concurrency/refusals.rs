@@ -16,6 +16,8 @@ const MAX_DEBT: u32 = 12;
 const USELESS_CUTS: u32 = 3;
 /// Twice the share of refusals is then normal for this long.
 const TOLERANCE_PERIOD: Duration = Duration::from_mins(10);
+/// The highest load at a success is forgotten by one request for this many further successes.
+const SERVED_MEMORY: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Refusals {
@@ -26,11 +28,20 @@ pub(super) struct Refusals {
     /// The load at the latest cut.
     load: usize,
     useless_cuts: u32,
+    /// The highest recent load at a success, multiplied by `SERVED_MEMORY`.
+    served: usize,
 }
 
 impl Default for Refusals {
     fn default() -> Self {
-        Self { weight: SUCCESSES_PER_REFUSAL, tolerated_until: None, debt: 0, load: 0, useless_cuts: 0 }
+        Self {
+            weight: SUCCESSES_PER_REFUSAL,
+            tolerated_until: None,
+            debt: 0,
+            load: 0,
+            useless_cuts: 0,
+            served: 0,
+        }
     }
 }
 
@@ -47,7 +58,14 @@ impl Refusals {
         self.debt >= self.weight * MASSIVE_DEBT
     }
 
-    pub(super) fn accepted(&mut self) {
+    /// Whether the receiver has not recently worked on this many requests at once.
+    pub(super) fn exceeds_served(&self, load: usize) -> bool {
+        load * SERVED_MEMORY >= self.served + SERVED_MEMORY
+    }
+
+    /// `in_flight` includes the accepted request.
+    pub(super) fn accepted(&mut self, in_flight: usize) {
+        self.served = self.served.saturating_sub(1).max(in_flight * SERVED_MEMORY);
         self.debt = self.debt.saturating_sub(1);
     }
 

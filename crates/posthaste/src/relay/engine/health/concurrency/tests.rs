@@ -139,6 +139,21 @@ fn a_burst_that_is_mostly_refused_leaves_the_slots_that_the_receiver_has_taken()
 }
 
 #[test]
+fn refusals_above_a_steady_load_count_although_the_limit_is_not_used_up() {
+    let mut scene = Scene::new(Some(TIMEOUT));
+    let mut refusals = 0;
+    for _ in 0..100 {
+        // The receiver takes three requests, and the relay has up to four.
+        let attempts = scene.start(scene.controller.limit().min(4));
+        let (taken, refused) = attempts.split_at(attempts.len().min(3));
+        refusals += refused.len();
+        scene.fail(refused, Congestion::Failure, Duration::ZERO);
+        scene.accept(taken, 10);
+    }
+    assert!(refusals <= 30, "{refusals}");
+}
+
+#[test]
 fn an_early_failure_that_is_blamed_on_its_message_cuts_nothing() {
     let mut scene = Scene::with_limit(100);
     let attempts = scene.start(40);
