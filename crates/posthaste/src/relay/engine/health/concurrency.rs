@@ -76,6 +76,8 @@ pub(super) struct Controller {
     in_flight: usize,
     /// Failures up to this start belong to the overload that was already handled.
     handled: u64,
+    /// Timeouts up to this start belong to the overload that has restarted the search.
+    restarted: u64,
     /// The timeouts since a record was accepted that was not chosen for being the newest.
     unanswered: usize,
     timeouts: Timeouts,
@@ -94,6 +96,7 @@ impl Controller {
             load: 0,
             in_flight: 0,
             handled: 0,
+            restarted: 0,
             unanswered: 0,
             timeouts: Timeouts::default(),
             refusals: Refusals::default(),
@@ -328,8 +331,7 @@ impl Controller {
         }
 
         match &mut self.search {
-            // Without responses, a trial cannot end.
-            Some(search) if is_timing_out => search.interrupt(),
+            Some(search) if is_timing_out => search.stalled(attempt.start),
             Some(search) if is_repeat => search.forget(attempt.start),
             Some(search) => search.ended(attempt.start, true, now),
             None => {}
@@ -346,7 +348,11 @@ impl Controller {
             self.window.lower(self.in_flight.max(slots));
         }
 
-        if was_higher && self.is_new_overload(attempt.start) {
+        // Refusals may have cut the window for these attempts already, but have left the search unchanged.
+        if was_higher && attempt.start.number > self.restarted {
+            self.restarted = self.latest;
+            self.handled = self.latest;
+
             // The repeats leave a slot for the other records.
             let min = slots + usize::from(is_repeat);
             self.search

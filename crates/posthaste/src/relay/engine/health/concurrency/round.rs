@@ -112,6 +112,10 @@ impl Round {
         self.members.get(self.size.checked_sub(1)?).map(|member| member.start.at)
     }
 
+    pub(super) fn includes(&self, start: Start) -> bool {
+        self.index(start).is_some()
+    }
+
     fn index(&self, start: Start) -> Option<usize> {
         self.members.binary_search_by_key(&start.number, |member| member.start.number).ok()
     }

@@ -13,7 +13,7 @@
 use std::time::{Duration, Instant};
 
 use super::round::{Burst, Round, Sample};
-use super::verdict::{Receiver, Verdict, is_parallel};
+use super::verdict::{Receiver, URGENT_LATENCY, Verdict, is_parallel};
 use crate::relay::engine::protocol::Start;
 
 /// The eighths of a round that have a result. It is judged without the last, so that a lost request does not hold it up.
@@ -36,8 +36,6 @@ const SUSPICIOUS_LOAD: f64 = 4.0;
 /// A wrong verdict is expensive at a high load. A queue must show in a further round for each multiple of it.
 const HIGH_LOAD: f64 = 32.0;
 const MAX_CONFIRMATIONS: u32 = 3;
-/// A queue with this latency, in seconds, needs no confirmation.
-const URGENT_LATENCY: f64 = 4.0;
 /// Each round keeps this part of the parallelism of earlier ones.
 const PARALLELISM_DECAY: f64 = 0.95;
 /// If a higher limit only fills a queue, its responses should take no more than this part of the timeout.
@@ -96,8 +94,9 @@ pub(super) struct Search {
     /// The mean spread and the highest parallelism of the latest rounds.
     spread: f64,
     parallelism: f64,
-    /// The number of the latest start under a limit above the base.
+    /// The number of the latest start under a limit above the base, and that limit.
     latest_above_base: u64,
+    latest_trial: usize,
 }
 
 impl Search {
@@ -120,6 +119,7 @@ impl Search {
             spread: 0.0,
             parallelism: 0.0,
             latest_above_base: 0,
+            latest_trial: 0,
         }
     }
 
@@ -138,6 +138,7 @@ impl Search {
 
         if self.limit > self.base {
             self.latest_above_base = start.number;
+            self.latest_trial = self.limit;
         }
         self.receiver.share = share;
         self.load = load;
@@ -173,6 +174,16 @@ impl Search {
         if self.limit == self.base { self.begin_round(self.base) } else { self.reject(self.limit) }
     }
 
+    /// Records one of several timeouts in a row. Without responses, a round cannot end. But requests from before a trial
+    /// of a lower limit say nothing against it.
+    pub(super) fn stalled(&mut self, start: Start) {
+        if self.limit < self.base && !self.round.includes(start) {
+            self.forget(start);
+        } else {
+            self.interrupt();
+        }
+    }
+
     /// Ends any trial, and continues from a base of at least this limit. A trial of no more than that has won.
     pub(super) fn raise(&mut self, limit: usize) {
         if (self.base..=limit).contains(&self.limit) {
@@ -185,9 +196,10 @@ impl Search {
 
     /// Reacts to a queue that outlasts the timeout. Unless a trial has caused it, the search starts again within these bounds.
     pub(super) fn overloaded(&mut self, start: Start, min: usize, max: usize) {
+        let is_from_lost_trial = start.number <= self.latest_above_base && self.latest_trial > self.base;
         if self.limit > self.base {
             self.interrupt();
-        } else if start.number > self.latest_above_base {
+        } else if !is_from_lost_trial {
             let base = (self.base / 2).max(min).min(max);
             *self = Self { is_climbing: false, ..Self::new(base, self.max, self.receiver.timeout) };
         }

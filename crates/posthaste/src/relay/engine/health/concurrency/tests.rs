@@ -25,6 +25,10 @@ impl Scene {
         scene
     }
 
+    fn search(&self) -> &Search {
+        self.controller.search.as_ref().expect("requests have overlapped")
+    }
+
     /// Starts this many attempts at once.
     fn start(&mut self, count: usize) -> Vec<Attempt> {
         let attempt = |in_flight| {
@@ -97,11 +101,6 @@ fn a_trial_of_a_low_limit_is_short_if_responses_are_slow() {
 }
 
 #[test]
-fn latency_cuts_nothing_without_a_latency_limit() {
-    assert_eq!(Scene::new(None).waves(1_000, &[10, 9_000, 4_500]), 100);
-}
-
-#[test]
 fn a_receiver_is_paced_only_while_it_responds_and_does_not_throttle() {
     let mut scene = Scene::new(Some(TIMEOUT));
     scene.waves(1_000, &[200; 2]);
@@ -111,6 +110,11 @@ fn a_receiver_is_paced_only_while_it_responds_and_does_not_throttle() {
     let attempts = scene.start(16);
     scene.fail(&attempts, Congestion::Throttling, Duration::ZERO);
     assert!(!scene.controller.is_paced(scene.now));
+}
+
+#[test]
+fn latency_cuts_nothing_without_a_latency_limit() {
+    assert_eq!(Scene::new(None).waves(1_000, &[10, 9_000, 4_500]), 100);
 }
 
 #[test]
@@ -132,13 +136,6 @@ fn a_rare_refusal_costs_its_slot_until_the_next_success() {
 }
 
 #[test]
-fn a_burst_that_is_mostly_refused_leaves_the_slots_that_the_receiver_has_taken() {
-    let mut scene = Scene::with_limit(100);
-    let attempts = scene.start(100);
-    assert_eq!(scene.fail(&attempts[16..], Congestion::Failure, Duration::ZERO), 16);
-}
-
-#[test]
 fn refusals_above_a_steady_load_count_although_the_limit_is_not_used_up() {
     let mut scene = Scene::new(Some(TIMEOUT));
     let mut refusals = 0;
@@ -151,6 +148,13 @@ fn refusals_above_a_steady_load_count_although_the_limit_is_not_used_up() {
         scene.accept(taken, 10);
     }
     assert!(refusals <= 30, "{refusals}");
+}
+
+#[test]
+fn a_burst_that_is_mostly_refused_leaves_the_slots_that_the_receiver_has_taken() {
+    let mut scene = Scene::with_limit(100);
+    let attempts = scene.start(100);
+    assert_eq!(scene.fail(&attempts[16..], Congestion::Failure, Duration::ZERO), 16);
 }
 
 #[test]
@@ -178,6 +182,39 @@ fn timeouts_in_order_cut_the_limit_and_overtaken_ones_do_not() {
     scene.accept(&attempts[10..11], 10);
     assert_eq!(scene.fail(&attempts[..10], Congestion::BlamedFailure, TIMEOUT), 100);
     assert_eq!(scene.fail(&attempts[11..], Congestion::Failure, TIMEOUT), 3);
+}
+
+#[test]
+fn an_overload_restarts_the_search_although_refusals_have_cut_the_window() {
+    let mut scene = Scene::with_limit(100);
+    let attempts = scene.start(100);
+    scene.fail(&attempts[95..], Congestion::Failure, Duration::ZERO);
+    scene.fail(&attempts[..95], Congestion::Failure, TIMEOUT);
+    assert!(scene.search().limit() <= 8);
+}
+
+#[test]
+fn an_overload_restarts_the_search_although_its_trial_has_won() {
+    let mut scene = Scene::new(Some(TIMEOUT));
+    assert_eq!(scene.waves(1_000, &[10; 2]), 16);
+    let attempts = scene.start(16);
+    scene.controller.raise(64);
+
+    scene.fail(&attempts, Congestion::Failure, TIMEOUT);
+    assert!(scene.search().limit() <= 8);
+}
+
+#[test]
+fn timeouts_from_before_a_trial_of_a_lower_limit_do_not_end_it() {
+    let mut scene = Scene::with_limit(100);
+    let earlier = scene.start(4);
+    let mut waves = 0..100;
+    while scene.waves(1_000, &[4_000]) == 100 {
+        waves.next().expect("a trial begins");
+    }
+
+    let limit = scene.controller.limit();
+    assert_eq!(scene.fail(&earlier, Congestion::Failure, TIMEOUT), limit);
 }
 
 #[test]
@@ -246,6 +283,7 @@ fn a_latency_that_follows_the_load_shows_a_queue() {
         ("a queue", 1.0, 2.0, 0.0, 1.0, Verdict::Queue),
         ("free workers", 1.0, 1.0, 0.0, 1.0, Verdict::Room),
         ("contention", 1.0, 1.5, 0.0, 1.0, Verdict::Room),
+        ("a long queue that has grown between the rounds", 6.0, 9.0, 0.0, 1.0, Verdict::Queue),
         ("a queue with another relay", 1.0, 1.5, 0.0, 0.5, Verdict::Queue),
         ("a broker's short queue", 0.04, 0.08, 0.0, 1.0, Verdict::Room),
         ("a run of slow messages", 0.1, 3.0, 0.0, 1.0, Verdict::Unclear),

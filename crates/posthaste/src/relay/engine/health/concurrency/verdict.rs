@@ -12,6 +12,9 @@ const HARMLESS_LATENCY: f64 = 0.1;
 const MAX_HARMLESS_LATENCY: f64 = 0.8;
 /// Above this slope, a higher load gains almost no throughput.
 const QUEUE_SLOPE: f64 = 0.8;
+/// A queue with this latency, in seconds, needs no confirmation. It changes during a round, so a lower slope is enough.
+pub(super) const URGENT_LATENCY: f64 = 4.0;
+const URGENT_QUEUE_SLOPE: f64 = 0.5;
 /// Below this slope, the faster half of a round is enough to show that there is room.
 const ROOM_SLOPE: f64 = 0.5;
 /// A round had hardly any queue if its parallelism exceeds this part of its load.
@@ -59,7 +62,8 @@ impl Receiver {
         let is_plausible = (latency - load / 2.0).abs() <= load + 2.0 * error;
         // The doubt counts against the higher load. Below half of the load, the effect must also stand out from the noise.
         let noise = 2.0 * error * (1.0 - 2.0 * self.share);
-        let threshold = (QUEUE_SLOPE * self.share * load - error).max(noise).max(0.0);
+        let slope = if high.latency >= URGENT_LATENCY { URGENT_QUEUE_SLOPE } else { QUEUE_SLOPE };
+        let threshold = (slope * self.share * load - error).max(noise).max(0.0);
 
         if high.timed_out > low.timed_out + allowed_timeouts {
             Verdict::Queue
