@@ -205,6 +205,11 @@ impl Deferred {
         debug_assert!(!self.shared.contains_key(&Cursor::Sweep), "one sweep at a time");
         let span = Span { after: Position::START, last: last.max(needed).min(covered) };
         self.extend(Cursor::Sweep, span).members = members;
+
+        // An unkeyed row can be deferred before the tail has covered it.
+        if needed > covered {
+            self.extend(Cursor::NextSweep, Span { after: covered, last: needed });
+        }
     }
 
     /// The keys whose own cursor reads everything that a scan from `after` would find of them.
@@ -369,6 +374,15 @@ mod tests {
             let sweep = run(&table).remaining(Cursor::Sweep).expect("a sweep has begun");
             assert_eq!(sweep.last.major, expected, "{progress:?}, {waiting:?}");
         }
+    }
+
+    #[test]
+    fn an_unkeyed_row_beyond_the_tail_waits_for_a_later_sweep() {
+        let at = Position::from_sequence;
+        let mut deferred = Deferred::default();
+        deferred.defer_unkeyed(Cursor::NextSweep, at(120));
+        deferred.begin_sweep(at(99), |_| Progress::Unknown);
+        assert_eq!(deferred.remaining(Cursor::NextSweep), Some(Span { after: at(99), last: at(120) }));
     }
 
     #[test]
