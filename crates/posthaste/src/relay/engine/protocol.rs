@@ -12,7 +12,7 @@ use crate::relay::scope::Scope;
 use crate::store::{Hold, Leases, RecordRef, SettleReport, Settlement};
 
 /// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
-pub(crate) const TARGET_CURSORS: usize = 4;
+pub(crate) const TARGET_CURSORS: usize = 32;
 
 /// When a run ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,9 @@ use crate::relay::group::Claim;
 /// A full share that drains more slowly than one record in this time is congested.
 const SLOW_RECORD: Duration = Duration::from_micros(200);
 /// It is slow if a record takes this many times as long. Reading records twice then costs no throughput.
-const SLOW_FACTOR: u32 = 2;
+const SLOW_FACTOR: u128 = 2;
+/// A congested share has the time to read each record this often.
+const READS_PER_RECORD: u128 = 2;
 const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
 /// The size of a record that has left counts for this long. Otherwise one that was evicted would be read again at once.
 const SIZE_MEMORY: Duration = Duration::from_millis(500);
@@ -35,7 +37,8 @@ pub(crate) struct Quota {
     keys: usize,
     full_since: Option<Instant>,
     congested_until: Option<Instant>,
-    is_slow: bool,
+    /// The longest time for which it was full during this congestion, as a multiple of the time that shows one.
+    slowness: u128,
     /// Whether records were admitted since long queues were last trimmed.
     has_grown: bool,
 }
@@ -58,7 +61,7 @@ impl Quota {
             keys: 0,
             full_since: None,
             congested_until: None,
-            is_slow: false,
+            slowness: 0,
             has_grown: false,
         }
     }
@@ -170,7 +173,12 @@ impl Quota {
 
     /// Whether the current congestion is severe.
     pub(crate) fn is_slow(&self) -> bool {
-        self.is_slow
+        self.slowness >= SLOW_FACTOR
+    }
+
+    /// Whether it drains so slowly that this many cursors can each read all rows.
+    pub(crate) fn has_time_for(&self, cursors: usize) -> bool {
+        self.slowness >= cursors as u128 / READS_PER_RECORD
     }
 
     /// The maximum number of buffered records of one key.
@@ -207,13 +215,14 @@ impl Quota {
         if let Some((since, at)) = self.full_since.zip(self.timeout())
             && now >= at
         {
-            self.is_slow |= now >= since + (at - since) * SLOW_FACTOR;
+            self.slowness = self.slowness.max((now - since).as_micros() / (at - since).as_micros());
             self.congested_until = Some(now + CONGESTION_PERIOD);
             return std::mem::take(&mut self.has_grown);
         }
 
-        self.congested_until.take_if(|until| now >= *until);
-        self.is_slow &= self.is_congested();
+        if self.congested_until.take_if(|until| now >= *until).is_some() {
+            self.slowness = 0;
+        }
         false
     }
 

@@ -16,7 +16,6 @@ const CURSOR_IDLE: Duration = Duration::from_secs(30);
 /// The queues that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
 pub(super) fn allowance(
     health: &HealthTracker,
-    cursors: &TargetCursors,
     buffer: &Buffer,
     dest: usize,
     queue_key: QueueKey,
@@ -31,7 +30,7 @@ pub(super) fn allowance(
     let queues = buffer.held(dest).len().max(health.circuits().failing_targets()).max(2);
     let may_delay_others = || {
         health.circuits().is_failing(queue_key.scope)
-            || (buffer.quota(dest).is_congested() && may_defer(health, cursors, buffer, dest, queue_key, now))
+            || (buffer.quota(dest).is_congested() && may_defer(health, buffer, dest, queue_key, now))
     };
     let takes_one = match health.circuits().probe_at(queue_key) {
         Some(probe_at) => now >= probe_at,
@@ -48,11 +47,9 @@ pub(super) fn allowance(
 
 /// Whether the surplus of a healthy target may return to the table.
 ///
-/// A target that is merely paced by its latency must keep its rate. Sweeps are too slow for that, so it needs a cursor.
-/// With more such targets than cursors, the others would fill the buffer anyway.
+/// A target that is merely paced by its latency must keep its rate, although each target's cursor reads all rows.
 fn may_defer(
     health: &HealthTracker,
-    cursors: &TargetCursors,
     buffer: &Buffer,
     dest: usize,
     queue_key: QueueKey,
@@ -63,46 +60,80 @@ fn may_defer(
     }
 
     let healthy_queues = buffer.held(dest).len().saturating_sub(health.circuits().failing_targets());
-    healthy_queues <= TARGET_CURSORS && cursors.is_available(queue_key.scope, now)
+    buffer.quota(dest).has_time_for(healthy_queues)
 }
 
-/// The targets that have a cursor, and when each last accepted a record.
+/// The target that a cursor reads for.
+#[derive(Debug)]
+struct Owner {
+    target: Scope,
+    accepted_at: Instant,
+    /// When it took the cursor from another target, whose rows the cursor may still have to read.
+    inherited_at: Option<Instant>,
+}
+
+impl Owner {
+    fn is_idle(&self, now: Instant) -> bool {
+        now >= self.accepted_at + CURSOR_IDLE
+    }
+}
+
+/// The owners of a destination's cursors, by the number of the cursor.
 #[derive(Debug, Default)]
-pub(super) struct TargetCursors([Option<(Scope, Instant)>; TARGET_CURSORS]);
+pub(super) struct TargetCursors(Vec<Owner>);
 
 impl TargetCursors {
     pub(super) fn owner(&self, index: usize) -> Option<Scope> {
-        self.0[index].map(|(target, _)| target)
+        self.0.get(index).map(|owner| owner.target)
     }
 
-    /// Whether the owner of a cursor has recently accepted a record.
-    pub(super) fn is_active(&self, index: usize, now: Instant) -> bool {
-        self.0[index].is_some_and(|(_, accepted_at)| now < accepted_at + CURSOR_IDLE)
-    }
-
-    /// Whether a target has a cursor, or would get one.
-    fn is_available(&self, target: Scope, now: Instant) -> bool {
-        self.of(target).or_else(|| self.free(now)).is_some()
-    }
-
-    fn free(&self, now: Instant) -> Option<usize> {
-        (0..TARGET_CURSORS).find(|index| !self.is_active(*index, now))
+    /// The owner of a cursor, if it has recently accepted a record and has had the cursor to itself.
+    pub(super) fn active_owner(&self, index: usize, now: Instant) -> Option<Scope> {
+        let owner = self.0.get(index).filter(|owner| !owner.is_idle(now))?;
+        owner.inherited_at.is_none_or(|at| now >= at + CURSOR_IDLE).then_some(owner.target)
     }
 
     pub(super) fn of(&self, target: Scope) -> Option<usize> {
-        (0..TARGET_CURSORS).find(|index| self.owner(*index) == Some(target))
+        self.0.iter().position(|owner| owner.target == target)
     }
 
     /// Renews the cursor of a target that accepted a record, or gives it one if it `has_backlog`.
     pub(super) fn accepted(&mut self, target: Scope, has_backlog: bool, now: Instant) {
-        let needs_cursor = has_backlog && target.is_target();
+        if let Some(index) = self.of(target) {
+            self.0[index].accepted_at = now;
+        } else if has_backlog && target.is_target() {
+            self.assign(target, now);
+        }
+    }
 
-        let mut index = self.of(target);
-        if index.is_none() && needs_cursor {
-            index = self.free(now);
+    fn assign(&mut self, target: Scope, now: Instant) {
+        if self.0.len() < TARGET_CURSORS {
+            self.0.push(Owner { target, accepted_at: now, inherited_at: None });
+        } else if let Some(owner) = self.0.iter_mut().find(|owner| owner.is_idle(now)) {
+            *owner = Owner { target, accepted_at: now, inherited_at: Some(now) };
         }
-        if let Some(index) = index {
-            self.0[index] = Some((target, now));
-        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_is_not_active_while_its_owner_is_idle_or_has_just_replaced_another() {
+        let start = crate::clock::test_instant();
+        let target = |number: usize| Scope::of(Some(&number.to_string()));
+        let mut cursors = TargetCursors::default();
+        (0..=TARGET_CURSORS).for_each(|number| cursors.accepted(target(number), true, start));
+        assert_eq!(cursors.active_owner(0, start), Some(target(0)));
+
+        let (newcomer, later) = (target(TARGET_CURSORS), start + CURSOR_IDLE);
+        assert_eq!((cursors.of(newcomer), cursors.active_owner(0, later)), (None, None));
+
+        cursors.accepted(newcomer, true, later);
+        assert_eq!((cursors.of(newcomer), cursors.active_owner(0, later)), (Some(0), None));
+
+        cursors.accepted(newcomer, false, later + CURSOR_IDLE);
+        assert_eq!(cursors.active_owner(0, later + CURSOR_IDLE), Some(newcomer));
     }
 }

@@ -241,6 +241,7 @@ impl Dispatcher {
     }
 
     /// The record that has waited longest, among those whose target takes one now. Ready records of other targets are held.
+    /// Held records go first if their target is less busy.
     fn choose(&self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         let admission = &self.gates[dest].health.admission();
         let mut ready = None;
@@ -275,7 +276,7 @@ impl Dispatcher {
             if admission.tests_with_newest(buffer, now) {
                 std::cmp::max_by_key(first, second, |id| buffer.position(*id))
             } else {
-                buffer.earlier(first, second)
+                admission.less_busy(first, second, buffer).unwrap_or_else(|| buffer.earlier(first, second))
             }
         };
         let next = held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))?;
@@ -313,8 +314,7 @@ impl Dispatcher {
         buffer: &Buffer,
         now: Instant,
     ) -> Option<Allowance> {
-        let gate = &self.gates[dest];
-        allowance(&gate.health, &gate.cursors, buffer, dest, queue_key, now)
+        allowance(&self.gates[dest].health, buffer, dest, queue_key, now)
     }
 
     /// The target cursor that is to read a row beyond its queue's allowance. Without one, a sweep finds the row.
@@ -337,9 +337,11 @@ impl Dispatcher {
         None
     }
 
-    /// Whether the target of a cursor is taking records.
+    /// Whether the target of a cursor is taking its oldest records. Only a sweep finds the newest.
     pub(super) fn is_draining(&self, cursor: usize, now: Instant) -> bool {
-        self.gates[cursor / TARGET_CURSORS].cursors.is_active(cursor % TARGET_CURSORS, now)
+        let gate = &self.gates[cursor / TARGET_CURSORS];
+        let owner = gate.cursors.active_owner(cursor % TARGET_CURSORS, now);
+        owner.is_some_and(|scope| !gate.health.admission().needs_newest(QueueKey { scope, is_repeat: false }))
     }
 
     /// How many rows a target cursor should read now.

@@ -86,7 +86,7 @@ struct Placement {
     dest: usize,
     token: i64,
     queue_key: QueueKey,
-    /// Whether it counts against an allowance of its queue.
+    /// Whether it waits in its own queue, and counts against any allowance of that.
     is_held: bool,
 }
 
@@ -602,7 +602,10 @@ impl LaneReader {
             let cursor = context.dispatcher.defer(dest, queue_key, record.held_back, context.now);
             return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
         }
-        Ok(Placement { dest, token, queue_key, is_held: allowance.is_some() })
+
+        // A target's cursor reads a run of its records, which must take turns with those of the other targets.
+        let is_from_run = matches!(context.job, Job::Target(_)) && queue_key.scope.is_target();
+        Ok(Placement { dest, token, queue_key, is_held: allowance.is_some() || is_from_run })
     }
 
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{PublishError, Publisher, Record, Relay, async_trait};
+use posthaste::{Message, PublishError, Publisher, Record, Relay, async_trait};
 use tokio::time::Instant;
 
 use super::server::{Layout, Server, event};
@@ -96,10 +96,41 @@ async fn sweeps_skip_the_backlogs_of_slow_servers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_small_servers_than_cursors_are_kept_busy() {
+async fn many_small_servers_are_kept_busy() {
     for tenants in [6, 8] {
         let (seconds, reads) = drain_small_servers(tenants, 30_000, 40).await;
         let ideal_seconds = 300.0 / tenants as f64;
-        assert!(seconds * 0.9 <= ideal_seconds && reads < 6.0, "{tenants}: {seconds} s, {reads} reads");
+        assert!(seconds * 0.9 <= ideal_seconds, "{tenants}: {seconds} s, {reads} reads");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backlogs_of_many_slow_servers_do_not_delay_a_fast_one() {
+    let slow = ["a", "b", "c", "d", "e", "f"];
+    let mut servers = servers(&slow.map(|name| (name, 4)));
+    servers.extend(self::servers(&[("fast", 300)]));
+    let fast = servers["fast"].clone();
+
+    let store = database(4);
+    enqueue(&store, &many(8_000, |key| event(slow[key % slow.len()], key, 800)));
+    let tenants = Tenants { servers, latency_limit: Some(secs(10)) };
+    let relay = Relay::recommended(Arc::new(store.clone())).publisher(tenants);
+    let _relay = start(relay.publish_timeout(secs(20)).seed(0));
+
+    enqueue(&store, &many(20, |key| event("fast", 10_000 + key, 100)));
+    pass(secs(30)).await;
+    assert_eq!(fast.delivered(), 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cursor_does_not_hide_the_messages_behind_a_backlog_that_hangs() {
+    let script = |it: &Record| if it.aggregate.aggregate_type() == "hangs" { Reply::Slow(60) } else { OK };
+    let receiver = Receiver::new(script).by_event_type();
+    let store = database(4);
+    for (kind, count) in [("hangs", 600), ("healthy", 400)] {
+        enqueue(&store, &many(count, |key| Message::new("tenant").aggregate(kind, key)));
+    }
+
+    let _relay = start(relay(&store, &receiver).window_rows(256));
+    within(secs(150), receiver.until_delivered(400)).await;
 }
