@@ -241,7 +241,6 @@ impl Dispatcher {
     }
 
     /// The record that has waited longest, among those whose target takes one now. Ready records of other targets are held.
-    /// Held records go first if their target is less busy.
     fn choose(&self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
         let admission = &self.gates[dest].health.admission();
         let mut ready = None;
@@ -276,7 +275,7 @@ impl Dispatcher {
             if admission.tests_with_newest(buffer, now) {
                 std::cmp::max_by_key(first, second, |id| buffer.position(*id))
             } else {
-                admission.less_busy(first, second, buffer).unwrap_or_else(|| buffer.earlier(first, second))
+                buffer.earlier(first, second)
             }
         };
         let next = held(false).chain(ready).reduce(better).or_else(|| held(true).reduce(better))?;

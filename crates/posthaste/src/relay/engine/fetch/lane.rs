@@ -603,7 +603,7 @@ impl LaneReader {
             return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
         }
 
-        // A target's cursor reads a run of its records, which must take turns with those of the other targets.
+        // A target's cursor reads a run of its records. Holding them lets the allowance limit that run.
         let is_from_run = matches!(context.job, Job::Target(_)) && queue_key.scope.is_target();
         Ok(Placement { dest, token, queue_key, is_held: allowance.is_some() || is_from_run })
     }

@@ -2,7 +2,6 @@
 //!
 //! The [parent module](super) defines the terms.
 
-use std::cmp::Ordering;
 use std::time::Instant;
 
 use super::blame::Judge;
@@ -54,25 +53,6 @@ impl Admission<'_> {
     /// of its records. A cursor of that target reads the others from the table again.
     fn is_flooding(&self, scope: Scope, buffer: &Buffer) -> bool {
         scope.is_target() && self.flood.is_of(scope) && buffer.quota(self.dest).is_slow()
-    }
-
-    /// Of two first tries for separate endpoints, the one whose target has fewer requests in flight.
-    pub(crate) fn less_busy(
-        &self,
-        first: MessageId,
-        second: MessageId,
-        buffer: &Buffer,
-    ) -> Option<MessageId> {
-        let load = |id| {
-            let QueueKey { scope, is_repeat } = buffer.waiting(id)?.queue_key;
-            let is_comparable = self.slots.is_none() && scope.is_target() && !is_repeat;
-            is_comparable.then(|| buffer.in_flight_at(self.dest, scope))
-        };
-        match load(first)?.cmp(&load(second)?) {
-            Ordering::Less => Some(first),
-            Ordering::Greater => Some(second),
-            Ordering::Equal => None,
-        }
     }
 
     /// Whether a queue competes for the shared slots as a failing one.

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{Message, PublishError, Publisher, Record, Relay, async_trait};
+use posthaste::{Destination, Message, PublishError, Publisher, Record, Relay, async_trait};
 use tokio::time::Instant;
 
-use super::server::{Layout, Server, event};
+use super::server::{Fate, Layout, Server, event};
 use crate::support::*;
 
 struct Tenants {
@@ -100,7 +100,7 @@ async fn many_small_servers_are_kept_busy() {
     for tenants in [6, 8] {
         let (seconds, reads) = drain_small_servers(tenants, 30_000, 40).await;
         let ideal_seconds = 300.0 / tenants as f64;
-        assert!(seconds * 0.9 <= ideal_seconds, "{tenants}: {seconds} s, {reads} reads");
+        assert!(seconds * 0.8 <= ideal_seconds && reads < 8.0, "{tenants}: {seconds} s, {reads} reads");
     }
 }
 
@@ -133,4 +133,27 @@ async fn a_cursor_does_not_hide_the_messages_behind_a_backlog_that_hangs() {
 
     let _relay = start(relay(&store, &receiver).window_rows(256));
     within(secs(150), receiver.until_delivered(400)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_tenant_keeps_its_rate_beside_backlogs_under_a_rate_limit() {
+    let servers = servers(&[("first", 300), ("second", 300), ("slow", 300), ("fast", 300)]);
+    let recovers_at = Instant::now() + secs(15);
+    let outage = move |_, _| if Instant::now() < recovers_at { Fate::Refused(429) } else { Fate::Served };
+    servers["first"].set_gateway(outage);
+    servers["second"].set_gateway(outage);
+
+    let store = database(4);
+    enqueue(&store, &many(25_000, |key| event(["first", "second"][key % 2], key, 5)));
+    let tenants = Tenants { servers: servers.clone(), latency_limit: Some(secs(10)) };
+    let destination = Destination::new("tenants", tenants).rate_limit(100, secs(1));
+    let relay = Relay::recommended(Arc::new(store.clone())).destination(destination).route("*", "tenants");
+    let _relay = start(relay.publish_timeout(secs(20)).seed(0));
+
+    for key in 0..120 {
+        enqueue(&store, &[event("slow", 30_000 + key, 2_000), event("fast", 40_000 + key, 20)]);
+        pass(secs(1)).await;
+    }
+    pass(secs(30)).await;
+    assert_eq!((servers["slow"].delivered(), servers["fast"].delivered()), (120, 120));
 }
