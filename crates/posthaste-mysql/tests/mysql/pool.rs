@@ -92,7 +92,8 @@ async fn rows_are_deleted_on_shared_connections() {
         database.execute("UPDATE outbox SET processed_at = NOW() - INTERVAL 2 YEAR").await;
         database.execute("UPDATE outbox_key SET created_at = NOW() - INTERVAL 2 YEAR").await;
         database.execute("UPDATE outbox_lane SET leased_until = NOW() - INTERVAL 2 YEAR").await;
-        assert_eq!(store.clean_up(&Cleanup::new(Duration::from_hours(1))).await.unwrap().processed, 1);
+        let cleanup = Cleanup::new(Duration::from_hours(1)).lock_name(&database.name);
+        assert_eq!(store.clean_up(&cleanup).await.unwrap().processed, 1);
         store
             .upkeep(&maintenance_request(
                 RelayId::random(),

@@ -101,7 +101,8 @@ fn cleanup_on_mysql_says_that_it_cannot_see_the_branches() {
         database.sql(&format!("GRANT SELECT, DELETE ON {{}}.{table} TO {{}}@'%'"));
         database.sql(&format!("UPDATE {{}}.{table} SET processed_at = processed_at - INTERVAL 2 DAY"));
     }
-    let cleanup = || run_at(&url, &["cleanup", "--once", "--retention", "24h"]);
+    let cleanup =
+        || run_at(&url, &["cleanup", "--once", "--retention", "24h", "--lock-name", &database.name]);
     let blind = cleanup();
     assert!(blind.code == 0 && format!("{blind:?}").contains("outbox_destination"), "{blind:?}");
     database.sql("GRANT SELECT ON {}.outbox_destination TO {}@'%'");

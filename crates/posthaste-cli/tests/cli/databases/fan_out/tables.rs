@@ -88,7 +88,7 @@ fn tables_that_only_look_like_branches_are_left_alone(pair: &Pair) {
         "doctor",
         "relay --drain --to null",
         "purge --older-than 1ms",
-        "cleanup --once --retention 1ms",
+        &pair.fixture.with_own_lock("cleanup --once --retention 1ms"),
     ] {
         pair.fixture.ok(&line.split(' ').collect::<Vec<_>>());
     }
@@ -206,7 +206,7 @@ fn the_cleanup_of_the_mysql_store_covers_the_branches() {
     sql(pair, "UPDATE outbox_to_a__branch SET processed_at = '2020-01-01'");
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let store = MySqlStore::new(MySqlOptions::new(pair.fixture.url())).unwrap();
-        let cleanup = Cleanup::new(Duration::from_hours(1)).limit(15);
+        let cleanup = Cleanup::new(Duration::from_hours(1)).limit(15).lock_name(&pair.fixture.mysql().name);
         for expected in [15, 5, 0] {
             assert_eq!(store.clean_up(&cleanup).await.unwrap().processed, expected);
         }
@@ -247,7 +247,7 @@ fn commands_warn_of_an_unmarked_branch_that_their_role_cannot_read_on_postgres_a
             "list",
             "purge --older-than 1d",
             "cancel --all",
-            "cleanup --once --retention 1d",
+            &fixture.with_own_lock("cleanup --once --retention 1d"),
             "relay --drain --to null",
         ] {
             let result = run_at(&url, &line.split(' ').collect::<Vec<_>>());

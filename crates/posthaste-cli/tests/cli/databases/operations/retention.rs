@@ -28,11 +28,8 @@ fn count(db: &Fixture, table: &str) -> usize {
     sql_at(&db.url(), &format!("SELECT concat(count(*), '') FROM {table}")).parse().unwrap()
 }
 
-/// Lock names are server-wide, so each MySQL test has its own.
 fn cleanup(db: &Fixture, command: &str) -> RunResult {
-    let is_mysql = db.url().starts_with("mysql");
-    let lock = if is_mysql { format!("--lock-name {}", db.mysql().name) } else { String::new() };
-    run(db, &format!("{command} {lock}"))
+    run(db, &db.with_own_lock(command))
 }
 
 #[matrix(sqlite, postgres, slow(mysql, mariadb), fixture = many_lanes)]

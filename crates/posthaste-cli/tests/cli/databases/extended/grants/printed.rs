@@ -13,7 +13,7 @@ fn every_role_works_with_its_printed_grants(site: &Site) {
     site.run_as("migrator", "migrate --partition month --add-branch a,b").succeeded();
     site.create_roles(&ROLES);
     site.grant(&ROLES);
-    let ok = |user, line| site.run_as(user, line).succeeded();
+    let ok = |user, line: &str| site.run_as(user, line).succeeded();
     let copies = || ok("viewer", "list --json").lines().count();
     let expire = || {
         for (branch, status) in [("a", 1), ("b", -1)] {
@@ -34,7 +34,7 @@ fn every_role_works_with_its_printed_grants(site: &Site) {
         ok("operator", line);
     }
     expire();
-    ok("cleaner", "cleanup --once --retention 1d --include-dead");
+    ok("cleaner", &site.db.with_own_lock("cleanup --once --retention 1d --include-dead"));
     assert_eq!(copies(), 0);
 
     site.deliver("e");
@@ -43,7 +43,10 @@ fn every_role_works_with_its_printed_grants(site: &Site) {
         assert!(site.db.run_line("migrate --print --grant partitioner=p").stderr.contains("must also own"));
         site.db.execute(&format!("GRANT {} TO {}", site.name("migrator"), site.name("partitioner")));
     }
-    ok("partitioner", "partitions --once --retention 1d --lookahead 200d --include-dead");
+    ok(
+        "partitioner",
+        &site.db.with_own_lock("partitions --once --retention 1d --lookahead 200d --include-dead"),
+    );
     assert_eq!(copies(), 0);
     assert!(ok("migrator", "migrate --remove-branch b").contains("removed the branch of b"));
 }
