@@ -118,6 +118,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          package-manager-cache: false
       - name: Build
         run: ops/release/build python-client typescript-client
       - name: Install each package

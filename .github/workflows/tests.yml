@@ -80,7 +80,7 @@ jobs:
       # Debian's Node.js is too old.
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
       - uses: ./.github/actions/micromamba
       - run: ci/github/install-rust

@@ -93,18 +93,11 @@ remedy_for_python() {
   fi
 }
 
+# Debian's Node.js is too old.
 remedy_for_node() {
-  local oldest=20.19 version
-  if has_programs node; then
-    version=$(node --version)
-  else
-    version=$(apt-cache --no-all-versions show nodejs | sed -n 's/^Version: //p') || true
-  fi
-
-  if [ -n "$version" ] && ! is_at_least $oldest "${version#v}"; then
-    echo "advice Install Node.js $oldest or later: https://nodejs.org"
-  elif ! has_programs node npm; then
-    echo packages nodejs npm
+  local oldest=26
+  if ! has_programs node npm || ! is_at_least "v$oldest" "$(node --version)"; then
+    echo "advice Install Node.js $oldest or later, with npm: https://nodejs.org"
   fi
 }
 

@@ -121,6 +121,18 @@ def test_the_command_installs_all_that_is_missing(machine: Machine) -> None:
     machine.run(f"{ALL_GIVEN} ./test", code=REACHED_CARGO)
 
 
+@pytest.mark.parametrize(
+    ("version", "is_accepted"), [(None, False), ("v24.11.0", False), ("v26.0.0", True), ("v27.1.0", True)]
+)
+def test_a_missing_or_old_node_gets_advice(machine: Machine, version: str | None, is_accepted: bool) -> None:
+    if version:
+        machine.add("node", f"echo {version}")
+        machine.add("npm", "")
+    output = machine.run("./test full browser", code=1)
+    assert ("Install Node.js 26 or later" in output) != is_accepted
+    assert "nodejs" not in only_command(output)
+
+
 def test_root_installs_by_itself(machine: Machine) -> None:
     machine.add("id", "echo 0")
     machine.run(f"{ALL_GIVEN} ./test", code=REACHED_CARGO)

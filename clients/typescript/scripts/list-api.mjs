@@ -1,12 +1,13 @@
 // Prints the public API for ci/api/clients, as one line for each fact that a program can depend on.
 
 import { fileURLToPath } from "node:url";
-import ts from "typescript";
+import * as ts from "typescript/ast";
+import { API, ModuleKind, SymbolFlags } from "typescript/sync";
 
 const entry = fileURLToPath(new URL("../dist/index.d.ts", import.meta.url));
-const program = ts.createProgram([entry], { module: ts.ModuleKind.Node16, types: [], noLib: true });
-const checker = program.getTypeChecker();
-const printer = ts.createPrinter({ removeComments: true });
+using api = new API();
+const program = api.createProgram([entry], { module: ModuleKind.NodeNext, types: [], noLib: true });
+const { checker } = program.getProject();
 
 /**
  * The exports, and the types that they refer to.
@@ -14,10 +15,15 @@ const printer = ts.createPrinter({ removeComments: true });
  */
 const reachable = new Set();
 
-/** @param {ts.Symbol | undefined} symbol */
+/** @param {import("typescript/sync").Symbol | undefined} symbol */
+function declarationsOf(symbol) {
+  return symbol?.declarations.flatMap((handle) => handle.resolve() ?? []) ?? [];
+}
+
+/** @param {import("typescript/sync").Symbol | undefined} symbol */
 function reach(symbol) {
-  const target = symbol && symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
-  for (const declaration of target?.declarations ?? []) {
+  const target = symbol && symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+  for (const declaration of declarationsOf(target)) {
     if (ts.isSourceFile(declaration.parent) || ts.isVariableDeclaration(declaration)) reachable.add(declaration);
   }
 }
@@ -30,8 +36,13 @@ function reachReferences(node) {
 
 /** @param {ts.Node} node */
 function text(node) {
-  const source = printer.printNode(ts.EmitHint.Unspecified, node, node.getSourceFile());
+  const source = api.printer.printNode(node);
   return source.replace(/\s+/g, " ").replace(/^(export )?(declare )?/, "");
+}
+
+/** @param {ts.Node} node */
+function nameOf(node) {
+  return "name" in node && node.name ? text(/** @type {ts.Node} */ (node.name)) : undefined;
 }
 
 /**
@@ -41,9 +52,9 @@ function text(node) {
  */
 function describe(node) {
   if (ts.isClassDeclaration(node) || ts.isInterfaceDeclaration(node)) return describeMembers(node);
-  if (!ts.isFunctionLike(node)) return [text(node)];
+  if (!ts.isSignatureDeclaration(node)) return [text(node)];
 
-  const name = node.name ? text(node.name) : "constructor";
+  const name = nameOf(node) ?? "constructor";
   const generics = node.typeParameters ? `<${node.typeParameters.map(text).join(", ")}>` : "";
   const result = node.type ? `: ${text(node.type)}` : "";
   const required = node.parameters.filter((parameter) => !parameter.questionToken).length;
@@ -57,12 +68,12 @@ function describe(node) {
 
 /** @param {ts.ClassDeclaration | ts.InterfaceDeclaration} node */
 function describeMembers(node) {
-  const members = [...node.members].filter((member) => !member.name || !ts.isPrivateIdentifier(member.name));
+  const members = [...node.members].filter((member) => !nameOf(member)?.startsWith("#"));
   const lines = [...(node.heritageClauses ?? []), ...members].flatMap(describe);
 
   // A new required member would break the objects that programs pass.
   if (ts.isInterfaceDeclaration(node)) {
-    const required = node.members.filter((member) => !member.questionToken).map((member) => member.name?.getText());
+    const required = node.members.filter((member) => !("postfixToken" in member && member.postfixToken)).map(nameOf);
     lines.push(`requires (${required.toSorted().join(", ")})`);
   }
   return lines.map((line) => `${node.name?.text} ${line.trim()}`);
@@ -73,7 +84,7 @@ const indexSymbol = index && checker.getSymbolAtLocation(index);
 if (!indexSymbol) throw new Error("the package is not built; run `npm run build`");
 
 for (const symbol of checker.getExportsOfModule(indexSymbol)) {
-  const isType = symbol.declarations?.every(ts.isTypeOnlyExportDeclaration);
+  const isType = declarationsOf(symbol).every(ts.isTypeOnlyExportDeclaration);
   console.log(`typescript exports the ${isType ? "type" : "value"} ${symbol.name}`);
   reach(symbol);
 }

@@ -2,11 +2,12 @@
 
 import { type Guard, withRows } from "./adapter.js";
 import { InvalidMessage } from "./errors.js";
-import { STRING_OR_NUMBER } from "./json.js";
 import type { CheckedMessage } from "./message.js";
 import type { Table } from "./names.js";
 import { asHex, textRows } from "./script.js";
 import type { Write } from "./write.js";
+
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gis;
 
 /** A double holds any number of up to 15 digits, unless it is extremely small. */
 const MAYBE_INEXACT = /\d(?:[\d.]{15}|e-\d{3})/i;

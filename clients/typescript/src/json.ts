@@ -4,7 +4,6 @@ import { InvalidMessage } from "./errors.js";
 import { decodeUtf8, kindOf } from "./fields.js";
 
 const MAX_DEPTH = 500;
-export const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gis;
 
 /**
  * Returns what `JSON.stringify` would, except that a bigint keeps its digits. Refuses a value that `JSON.stringify`
@@ -89,23 +88,13 @@ function refusal(key: string, problem: string): InvalidMessage {
 
 /** Returns what `JSON.parse` would, except that an integer beyond 2^53 becomes a bigint. */
 export function parse(text: string): unknown {
-  const rounded: unknown = JSON.parse(text);
-  if (!/\d{16}/.test(text)) return rounded;
-
-  // Node.js 20 does not give a reviver the source of a number. A second parse with quoted numbers provides it.
-  const quoted = text.replace(STRING_OR_NUMBER, (token) => (token.startsWith('"') ? token : `"${token}"`));
-  return restoreIntegers(rounded, JSON.parse(quoted));
+  // A reviver makes parsing much slower.
+  return /\d{16}/.test(text) ? JSON.parse(text, restoreInteger) : JSON.parse(text);
 }
 
-function restoreIntegers(value: unknown, source: unknown): unknown {
-  if (typeof value === "number") {
-    return !Number.isSafeInteger(value) && /^-?\d+$/.test(String(source)) ? BigInt(String(source)) : value;
-  }
-  if (typeof value !== "object" || value === null) return value;
-
-  const sources = source as Record<string, unknown>;
-  if (Array.isArray(value)) return value.map((item, index) => restoreIntegers(item, sources[index]));
-  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, restoreIntegers(item, sources[name])]));
+function restoreInteger(_name: string, value: unknown, context?: { source?: string }): unknown {
+  const source = context?.source ?? "";
+  return !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value;
 }
 
 /** Whether a content type is JSON, such as `application/json` or `application/ld+json; charset=utf-8`. */
