@@ -2,7 +2,7 @@
 #
 #   docker build -f ops/docker/Dockerfile -t posthaste:0.1.8 .
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 # Python collects the manual. The others are for librdkafka.
 RUN apt-get update && apt-get install -y --no-install-recommends g++ libssl-dev make pkg-config python3 zlib1g-dev
 WORKDIR /src

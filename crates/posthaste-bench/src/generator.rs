@@ -61,7 +61,7 @@ impl Generator {
             number if measured_before(row + 1) > number => self.message(number),
             number => self.backlog_message(row - number),
         });
-        let size = (MAX_BATCH_BYTES / self.load.payload_bytes.get()).min(MAX_BATCH_MESSAGES);
+        let size = (MAX_BATCH_BYTES / self.load.payload_bytes).min(MAX_BATCH_MESSAGES);
         std::iter::repeat_with(move || rows.by_ref().take(size).collect::<Vec<_>>())
             .take_while(|batch| !batch.is_empty())
     }

@@ -100,7 +100,7 @@ impl Suite {
 fn estimate(elapsed: Duration, done: usize, remaining: usize) -> String {
     let seconds = (elapsed.as_secs() * remaining as u64).checked_div(done as u64);
     let time = seconds.map(|seconds| humantime::format_duration(Duration::from_secs(seconds)));
-    time.map(|time| format!(" (about {time} left)")).unwrap_or_default()
+    time.map_or_default(|time| format!(" (about {time} left)"))
 }
 
 /// Runs one benchmark, and returns its report or error message. The outer error ends the suite.

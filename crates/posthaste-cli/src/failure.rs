@@ -138,7 +138,7 @@ pub(crate) fn diagnostic(label: &str, text: &str) {
 
 /// Names the outbox that a line is about, if the command works on many.
 pub(crate) fn outbox_prefix() -> String {
-    scope::name().map(|name| printable(&name) + ": ").unwrap_or_default()
+    scope::name().map_or_default(|name| printable(&name) + ": ")
 }
 
 pub(crate) fn warn(text: &str) {

@@ -118,7 +118,7 @@ pub(crate) fn lay_out(program: Command) -> Command {
 
 /// This runs at every start. Without `ansi`, the conversion would scan each text for styles to remove.
 fn text_of(help: Option<&StyledStr>) -> String {
-    help.map(|text| text.ansi().to_string()).unwrap_or_default()
+    help.map_or_default(|text| text.ansi().to_string())
 }
 
 /// Lists the commands with their descriptions, under the headings of [`GROUPS`].

@@ -116,7 +116,7 @@ pub(crate) fn parse_line(line: &[u8]) -> Result<Message, String> {
     if let Some(content_type) = field::<String>("content_type", line.content_type)? {
         message = message.content_type(content_type);
     }
-    for (name, value) in field("headers", line.headers)?.map(|Headers(headers)| headers).unwrap_or_default() {
+    for (name, value) in field("headers", line.headers)?.map_or_default(|Headers(headers)| headers) {
         message = message.header(name, value);
     }
     if let Some(key) = identifier("idempotency_key", line.idempotency_key)? {

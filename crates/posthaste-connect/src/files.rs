@@ -48,7 +48,7 @@ impl Snapshot {
         let recording = Recording { known: self.clone(), read: Self::default() };
         let _restore = Restore(RECORDING.replace(Some(recording)));
         let result = code();
-        (result, RECORDING.take().map(|recording| recording.read).unwrap_or_default())
+        (result, RECORDING.take().map_or_default(|recording| recording.read))
     }
 
     /// Whether it has a file that exists and can be read again.

@@ -33,7 +33,7 @@ pub fn split_hosts(text: &str) -> Result<Vec<String>, Error> {
         return Err(invalid(format!("it lists more than {MAX_URLS} hosts")));
     }
 
-    let login = credentials.map(|credentials| format!("{credentials}@")).unwrap_or_default();
+    let login = credentials.map_or_default(|credentials| format!("{credentials}@"));
     Ok(hosts.iter().map(|host| format!("{scheme}://{login}{host}{path}{query}")).collect())
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn merge(text: &str) -> Result<String, Error> {
         return Err(invalid("it lists several URLs that differ in more than their hosts; write one URL"));
     }
 
-    let login = first.credentials.map(|credentials| format!("{credentials}@")).unwrap_or_default();
+    let login = first.credentials.map_or_default(|credentials| format!("{credentials}@"));
     let hosts: Vec<_> = urls.iter().map(|(_, parts)| parts.address).collect();
     Ok(format!("{scheme}://{login}{}{}{}", hosts.join(","), last.path, last.query))
 }

@@ -165,7 +165,7 @@ fn redact(path_and_query: &Template) -> Template {
             .next()
             .and_then(|pair| pair.strip_suffix('='))
             .filter(|name| !name.contains('='));
-        let name = name.map(|name| hide_short_tokens(name) + "=").unwrap_or_default();
+        let name = name.map_or_default(|name| hide_short_tokens(name) + "=");
         format!("{}{separator}{name}", hide_short_tokens(path))
     })
 }

@@ -252,8 +252,7 @@ impl KafkaPublisher {
         if !route.is_cluster_up() {
             return self.timeout_error();
         }
-        let partition =
-            route.partition().map(|partition| format!(", partition {partition}")).unwrap_or_default();
+        let partition = route.partition().map_or_default(|partition| format!(", partition {partition}"));
         let reason = format!("timed out waiting for the leader of Kafka topic {:?}{partition}", route.name);
         self.unavailable(reason).with_scope(Unknown).with_timeout()
     }

@@ -116,7 +116,7 @@ impl Supervisor {
         let host = self.host_names();
         let address = address.map(tracing::field::display);
         let reason = fault.reason;
-        let source = fault.source.as_ref().map(ToString::to_string).unwrap_or_default();
+        let source = fault.source.as_ref().map_or_default(ToString::to_string);
         if self.last_logged.replace(reason) == Some(reason) {
             tracing::debug!(%host, address, reason, source, "{message}");
         } else {

@@ -29,10 +29,7 @@ impl Monitor {
 
     /// The router of the three endpoints. It is empty if metrics are disabled.
     pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
-        self.metrics
-            .clone()
-            .map(|metrics| endpoints::router(self.health.clone(), metrics))
-            .unwrap_or_default()
+        self.metrics.clone().map_or_default(|metrics| endpoints::router(self.health.clone(), metrics))
     }
 
     /// Whether no relay is stuck.

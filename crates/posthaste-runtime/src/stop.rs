@@ -42,7 +42,7 @@ impl Shutdown {
     /// Fails if the shutdown abandoned messages or left outcomes unrecorded.
     pub(crate) fn check<F: Failure>(&self, summary: &Summary) -> Result<(), F> {
         let abandoned = self.before.map_or(0, |before| summary.abandoned - before.abandoned);
-        let cause = self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
+        let cause = self.handle.snapshot().store_error.map_or_default(|error| format!(": {error}"));
         let mut problems = Vec::new();
         if abandoned > 0 {
             problems.push(format!("abandoned {} while being published", counted(abandoned, "message")));

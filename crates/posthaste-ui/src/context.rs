@@ -132,8 +132,7 @@ impl Context {
     pub(crate) fn scope(&self) -> Query {
         self.destination()
             .filter(|name| *name != OWN_TABLE)
-            .map(|name| Query::default().with("destination", name))
-            .unwrap_or_default()
+            .map_or_default(|name| Query::default().with("destination", name))
     }
 
     /// Refuses a destination whose messages cannot be selected, because an empty result would look healthy.

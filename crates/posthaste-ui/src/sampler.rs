@@ -124,7 +124,7 @@ impl Sampler {
     pub(crate) async fn sampled(&self) -> Snapshot {
         let mut receiver = self.snapshot.clone();
         let sampled = receiver.wait_for(|snapshot| !snapshot.history.is_empty()).await;
-        sampled.map(|snapshot| snapshot.clone()).unwrap_or_default()
+        sampled.map_or_default(|snapshot| snapshot.clone())
     }
 
     /// As [`sampled`](Self::sampled), with the counts and warnings that only a viewer needs.
@@ -161,11 +161,7 @@ impl Sampler {
 
     pub(crate) fn dead(&self) -> Count {
         let snapshot = self.snapshot.borrow();
-        snapshot
-            .latest
-            .as_ref()
-            .map(|(_, reading)| self.details.dead(reading, snapshot.version))
-            .unwrap_or_default()
+        snapshot.latest.as_ref().map_or_default(|(_, reading)| self.details.dead(reading, snapshot.version))
     }
 
     pub(crate) fn has_shown_failed_messages(&self) -> bool {

@@ -206,7 +206,7 @@ fn split_adopted(stored: &Texts, typed: &BTreeSet<String>) -> Option<(Headers, T
     let mut original = headers_from_json(headers.values.remove(ADOPTED)?.as_bytes());
     original.remove("from")?;
     for name in ["headers", "columns"] {
-        headers.extend(original.remove(name).map(|json| Headers::parse(json.as_bytes())).unwrap_or_default());
+        headers.extend(original.remove(name).map_or_default(|json| Headers::parse(json.as_bytes())));
     }
     Some((headers, original))
 }

@@ -72,7 +72,7 @@ impl Chart {
             .build_cartesian_2d(-0.2..last + 0.2, 0.0..(highest * 1.15).max(0.001))?;
         let category = |x: &f64| {
             let found = self.categories.iter().enumerate().find(|(at, _)| (x - *at as f64).abs() < 0.01);
-            found.map(|(_, name)| name.clone()).unwrap_or_default()
+            found.map_or_default(|(_, name)| name.clone())
         };
         let amount = |y: &f64| if highest < 10.0 { format!("{y:.2}") } else { group_digits(*y) };
         chart

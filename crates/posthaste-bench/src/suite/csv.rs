@@ -30,8 +30,8 @@ pub(super) fn render(entries: &[Entry]) -> String {
     let rows = entries.iter().filter_map(|Entry { point, report, .. }| {
         let report = report.as_ref()?;
         let labels = [&report.benchmark, &point.group, &point.series, &point.x].map(String::as_str).join(",");
-        let values = COLUMNS
-            .map(|(_, value)| value(&report.median).map(|value| format!("{value:.3}")).unwrap_or_default());
+        let values =
+            COLUMNS.map(|(_, value)| value(&report.median).map_or_default(|value| format!("{value:.3}")));
         Some(format!(
             "{labels},{},{},{}\n",
             report.median.messages,

@@ -59,8 +59,8 @@ impl Draft {
         adoption.reuses_ids = columns.key.is_reused;
 
         adoption.marks_rows = expressions.is_unsent().is_some();
-        adoption.sent_column = columns.marked().next().map(|it| it.name.clone()).unwrap_or_default();
-        adoption.sent_values = columns.status.as_ref().map(|it| it.values.clone()).unwrap_or_default();
+        adoption.sent_column = columns.marked().next().map_or_default(|it| it.name.clone());
+        adoption.sent_values = columns.status.as_ref().map_or_default(|it| it.values.clone());
         adoption.record_default(columns.default_status());
 
         // Forgetting the flag when the command is repeated must not delete rows.

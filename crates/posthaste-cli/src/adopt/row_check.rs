@@ -59,7 +59,7 @@ impl RowCheck<'_> {
             let fix = format!("{renew}, to record that; it does not publish these rows again");
             self.findings.push(Finding::warning(CHECK, message, fix));
         } else if has_lost_marks || has_unmarked && obstacles.against_mark().is_some() {
-            let cause = obstacles.against_mark().map(|it| format!(", because of {it}")).unwrap_or_default();
+            let cause = obstacles.against_mark().map_or_default(|it| format!(", because of {it}"));
             let message = format!("forwarded rows of {source} are not marked as sent{cause}");
             let fix = if adoption.version == 0 { renew } else { "keep the old relay stopped" };
             self.findings.push(Finding::warning(CHECK, message, fix));

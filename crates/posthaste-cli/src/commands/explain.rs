@@ -290,8 +290,7 @@ impl Printer {
         let bound = if keys.timed_out { "at least " } else { "" };
         for group in shared::by_cause(&keys.items) {
             for BlockingKey { key, blocked, blocker, .. } in &group {
-                let place =
-                    blocker.destination.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
+                let place = blocker.destination.as_ref().map_or_default(|name| format!(" at {name}"));
                 let by = if group.len() > 1 { shared::name_blocker(blocker) } else { String::new() };
                 self.title(
                     outbox,

@@ -179,7 +179,7 @@ impl Session {
                 let columns = statement.column_count();
                 let text = |value: ValueRef<'_>| match value {
                     ValueRef::Integer(number) => number.to_string(),
-                    other => other.as_bytes().map(lossy).unwrap_or_default(),
+                    other => other.as_bytes().map_or_default(lossy),
                 };
                 let rows = statement
                     .query_map([], |row| (0..columns).map(|at| row.get_ref(at).map(text)).collect())?;

@@ -206,7 +206,7 @@ fn milliseconds(variable: Option<Variable>, min: u32, default: u32) -> Duration 
 
 /// Parses `name=value,name=value`, with percent-encoded values. Skips an invalid entry with a warning.
 fn pairs<T, C: FromIterator<T>>(variable: Option<Variable>, convert: impl Fn(&str, &str) -> Option<T>) -> C {
-    let (variable, list) = variable.map(|it| (it.name, it.value)).unwrap_or_default();
+    let (variable, list) = variable.map_or_default(|it| (it.name, it.value));
     let parse = |entry: &str| {
         let (name, value) = entry.split_once('=').filter(|(name, _)| !name.trim().is_empty())?;
         convert(name.trim(), &percent_decode_str(value.trim()).decode_utf8().ok()?)

@@ -109,7 +109,7 @@ impl Settings {
         let user = self.plain(USER).unwrap_or("USER");
         let password = if self.get(PASSWORD).is_some() { ":***" } else { "" };
         let host = self.plain(HOST).unwrap_or("HOST");
-        let port = self.plain(PORT).map(|port| format!(":{port}")).unwrap_or_default();
+        let port = self.plain(PORT).map_or_default(|port| format!(":{port}"));
         let database = self.plain(DATABASE).unwrap_or("DATABASE");
 
         let modes =

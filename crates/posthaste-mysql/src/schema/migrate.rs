@@ -46,7 +46,7 @@ impl State {
     /// The `ALTER TABLE` clauses that make an existing table an outbox.
     fn adoption(&self, lanes: u16) -> Vec<String> {
         let definition = self.outbox.as_ref().filter(|_| !self.versions.contains(&OUTBOX));
-        definition.map(|definition| definition.changes(lanes)).unwrap_or_default()
+        definition.map_or_default(|definition| definition.changes(lanes))
     }
 }
 

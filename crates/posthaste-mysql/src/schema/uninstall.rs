@@ -15,7 +15,7 @@ const SIDE_TABLES: [&str; 6] = ["relay", "destination", "key", "inbox", "migrati
 /// The uninstall script, which finds the branches when it runs. On MySQL, it drops a branch's procedure only if the
 /// branch is among `destinations`.
 pub(crate) fn script(table: &MySqlTable, destinations: &[String]) -> String {
-    let qualifier = table.database().map(|name| MySqlTable::quote(name) + ".").unwrap_or_default();
+    let qualifier = table.database().map_or_default(|name| MySqlTable::quote(name) + ".");
     let mut branches = Vec::new();
     for destination in destinations {
         let name = MySqlTable::quote(&branch_table(&table.derived(""), destination));

@@ -214,7 +214,10 @@ async fn settled_row_with_the_same_created_ts_does_not_supply_the_payload() {
     );
     fixture.database.execute(&insert).await;
 
-    assert!(read(&fixture).await["large"].payload.as_deref() == Some(payload.as_bytes()));
+    assert!(
+        read(&fixture).await["large"].payload.as_deref() == Some(payload.as_bytes()),
+        "the payload differs"
+    );
 }
 
 /// A read repairs rows once, and may then find further wrong ones. Omitting those would let their successors overtake.
@@ -237,7 +240,7 @@ async fn row_with_wrong_created_ts_that_follows_a_repair_has_its_payload() {
     let records = fixture.store.read(&request).await.unwrap().records;
 
     assert_eq!(records.iter().map(|record| &record.event_type).collect::<Vec<_>>(), ["large"]);
-    assert!(records[0].payload.as_deref() == Some(payload.as_bytes()));
+    assert!(records[0].payload.as_deref() == Some(payload.as_bytes()), "the payload differs");
 }
 
 #[tokio::test]
@@ -261,7 +264,7 @@ async fn pending_twin_that_follows_a_repair_does_not_supply_the_payload() {
     let records = fixture.store.read(&request).await.unwrap().records;
 
     assert_eq!(records[0].event_type, "large");
-    assert!(records[0].payload.as_deref() == Some(payload.as_bytes()));
+    assert!(records[0].payload.as_deref() == Some(payload.as_bytes()), "the payload differs");
 }
 
 /// A header keeps its stored text. MySQL normalizes numbers, and MariaDB stores what the producer wrote.

@@ -68,7 +68,7 @@ fn hosts(parameters: &mut Parameters, authority: &[Host]) {
         names.extend(authority.iter().map(|host| host.name.clone()));
     }
     if ports.is_empty() {
-        ports.extend(authority.iter().map(|host| host.port.map(|port| port.to_string()).unwrap_or_default()));
+        ports.extend(authority.iter().map(|host| host.port.map_or_default(|port| port.to_string())));
     }
 
     for (name, list) in [("host", names), ("port", ports), ("hostaddr", parameters.take_all("hostaddr"))] {

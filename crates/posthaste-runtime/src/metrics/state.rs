@@ -84,7 +84,7 @@ fn collect_relay(samples: &mut Samples<'_>, snapshot: Option<&Snapshot>) {
 }
 
 fn collect_destinations(samples: &mut Samples<'_>, snapshot: Option<&Snapshot>) {
-    let all = snapshot.map(|snapshot| snapshot.destinations.as_slice()).unwrap_or_default();
+    let all = snapshot.map_or_default(|snapshot| snapshot.destinations.as_slice());
     let in_flight = all.iter().map(|it| (vec![("destination", &*it.name)], it.in_flight as f64));
     samples.gauges("in_flight", Sum, "Records being published", in_flight);
 
@@ -124,7 +124,7 @@ fn collect_destinations(samples: &mut Samples<'_>, snapshot: Option<&Snapshot>) 
 
 /// Collects the gauges of the relay's report. Target names are not labels, because messages choose them.
 fn collect_reports(samples: &mut Samples<'_>, snapshot: Option<&Snapshot>) {
-    let all = snapshot.map(|snapshot| snapshot.report.destinations.as_slice()).unwrap_or_default();
+    let all = snapshot.map_or_default(|snapshot| snapshot.report.destinations.as_slice());
     let mut gauge = |name, rule, help, value: fn(&DestinationReport) -> f64| {
         samples.gauges(name, rule, help, all.iter().map(|it| (vec![("destination", &*it.name)], value(it))));
     };

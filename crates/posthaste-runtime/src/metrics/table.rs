@@ -158,7 +158,7 @@ pub(super) fn collect(samples: &mut Samples<'_>, table: Option<&TableStats>) {
         "Relays with a valid lease",
         sample(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
     );
-    collect_destinations(samples, stats.map(|stats| stats.destinations.as_slice()).unwrap_or_default());
+    collect_destinations(samples, stats.map_or_default(|stats| stats.destinations.as_slice()));
     collect_backlogs(samples, reading);
 
     let age = latest.map(|(_, at)| at.elapsed().as_secs_f64());

@@ -32,7 +32,7 @@ impl<'a> Histories<'a> {
     }
 
     pub(crate) fn entries(&self, seq: i64) -> rusqlite::Result<Vec<HistoryEntry>> {
-        Ok(self.row(seq)?.map(|row| decode(&row.history)).unwrap_or_default())
+        Ok(self.row(seq)?.map_or_default(|row| decode(&row.history)))
     }
 
     /// Gives the copy that was just inserted into a branch the history of its original.

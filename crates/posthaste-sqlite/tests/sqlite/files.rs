@@ -150,7 +150,7 @@ async fn inspecting_an_outbox_writes_nothing() {
     other.redrive(&DeadSelection::All, Mode::DryRun).await.unwrap();
     other.migrate().await.unwrap();
     read_from(&other, None).await;
-    assert!(files() == before);
+    assert!(files() == before, "the files have changed");
     // The relay's token is still valid.
     assert_eq!(owner.settle(&records[1..], &Outcome::Processed).await.applied, 2);
 }

@@ -55,7 +55,7 @@ impl History {
 
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let subject = self.message.map(|number| format!("#{number} ")).unwrap_or_default();
+        let subject = self.message.map_or_default(|number| format!("#{number} "));
         writeln!(f, "{:9.3} {subject}{}", self.at.as_secs_f64(), self.text)
     }
 }

@@ -24,7 +24,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     let id = parse_id(&cx.segment)?;
     let all_destinations = messages::all_destinations(cx, &format!("messages/{id}"));
     let Some((message, explanation)) = find(cx, id).await? else {
-        let place = cx.destination().map(|name| format!(" at {name}")).unwrap_or_default();
+        let place = cx.destination().map_or_default(|name| format!(" at {name}"));
         let detail = format!(
             "There is no message {id}{place}. It may have been discarded, or deleted after publishing."
         );

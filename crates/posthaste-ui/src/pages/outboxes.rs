@@ -62,11 +62,7 @@ pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Res
 
     let mut rows: Vec<Row<'_>> = members.iter().map(|member| (member.name(), member.summary())).collect();
     rows.sort_by_key(|(name, summary)| {
-        (
-            Reverse(summary.as_ref().map(|summary| summary.urgency()).unwrap_or_default()),
-            summary.is_some(),
-            *name,
-        )
+        (Reverse(summary.as_ref().map_or_default(|summary| summary.urgency())), summary.is_some(), *name)
     });
     let body = html! {
         div.stack { @if let Some(warning) = site.outboxes.warning() { (notice(Tone::Warn, warning)) } }

@@ -15,7 +15,7 @@ pub struct Positions(BTreeMap<i64, i64>);
 impl Positions {
     /// All numbers above this one.
     pub fn after(position: i64) -> Self {
-        Self::from_iter([position.saturating_add(1)..=i64::MAX])
+        std::iter::once(position.saturating_add(1)..=i64::MAX).collect()
     }
 
     pub fn first(&self) -> Option<i64> {

@@ -1,7 +1,6 @@
 //! The retention cleanups that no running part does: those of retired branches, and the last one of a short run.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +47,7 @@ pub(super) async fn clean_before_exit(
 }
 
 /// Cleans the retired branches at the relay's interval, until it is dropped.
-pub(super) async fn expire_copies(blueprint: &Blueprint, parts: &[Arc<Shared>]) -> Infallible {
+pub(super) async fn expire_copies(blueprint: &Blueprint, parts: &[Arc<Shared>]) -> ! {
     if let Some(mut retired) = RetiredBranches::new(blueprint, parts) {
         loop {
             tokio::time::sleep(blueprint.settings.upkeep_every).await;

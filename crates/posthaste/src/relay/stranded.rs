@@ -1,7 +1,6 @@
 //! Reports the messages in branches that no relay serves.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,12 +36,12 @@ impl<'a> StrandedWatch<'a> {
     }
 
     /// Checks periodically until it is dropped.
-    pub(super) async fn run(&mut self) -> Infallible {
+    pub(super) async fn run(&mut self) -> ! {
         let interval = self.handle.idle_poll().saturating_mul(IDLE_POLLS_PER_CHECK);
         loop {
             self.check().await;
             if self.branches.is_empty() {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
             tokio::time::sleep(interval.clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
         }

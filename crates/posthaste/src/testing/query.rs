@@ -74,7 +74,7 @@ fn decode_row(row: Row) -> Result<EnqueuedMessage, Error> {
         id: MessageId::from_stored(id),
         event_type: text(event_type).unwrap_or_default(),
         aggregate: text(aggregate_id).map(|id| Key::new(&text(aggregate_type).unwrap_or_default(), &id)),
-        headers: headers.as_deref().map(headers_from_json).unwrap_or_default(),
+        headers: headers.as_deref().map_or_default(headers_from_json),
         payload: payload.map(Bytes::from),
         content_type: text(content_type),
         idempotency_key: text(key),

@@ -72,9 +72,9 @@ pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
         );
     }
     for baseline in &run.baselines {
-        let ratio = baseline.ratio.map(|ratio| format!("; ratio {ratio:.2}")).unwrap_or_default();
+        let ratio = baseline.ratio.map_or_default(|ratio| format!("; ratio {ratio:.2}"));
         let cpu = baseline.cpu_micros_per_message.filter(|micros| *micros >= 1.0);
-        let cpu = cpu.map(|micros| format!("; {micros:.0} µs of CPU per message")).unwrap_or_default();
+        let cpu = cpu.map_or_default(|micros| format!("; {micros:.0} µs of CPU per message"));
         table.field(
             &format!("  baseline: {}", baseline.what),
             format!("{}/s{ratio}{cpu}", group_digits(baseline.per_second)),
@@ -114,7 +114,7 @@ fn history(steps: &[HistoryStep]) -> Table {
     let mut table = Table::with_headings(&["step", "history", "ms", "ratio", "peak MiB"]);
     for step in steps {
         for (size, ratio) in [String::new(), number(step.ratio, 2)].into_iter().enumerate() {
-            let memory = step.peak_rss_bytes[size].map(|bytes| (bytes >> 20).to_string()).unwrap_or_default();
+            let memory = step.peak_rss_bytes[size].map_or_default(|bytes| (bytes >> 20).to_string());
             let millis = number(step.seconds[size] * 1e3, 1);
             let cells = [step.what.clone(), step.rows[size].to_string(), millis, ratio, memory];
             table.row(cells.into_iter().map(|cell| (cell, Style::Plain)).collect());
@@ -154,9 +154,7 @@ fn costs(rates: &[RateCost]) -> Table {
             ] {
                 let mut cells = vec![costs.rate.to_string(), format!("{prefix}{name}")];
                 cells.extend(columns.iter().map(|(_, places, value)| {
-                    value(usage)
-                        .map(|value| number(value, fixed_places.unwrap_or(*places)))
-                        .unwrap_or_default()
+                    value(usage).map_or_default(|value| number(value, fixed_places.unwrap_or(*places)))
                 }));
                 cells.extend(latency.iter().flat_map(|it| [number(it.p50_ms, 1), number(it.p99_ms, 1)]));
                 table.row(cells.into_iter().map(|cell| (cell, Style::Plain)).collect());

@@ -69,7 +69,7 @@ fn condition(cause: Cause) -> Option<&'static str> {
 /// What a key's own finding would have said about its blocker.
 pub(super) fn name_blocker(blocker: &Entry) -> String {
     let due = blocker.info.next_attempt_at.filter(|_| blocker.is_delayed);
-    let until = due.map(|at| format!(" until {}", timestamp(at))).unwrap_or_default();
+    let until = due.map_or_default(|at| format!(" until {}", timestamp(at)));
     format!(" by {}{until}", blocker.info.id)
 }
 

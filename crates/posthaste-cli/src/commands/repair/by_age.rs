@@ -56,7 +56,7 @@ async fn freed_keys(admin: Arc<dyn Admin>, purge: &Purge) -> Vec<String> {
     repair.include_dead = true;
     repair.limit = Some(purge.limit.min(MAX_ROUND));
 
-    Operations::new(admin).plan(&repair, |_| ()).await.map(|plan| plan.warnings()).unwrap_or_default()
+    Operations::new(admin).plan(&repair, |_| ()).await.map_or_default(|plan| plan.warnings())
 }
 
 #[async_trait(?Send)]

@@ -153,7 +153,7 @@ pub(crate) async fn failed_ids(table: &Table, rows: u32, range: DueRange) -> Res
     let mut add = |row: &Row| {
         *examined.entry(get(row, "lane")?).or_default() += get::<u64>(row, "examined")?;
         if get::<Option<Vec<u8>>>(row, "failed_id")?.is_some() {
-            let age = get::<Option<i64>>(row, "age")?.map(duration).unwrap_or_default();
+            let age = get::<Option<i64>>(row, "age")?.map_or_default(duration);
             found.ids.push((MessageId::from_stored(get_uuid(row, "failed_id")?), age));
         }
         Ok(())

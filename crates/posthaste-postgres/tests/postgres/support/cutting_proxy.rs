@@ -152,7 +152,7 @@ pub fn counts_every_message() -> bool {
 fn is_counted(message: &[u8], is_client: bool) -> bool {
     match message[0] {
         0 | b'Q' | b'P' | b'E' | b'S' if is_client => true,
-        kind => !is_client && [b'Z', b'A'].contains(&kind),
+        kind => !is_client && b"ZA".contains(&kind),
     }
 }
 

@@ -90,7 +90,7 @@ impl fmt::Display for Cursor {
         let parts: Vec<_> = positions.map(|at| format!("{:x}-{:032x}", at.major, at.minor)).collect();
         f.write_str(&parts.join("_"))?;
         self.parts.iter().try_for_each(|(name, cursor)| {
-            write!(f, "p~{name}~{}~", cursor.as_ref().map(Self::to_string).unwrap_or_default())
+            write!(f, "p~{name}~{}~", cursor.as_ref().map_or_default(Self::to_string))
         })
     }
 }
@@ -160,7 +160,7 @@ pub(crate) async fn run_all(tables: &[Table], limits: Limits, search: &Search) -
     let mut positions = match search.after.clone() {
         // The outbox had only its own table at the previous page.
         Some(cursor) if cursor.parts.is_empty() => [(String::new(), Some(cursor))].into(),
-        after => after.map(|cursor| cursor.parts).unwrap_or_default(),
+        after => after.map_or_default(|cursor| cursor.parts),
     };
     let mut pages = Vec::new();
     let mut ages = Vec::new();

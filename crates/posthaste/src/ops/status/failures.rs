@@ -130,7 +130,7 @@ impl Failures {
         let FailureGroup { event_type, error, count, .. } = group;
         let bound = if self.is_partial { "at least " } else { "" };
         let subject = if *count == 1 { "message has" } else { "messages have" };
-        let place = group.destination.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
+        let place = group.destination.as_ref().map_or_default(|name| format!(" at {name}"));
         let variety = match group.other_errors {
             0 => String::new(),
             others => format!(" with {} different errors, such as", others + 1),

@@ -106,7 +106,7 @@ impl Overtaken {
     }
 
     pub(super) fn warning(&self, table: &Table) -> Option<String> {
-        let to = table.destination().map(|name| format!(" to {name}")).unwrap_or_default();
+        let to = table.destination().map_or_default(|name| format!(" to {name}"));
         let Some(example) = &self.example else {
             return (self.is_incomplete && self.has_skipped).then(|| {
                 format!(

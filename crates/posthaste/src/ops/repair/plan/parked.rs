@@ -39,7 +39,7 @@ impl Parked {
         let mut freed = Vec::new();
         let is_complete = self.find_freed(&readers, &mut freed).await.unwrap_or(false) && !self.has_more;
 
-        let to = table.destination().map(|name| format!(" to {name}")).unwrap_or_default();
+        let to = table.destination().map_or_default(|name| format!(" to {name}"));
         let keys = match (freed.as_slice(), is_complete) {
             ([], true) => return None,
             ([], false) => "a parked key".to_owned(),

@@ -183,7 +183,7 @@ impl Deferred {
     pub(super) fn begin_sweep(&mut self, covered: Position, progress: impl Fn(Cursor) -> Progress) {
         let waiting = self.shared.remove(&Cursor::NextSweep);
         let mut needed = waiting.as_ref().map_or(Position::START, |waiting| waiting.span.last);
-        let mut members = waiting.map(|waiting| waiting.members).unwrap_or_default();
+        let mut members = waiting.map_or_default(|waiting| waiting.members);
         let mut last = covered;
 
         for (cursor, shared) in &mut self.shared {
