@@ -13,16 +13,18 @@ use tokio_rustls::rustls::CertificateError;
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
+use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::oid::db::{rfc4519, rfc5280};
 use x509_cert::der::{Decode, Encode, EncodeValue};
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName};
-use x509_cert::spki::AlgorithmIdentifierOwned;
-use x509_cert::{Certificate, Version};
+use x509_cert::{AlgorithmIdentifier, Version};
 
 const MAX_INTERMEDIATES: u8 = 6;
 
+/// The default profile can change the encoding of a date, after which the signature no longer matches.
+type Certificate = CertificateInner<Raw>;
 type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
 
 fn parse(der: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {
@@ -32,21 +34,21 @@ fn parse(der: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {
 fn extension<'a, T: Decode<'a> + AssociatedOid>(
     cert: &'a Certificate,
 ) -> Result<Option<T>, CertificateError> {
-    let found = cert.tbs_certificate.get::<T>().map_err(|_| CertificateError::BadEncoding)?;
+    let found = cert.tbs_certificate().get_extension::<T>().map_err(|_| CertificateError::BadEncoding)?;
     Ok(found.map(|(_critical, extension)| extension))
 }
 
 pub(super) fn public_key(
     der: &CertificateDer<'_>,
 ) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
-    let key = parse(der)?.tbs_certificate.subject_public_key_info.to_der();
+    let key = parse(der)?.tbs_certificate().subject_public_key_info().to_der();
     key.map(Into::into).map_err(|_| CertificateError::BadEncoding)
 }
 
 /// Whether webpki rejects this server certificate whoever issued it.
 pub(super) fn is_legacy(der: &CertificateDer<'_>) -> bool {
     parse(der).is_ok_and(|cert| {
-        cert.tbs_certificate.version == Version::V1
+        cert.tbs_certificate().version() == Version::V1
             || matches!(extension(&cert), Ok(Some(BasicConstraints { ca: true, .. })))
     })
 }
@@ -78,8 +80,9 @@ pub(super) fn verify_chain(
     let intermediates: Vec<_> =
         intermediates.iter().take(MAX_INTERMEDIATES.into()).filter_map(usable).collect();
     for depth in 0..=MAX_INTERMEDIATES {
-        let mut roots =
-            roots.iter().filter(|root| root.tbs_certificate.version == Version::V1 || may_issue(root, depth));
+        let mut roots = roots
+            .iter()
+            .filter(|root| root.tbs_certificate().version() == Version::V1 || may_issue(root, depth));
         if roots.any(|root| issued(root, current, algorithms)) {
             return Ok(());
         }
@@ -91,7 +94,7 @@ pub(super) fn verify_chain(
 
 /// Checks what every certificate in a server's chain must satisfy.
 fn check_usable(cert: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
-    let validity = &cert.tbs_certificate.validity;
+    let validity = cert.tbs_certificate().validity();
     if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
         return Err(CertificateError::NotValidYet);
     }
@@ -99,7 +102,7 @@ fn check_usable(cert: &Certificate, now: UnixTime) -> Result<(), CertificateErro
         return Err(CertificateError::Expired);
     }
     let known = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID, SubjectAltName::OID];
-    let mut extensions = cert.tbs_certificate.extensions.iter().flatten();
+    let mut extensions = cert.tbs_certificate().extensions().into_iter().flatten();
     if extensions
         .any(|it| it.extn_id == NameConstraints::OID || (it.critical && !known.contains(&it.extn_id)))
     {
@@ -121,12 +124,12 @@ fn may_issue(cert: &Certificate, depth: u8) -> bool {
 }
 
 fn issued(issuer: &Certificate, cert: &Certificate, algorithms: Algorithms<'_>) -> bool {
-    let body = &cert.tbs_certificate;
-    body.issuer == issuer.tbs_certificate.subject
+    let body = cert.tbs_certificate();
+    body.issuer() == issuer.tbs_certificate().subject()
         && body.to_der().is_ok_and(|message| {
             let mut named =
-                algorithms.iter().filter(|it| is_algorithm(&body.signature, &it.signature_alg_id()));
-            named.any(|algorithm| signed(issuer, *algorithm, &message, cert.signature.raw_bytes()))
+                algorithms.iter().filter(|it| is_algorithm(body.signature(), &it.signature_alg_id()));
+            named.any(|algorithm| signed(issuer, *algorithm, &message, cert.signature().raw_bytes()))
         })
 }
 
@@ -147,12 +150,12 @@ fn signed(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let key = &signer.tbs_certificate.subject_public_key_info;
+    let key = signer.tbs_certificate().subject_public_key_info();
     is_algorithm(&key.algorithm, &algorithm.public_key_alg_id())
         && algorithm.verify_signature(key.subject_public_key.raw_bytes(), message, signature).is_ok()
 }
 
-fn is_algorithm(identifier: &AlgorithmIdentifierOwned, expected: &[u8]) -> bool {
+fn is_algorithm(identifier: &AlgorithmIdentifier, expected: &[u8]) -> bool {
     let mut encoded = Vec::new();
     identifier.encode_value(&mut encoded).is_ok() && encoded == expected
 }
@@ -182,7 +185,7 @@ pub(super) fn has_name(der: &CertificateDer<'_>, name: &ServerName<'_>) -> bool 
             _ => {}
         }
     }
-    let mut subject = cert.tbs_certificate.subject.0.iter().flat_map(|part| part.0.iter());
+    let mut subject = cert.tbs_certificate().subject().iter();
     common_name_counts && subject.find(|it| it.oid == rfc4519::CN).is_some_and(|it| matches(it.value.value()))
 }
 
@@ -191,7 +194,9 @@ mod tests {
     use std::time::Duration;
 
     use rcgen::BasicConstraints::{Constrained, Unconstrained};
-    use rcgen::{CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+    use rcgen::{CertificateParams, DnType, IsCa, Issuer, KeyPair, SigningKey, date_time_ymd};
+    use x509_cert::der::asn1::BitString;
+    use x509_cert::der::{Any, Tag};
 
     use super::*;
 
@@ -247,6 +252,28 @@ mod tests {
             let (same_name, _) = issue("root", None, none);
             assert!(verify_chain(&leaf, &sent, &[same_name], now, algorithms).is_err(), "{case}");
         }
+    }
+
+    /// RFC 5280 reserves `GeneralizedTime` for the years from 2050, but OpenSSL accepts it for any year.
+    #[test]
+    fn a_signature_covers_the_dates_as_they_were_encoded() {
+        const VALIDITY: usize = 4;
+        let (root, signer) = issue("root", None, |_| {});
+        let (leaf, _) = issue("leaf", Some(&signer), |_| {});
+
+        let date = |text: &str| Any::new(Tag::GeneralizedTime, text.as_bytes()).unwrap();
+        let mut parts = Vec::<Any>::from_der(&leaf).unwrap();
+        let mut body: Vec<Any> = parts[0].decode_as().unwrap();
+        body[VALIDITY] = Any::encode_from(&vec![date("20200101000000Z"), date("20400101000000Z")]).unwrap();
+
+        let signature = signer.key().sign(&body.to_der().unwrap()).unwrap();
+        parts[0] = Any::encode_from(&body).unwrap();
+        parts[2] = Any::encode_from(&BitString::from_bytes(&signature).unwrap()).unwrap();
+        let leaf = parts.to_der().unwrap().into();
+
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
+        let algorithms = crate::tls::provider().signature_verification_algorithms.all;
+        assert_eq!(verify_chain(&leaf, &[], &[root], now, algorithms), Ok(()));
     }
 
     #[test]

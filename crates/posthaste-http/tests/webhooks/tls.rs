@@ -12,6 +12,7 @@ use posthaste_testkit::record;
 use rcgen::{CertifiedKey, KeyPair};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
@@ -31,11 +32,15 @@ pub(crate) async fn serve(upstream: SocketAddr, directory: &Path, host: &str) ->
 
 pub(crate) fn acceptor(directory: &Path, host: &str) -> TlsAcceptor {
     posthaste_connect::install_default_provider();
+    let provider = CryptoProvider::get_default().unwrap();
     let server = identity(&directory.join("ca_file"), host);
     let mut roots = RootCertStore::empty();
     roots.add(identity(&directory.join("cert_file"), "client").cert.der().clone()).unwrap();
-    let config = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(roots.into()).build().unwrap())
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+    let config = ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.build().unwrap())
         .with_single_cert(
             vec![server.cert.der().clone()],
             server.signing_key.serialize_der().try_into().unwrap(),

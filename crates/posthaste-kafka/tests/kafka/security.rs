@@ -11,6 +11,7 @@ use posthaste_testkit::broker::{Broker, LONG_TIMEOUT, create_certificates, event
 use posthaste_testkit::record;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -40,11 +41,15 @@ async fn sasl_plain_logs_in() {
 /// Terminates TLS for the broker, which has none, and requires a client certificate.
 async fn tls_proxy(directory: &Path, broker: String) -> SocketAddr {
     posthaste_connect::install_default_provider();
+    let provider = CryptoProvider::get_default().unwrap();
     let certificate = |name| CertificateDer::from_pem_file(directory.join(name)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca.crt")).unwrap();
-    let config = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(roots.into()).build().unwrap())
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+    let config = ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.build().unwrap())
         .with_single_cert(
             vec![certificate("server.crt")],
             PrivateKeyDer::from_pem_file(directory.join("server.key")).unwrap(),

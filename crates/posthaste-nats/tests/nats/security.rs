@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -140,10 +141,15 @@ async fn tls_first_begins_with_the_handshake() {
     let (directory, upstream) = (server.process.directory(), server.address());
     create_certificates(directory);
     posthaste_connect::install_default_provider();
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(
-        vec![CertificateDer::from_pem_file(directory.join("server.crt")).unwrap()],
-        PrivateKeyDer::from_pem_file(directory.join("server.key")).unwrap(),
-    );
+    let provider = CryptoProvider::get_default().unwrap();
+    let config = ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![CertificateDer::from_pem_file(directory.join("server.crt")).unwrap()],
+            PrivateKeyDer::from_pem_file(directory.join("server.key")).unwrap(),
+        );
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!(

@@ -29,6 +29,7 @@ async fn proxy(upstream: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBu
     let certificate = params.signed_by(&key, &Issuer::new(ca_params, ca_key)).unwrap();
     let chain = vec![CertificateDer::from(certificate.der().to_vec())];
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
+    #[allow(deprecated, reason = "newer rustls versions recommend a provider that needs CMake to build")]
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
