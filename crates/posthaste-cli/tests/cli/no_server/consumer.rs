@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderValue};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use posthaste::internal::signing_keys;
 use posthaste::webhook::{Verifier, WebhookEvent};
@@ -43,7 +43,9 @@ pub(super) fn deliver(fixture: &Fixture, options: &[&str]) -> Vec<Request> {
 }
 
 fn header_map(headers: &BTreeMap<String, String>) -> HeaderMap {
-    headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
+    // Like a server, this accepts UTF-8. `HeaderValue::from_str` accepts only ASCII.
+    let from_bytes = |value: &String| HeaderValue::from_bytes(value.as_bytes()).unwrap();
+    headers.iter().map(|(name, value)| (name.parse().unwrap(), from_bytes(value))).collect()
 }
 
 pub(super) fn parse_all(requests: &[Request], secret: &str) -> Vec<WebhookEvent> {
