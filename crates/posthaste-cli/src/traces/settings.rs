@@ -142,7 +142,8 @@ fn take_credentials(url: &mut Url) -> Option<HeaderValue> {
 }
 
 fn secret_header(value: &str) -> Option<HeaderValue> {
-    let mut value = HeaderValue::from_str(value).ok()?;
+    // `HeaderValue::from_str` would refuse text that is not ASCII.
+    let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

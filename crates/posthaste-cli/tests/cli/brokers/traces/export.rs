@@ -40,7 +40,7 @@ fn each_protocol_carries_spans_headers_and_the_resource() {
         let collector = Collector::new();
         let variables = [
             (PROTOCOL, protocol),
-            (HEADERS, "api-key=s3cret%2520%20a=b, tenant = acme,"),
+            (HEADERS, "api-key=s3cret%2520%20a=b, tenant = m%C3%BCller,"),
             ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", ""),
             ("OTEL_EXPORTER_OTLP_COMPRESSION", compression),
             ("OTEL_RESOURCE_ATTRIBUTES", "team=a%2Cb"),
@@ -54,7 +54,7 @@ fn each_protocol_carries_spans_headers_and_the_resource() {
         let export = collector.exports().remove(0);
         let headers =
             ["content-type", "api-key", "tenant", "authorization"].map(|name| &export.headers[name]);
-        assert_eq!(headers, [content_type, "s3cret%20 a=b", "acme", "Basic YW5uOnMzY3JldA=="]);
+        assert_eq!(headers, [content_type, "s3cret%20 a=b", "müller", "Basic YW5uOnMzY3JldA=="]);
         let is_compressed =
             ["content-encoding", "grpc-encoding"].iter().any(|it| export.headers.contains_key(*it));
         assert_eq!(is_compressed, compression == "gzip");
