@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { Migrator } from "kysely";
+import { Migrator } from "kysely/migration";
 import { Inbox, Outbox, drizzleTablesFilter } from "posthaste-client";
 
 import { render } from "../dist/install.js";
