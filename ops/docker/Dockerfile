@@ -1,6 +1,6 @@
 # The relay in a small image. From the root of the repository:
 #
-#   docker build -f ops/docker/Dockerfile -t posthaste:0.1.8 .
+#   docker build -f ops/docker/Dockerfile -t posthaste:0.2.0 .
 
 FROM rust:1.100-slim-bookworm AS build
 # Python collects the manual. The others are for librdkafka.

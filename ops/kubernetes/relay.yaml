@@ -1,7 +1,7 @@
 # Two relays that share the outbox's lanes. Load the image into the cluster, or push it to your registry and change
 # its name below. Then create a Secret with the URLs:
 #
-#   docker build -f ops/docker/Dockerfile -t posthaste:0.1.8 .
+#   docker build -f ops/docker/Dockerfile -t posthaste:0.2.0 .
 #   kubectl create secret generic posthaste --from-file=database-url --from-file=rabbitmq-url
 #   kubectl apply -f ops/kubernetes/relay.yaml
 apiVersion: v1
@@ -61,7 +61,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: config
-          image: &image posthaste:0.1.8
+          image: &image posthaste:0.2.0
           imagePullPolicy: IfNotPresent
           args: ["config", "check", "--config", "/etc/posthaste/posthaste.toml"]
           resources: &resources
