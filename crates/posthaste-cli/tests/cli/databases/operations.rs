@@ -1,6 +1,7 @@
 //! The on-call commands: search, explain, repair and doctor.
 
 mod confirmation;
+mod deletions;
 mod doctor;
 mod doctor_mysql;
 mod doctor_postgres;
