@@ -1,7 +1,6 @@
-"""Deletes the recordings of a release that say nothing new: python3 ci/releases/drop_copies.py VERSION
+"""Deletes the dumps of a release that have no format of their own: python3 ci/releases/drop_copies.py VERSION
 
-A dump is a copy if an earlier one has the same schema and the same kinds of rows. The tests use the latest earlier file
-in place of a missing one.
+A dump is a copy if an earlier one has the same schema and the same kinds of rows.
 """
 
 import re

@@ -14,7 +14,8 @@ from posthaste_client._install import render
 from posthaste_client._names import parse_table
 
 RELEASED = ROOT / "crates/posthaste-cli/tests/cli/releases/released"
-VERSIONS = [line.split()[0] for line in (RELEASED / "releases.txt").read_text("utf-8").splitlines()]
+# The releases whose plain outbox has a format of its own.
+FORMATS = sorted(dump.parent.name for dump in RELEASED.glob("*/postgres.sql"))
 # Their tables have plain names, a hash, shortened side tables, and shortened names.
 BRANCHES = ",".join(["audit", "Audit-log", "x" * 40, "x" * 46, "x" * 64])
 
@@ -170,9 +171,7 @@ def test_clear_empties_only_the_outboxs_own_branches(db):
 
 
 def load_release(db, release):
-    """A release without its own dump shares the latest earlier one."""
-    dumps = [RELEASED / version / f"{db.kind}.sql" for version in VERSIONS[: VERSIONS.index(release) + 1]]
-    script = next(dump for dump in reversed(dumps) if dump.exists()).read_text("utf-8")
+    script = (RELEASED / release / f"{db.kind}.sql").read_text("utf-8")
     if db.kind == "postgres":
         db.sql(script.replace("posthaste_fixture", "public"))
     elif db.kind == "sqlite":
@@ -186,8 +185,8 @@ def load_release(db, release):
 
 
 @on("postgres", "mysql", "sqlite", *repeats("mariadb"))
-@pytest.mark.parametrize("release", VERSIONS)
-def test_the_outbox_of_each_release_works(db, release):
+@pytest.mark.parametrize("release", FORMATS)
+def test_the_outbox_of_each_format_works(db, release):
     load_release(db, release)
     before = db.count("outbox")
     # This adds the routine to the first release, which has none.

@@ -1,19 +1,24 @@
 //! An adopted table, its triggers and a relay's report keep working as a released binary wrote them (`ci/releases/record-fixtures`).
 
-use posthaste_test_macros::{matrix, slow_repeat};
+use posthaste_test_macros::matrix;
 use serde_json::{Value, json};
 
-use super::{every_release, has_adoption, is_at_least, load, recorded, releases, sample};
+use super::{Contents, Dump};
 use crate::databases::adopt::renames::rename_triggers;
 use crate::support::{EVENTS, Engine, Fixture, Schema, field, until};
 
-fn restore(engine: Engine, database: &str, release: &str) -> Fixture {
+/// The triggers of this release reuse ids on SQLite.
+const REUSES_IDS: &str = "0.1.2";
+/// The triggers of this release overwrite a status that the application has set.
+const OVERWRITES_STATUSES: &str = "0.1.7";
+
+fn restore(engine: Engine, release: &str) -> Fixture {
     let db = match engine {
         // The names of the triggers contain a hash of the schema's name.
         Engine::Postgres => Fixture::bare_in(Schema::named("posthaste_adopted")),
         _ => Fixture::bare_on(engine),
     };
-    load(&db, database, &recorded(release, &format!("{database}-adopted.sql")));
+    Dump::of(release, engine, Contents::AdoptedTable).load_into(&db);
     db
 }
 
@@ -39,7 +44,7 @@ fn check_forwarding(db: &Fixture, left: &str) {
     assert_eq!(field(&db.list(&["--state", "dead"]), "last_error"), ["no route"]);
     assert_eq!(field(&db.list(&["--state", "waiting"]), "event_type"), ["delayed"]);
 
-    let _relay = db.start(&["relay", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
+    let _relay = db.start(&["relay", "--to=stdout", "--keep-idempotency-keys=1ms", "--upkeep-every=100ms"]);
     until("the receipts have expired", || db.value("SELECT count(*) FROM outbox_key") == "0");
     assert_eq!(db.value("SELECT count(*) FROM events"), left);
 }
@@ -69,14 +74,13 @@ fn check_report(db: &Fixture) {
 }
 
 #[matrix(sqlite, postgres, mysql, mariadb)]
-#[slow_repeat(every_release)]
 fn a_released_adoption_keeps_working(engine: Engine) {
-    let database = engine.key();
-    for release in sample(releases().filter(|release| has_adoption(release))) {
-        let db = restore(engine, database, release);
+    for dump in Dump::all(engine, Contents::AdoptedTable) {
+        let release = dump.release.as_str();
+        let db = restore(engine, release);
         db.run_line("migrate --check").succeeded();
-        let reuses_ids = engine == Engine::Sqlite && release == "0.1.2";
-        let overwrites = is_at_least(release, "0.1.6");
+        let reuses_ids = engine == Engine::Sqlite && release == REUSES_IDS;
+        let overwrites = release == OVERWRITES_STATUSES;
         assert_eq!(adoption_severity(&db), if reuses_ids || overwrites { "warning" } else { "ok" });
         assert_eq!(db.findings().contains("overwrites any status"), overwrites);
         assert_eq!(db.findings().contains("SQLite reuses that id"), reuses_ids);
@@ -88,7 +92,7 @@ fn a_released_adoption_keeps_working(engine: Engine) {
         check_undo(&db);
         drop(db);
 
-        let db = restore(engine, database, release);
+        let db = restore(engine, release);
         db.run_line("migrate").succeeded();
         rename_triggers(&db, "_gho");
         assert_eq!(db.adopt(EVENTS)["imported"], 0);
@@ -96,13 +100,13 @@ fn a_released_adoption_keeps_working(engine: Engine) {
         check_forwarding(&db, db.pick("2", "1", "1"));
         drop(db);
 
-        check_report(&restore(engine, database, release));
+        check_report(&restore(engine, release));
     }
 }
 
 #[matrix(sqlite, postgres, mysql, slow(mariadb))]
 fn adopting_again_replaces_the_trigger_that_overwrites_a_status(engine: Engine) {
-    let db = restore(engine, engine.key(), "0.1.7");
+    let db = restore(engine, OVERWRITES_STATUSES);
     assert_eq!(db.adopt(EVENTS)["changed"], true);
 
     db.execute("UPDATE events SET state = 'archived' WHERE topic = 'forwarded'");
@@ -112,7 +116,7 @@ fn adopting_again_replaces_the_trigger_that_overwrites_a_status(engine: Engine) 
 
 #[matrix(sqlite, postgres, slow(mysql, mariadb))]
 fn the_receipts_of_a_released_import_make_no_archived_row_look_missed(engine: Engine) {
-    let db = restore(engine, engine.key(), "0.1.7");
+    let db = restore(engine, OVERWRITES_STATUSES);
     let receipt = db.pick("idempotency_key", "key", "idempotency_key");
     db.execute(&format!("DELETE FROM outbox_key WHERE {receipt} LIKE '%:4'"));
     // This row lies between imported ones, as if it had been sent before the adoption.
@@ -126,7 +130,7 @@ fn the_receipts_of_a_released_import_make_no_archived_row_look_missed(engine: En
 
 #[test]
 fn adopting_again_replaces_the_sqlite_trigger_that_reverts_updates() {
-    let db = restore(Engine::Sqlite, "sqlite", "0.1.7");
+    let db = restore(Engine::Sqlite, OVERWRITES_STATUSES);
     let options = format!("{EVENTS} --keep-rows");
     db.adopt(&options);
     // 0.1.7 installs this trigger on a table that keeps its rows and has lost a mark.
@@ -145,7 +149,7 @@ fn adopting_again_replaces_the_sqlite_trigger_that_reverts_updates() {
 
 #[test]
 fn doctor_names_what_the_released_sqlite_triggers_get_wrong() {
-    let db = restore(Engine::Sqlite, "sqlite", "0.1.2");
+    let db = restore(Engine::Sqlite, REUSES_IDS);
     db.execute(
         "ALTER TABLE events ADD aggregatetype TEXT; ALTER TABLE events ADD tracingspancontext TEXT; \
          CREATE TRIGGER frozen BEFORE UPDATE ON events BEGIN SELECT RAISE(IGNORE); END; \

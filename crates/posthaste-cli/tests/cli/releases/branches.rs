@@ -1,13 +1,13 @@
 //! Branches that a released binary wrote (`ci/releases/record-fixtures`) keep their meaning.
 
-use posthaste_test_macros::{matrix, slow_repeat};
+use posthaste_test_macros::matrix;
 use posthaste_test_support::Receiver;
 
-use super::{every_release, has_fan_out, load, recorded, releases, sample};
+use super::{Contents, Dump};
 use crate::support::{Engine, Fixture, field};
 
 pub(super) const CONFIG: &str = "--config=fan-out.toml";
-pub(super) const DESTINATIONS: [&str; 2] = ["audit", "broker"];
+const DESTINATIONS: [&str; 2] = ["audit", "broker"];
 
 /// Writes the file of [`CONFIG`], which sends every message to a webhook for each of the [`DESTINATIONS`].
 pub(super) fn webhooks(fixture: &Fixture) -> [Receiver; 2] {
@@ -26,12 +26,9 @@ fn header(receiver: &Receiver, name: &str) -> Vec<String> {
 }
 
 #[matrix(sqlite, postgres, mysql, mariadb)]
-#[slow_repeat(every_release)]
 fn released_branches_work_without_migrating(engine: Engine) {
-    let database = engine.key();
-    for release in sample(releases().filter(|release| has_fan_out(release))) {
-        let fixture = &Fixture::bare_on(engine);
-        load(fixture, database, &recorded(release, &format!("{database}-branches.sql")));
+    for dump in Dump::all(engine, Contents::Branches) {
+        let fixture = &dump.restore(engine);
         let [audit, broker] = webhooks(fixture);
         let event_types = |receiver| header(receiver, "x-outbox-event-type");
         // The recorded messages are older than any usual retention period.

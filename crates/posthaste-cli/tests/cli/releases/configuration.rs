@@ -1,89 +1,104 @@
-//! Released configuration keys still take effect.
+//! The files from the last release's `init` give the same retries and the same schema as they did in that release.
 
-use std::process::Command;
+use std::fs;
 
-use posthaste_test_macros::tier;
+use lapin::options::BasicGetOptions;
+use lapin::{Connection, ConnectionProperties};
+use posthaste_test_macros::{matrix, needs};
 use posthaste_test_support::Receiver;
+use posthaste_test_support::shared::rabbitmq_url;
 
-use super::{Binary, CURRENT, has_init, recorded, releases};
-use crate::support::{Fixture, run};
+use super::RECORDS;
+use crate::support::{Engine, Fixture, exchange, run};
 
-/// A directory with the files that the recorded configurations name.
-fn configuration_directory() -> Fixture {
-    const SEED: &str = "SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY";
-    let fixture = Fixture::bare();
-    fixture.file("database-url", "postgres://127.0.0.1:1/shop");
-    fixture.file("destination-url", "null");
-    fixture.file("proxy-url", "http://127.0.0.1:2");
-    fixture.file("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
-    fixture.file("headers", "x-tenant: acme");
-    fixture.file("nkey", SEED);
-    let section = |name, text| format!("-----BEGIN {name}-----\n{text}\n------END {name}------\n");
-    fixture.file("credentials", section("NATS USER JWT", "a.b.c") + &section("USER NKEY SEED", SEED));
-    let certificate =
-        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=relay -keyout -";
-    let mut openssl = Command::new("openssl");
-    openssl.args(certificate.split(' '));
-    fixture.file("client.pem", run(openssl, b"").succeeded());
-    fixture
+/// What the release's `config check` says about each of its files.
+const RETRIES: [&str; 8] = [
+    "retry_period = \"24h\"",
+    "retry_backoff = \"exponential\"",
+    "retry_base = \"1s\"",
+    "retry_cap = \"5m\"",
+    "grace_period = \"24h\"",
+    "on_dead = \"park\"",
+    "retried for about 1d (585 attempts)",
+    "Its key is parked",
+];
+
+/// What the release's `migrate` adds with each of its files, apart from the enqueue routine.
+const ADDITIONS: &str = "aggregate-index,idempotency-key-index,time-index,history,relay-health";
+
+/// MySQL's JSON layout would round this number and reorder the keys.
+const PAYLOAD: &str = r#"{"b":12345678901234567.89,"a":1}"#;
+
+/// Writes a recorded file, with the URLs of the test's database and destination.
+fn write_configuration(fixture: &Fixture, destination: &str, url: &str) {
+    let database = fixture.pick("sqlite", "postgres", "mysql");
+    let recorded = fs::read_to_string(format!("{RECORDS}/init/{database}-{destination}.toml")).unwrap();
+    let lines = recorded.lines().map(|line| match line.split_once(" = ") {
+        Some(("url", _)) => format!("url = '{}'\n", fixture.url()),
+        Some(("to", _)) => format!("to = '{url}'\n"),
+        _ => format!("{line}\n"),
+    });
+    fixture.file("posthaste.toml", lines.collect::<String>());
 }
 
-/// Whether a configuration has a destination that the default build lacks.
-fn is_optional(configuration: &str) -> bool {
-    ["kafka", "pubsub", "sns", "sqs"]
-        .iter()
-        .any(|scheme| configuration.contains(&format!("to = \"{scheme}://")))
+/// Runs a command that has no settings other than the file's.
+fn with_configuration(fixture: &Fixture, arguments: &[&str]) -> String {
+    let mut command = fixture.command(&[arguments, &["--config", "posthaste.toml"]].concat());
+    command.env_remove("POSTHASTE_DATABASE_URL");
+    run(command, b"").succeeded()
 }
 
-/// Checks that every key of a release's selected configuration files takes effect.
-pub(super) fn check_configuration(path: &str, release: &str, is_selected: fn(&str) -> bool) {
-    let fixture = configuration_directory();
-    for text in recorded(release, "configurations.txt").split("\n---\n").filter(|text| is_selected(text)) {
-        let file = fixture.file("posthaste.toml", text);
-        let mut command = Binary { path, fixture: &fixture }.command(&["config", "check", "--config", &file]);
-        command.env_remove("POSTHASTE_DATABASE_URL").env("AWS_EC2_METADATA_DISABLED", "true");
-        let effective = run(command, b"").succeeded();
-        for setting in text.lines() {
-            let redacted = format!("{} = \"***\"", setting.split(' ').next().unwrap());
-            let is_shown = |line: &str| line.starts_with(setting) || line.starts_with(&redacted);
-            assert!(effective.lines().any(is_shown), "no {setting} in {effective}");
-        }
+/// Checks the retries and the schema, and publishes [`PAYLOAD`]. Returns the effective settings.
+fn check_and_publish(fixture: &Fixture) -> String {
+    let settings = with_configuration(fixture, &["config", "check"]);
+    for expected in RETRIES {
+        assert!(settings.contains(expected), "no {expected} in {settings}");
     }
+
+    with_configuration(fixture, &["migrate"]);
+    let routine = fixture.pick("", ",enqueue-function", ",enqueue-function");
+    assert_eq!(
+        fixture.ok(&["migrate", "--check", "--add", &format!("{ADDITIONS}{routine}")]),
+        "up to date\n"
+    );
+
+    with_configuration(fixture, &["enqueue", "--event-type", "order.paid", "--payload", PAYLOAD]);
+    with_configuration(fixture, &["relay", "--drain", "--strict"]);
+    settings
 }
 
-#[tier(features)]
-#[test]
-fn released_configuration_keys_are_accepted() {
-    releases().for_each(|release| check_configuration(CURRENT, release, |text| !is_optional(text)));
+#[matrix(sqlite, postgres, mysql)]
+fn the_file_for_a_webhook_keeps_its_meaning(engine: Engine) {
+    let fixture = &Fixture::bare_on(engine);
+    let receiver = Receiver::new();
+    write_configuration(fixture, "webhook", &receiver.url("/events"));
+    fs::create_dir(fixture.path("posthaste-secrets")).unwrap();
+    fixture.file("posthaste-secrets/webhook-secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n");
+
+    let settings = check_and_publish(fixture);
+    assert!(settings.contains("isolate_event_types = true"), "{settings}");
+
+    let requests = receiver.requests();
+    assert_eq!(requests.len(), 1);
+    assert_eq!(requests[0].body, PAYLOAD);
+    assert!(requests[0].headers.contains_key("webhook-signature"));
 }
 
-#[cfg(feature = "full")]
-#[tier(features)]
+#[needs(rabbitmq, postgres, mysql)]
 #[test]
-fn released_keys_of_optional_destinations_are_accepted() {
-    releases().for_each(|release| check_configuration(CURRENT, release, is_optional));
-}
+fn the_files_for_rabbitmq_keep_their_meaning() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let connection =
+        runtime.block_on(Connection::connect(&rabbitmq_url(), ConnectionProperties::default())).unwrap();
+    let (channel, exchange, queue) = runtime.block_on(exchange(&connection));
 
-#[test]
-fn the_file_from_a_released_init_installs_signs_and_parks() {
-    for release in releases().filter(|release| has_init(release)) {
-        let fixture = configuration_directory();
-        let binary = Binary { path: CURRENT, fixture: &fixture };
-        let receiver = Receiver::new();
-        let text = recorded(release, "init.toml")
-            .replace("http://127.0.0.1:1/events", &receiver.url("/"))
-            .replace("posthaste-secrets/webhook-secret", "secret");
-        let config = format!("--config={}", fixture.file("init.toml", text));
+    for engine in [Engine::Sqlite, Engine::Postgres, Engine::MySql] {
+        let fixture = &Fixture::bare_on(engine);
+        write_configuration(fixture, "rabbitmq", &format!("{}?exchange={exchange}", rabbitmq_url()));
+        check_and_publish(fixture);
 
-        assert!(binary.ok(&["migrate", &config]).contains("added history"));
-        let checked = binary.ok(&["config", "check", &config]);
-        assert!(
-            checked.contains("retry_period = \"24h\"") && checked.contains("Its key is parked"),
-            "{checked}"
-        );
-
-        fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]);
-        binary.ok(&["relay", "--drain", &config]);
-        assert!(receiver.requests()[0].headers.contains_key("webhook-signature"));
+        let next = channel.basic_get(queue.as_str().into(), BasicGetOptions { no_ack: true });
+        let message = runtime.block_on(next).unwrap().expect("the queue is empty");
+        assert_eq!(message.delivery.data, PAYLOAD.as_bytes(), "{engine:?}");
     }
 }

@@ -3,31 +3,32 @@
 use posthaste::Inbox;
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
-use posthaste_test_macros::{matrix, slow_repeat};
+use posthaste_test_macros::matrix;
 use serde_json::{Value, json};
 
-use super::{FIRST_RELEASE, every_release, has_init, load, recorded, releases, sample};
+use super::{Contents, Dump};
 use crate::support::{Engine, Fixture, json_lines};
 
-fn restore(fixture: &Fixture, database: &str, release: &str) {
-    load(fixture, database, &recorded(release, &format!("{database}.sql")));
-}
+/// Its tables have no additions, enqueue routines or cancelled messages.
+const FIRST_RELEASE: &str = "0.1.0";
+/// The tables of these releases need `migrate` before a relay runs.
+const WITHOUT_RELAY_HEALTH: [&str; 2] = [FIRST_RELEASE, "0.1.1"];
 
 #[tokio::main(flavor = "current_thread")]
-async fn is_new_to_the_inbox(fixture: &Fixture, database: &str, id: &str) -> bool {
-    match database {
-        "sqlite" => {
+async fn is_new_to_the_inbox(fixture: &Fixture, id: &str) -> bool {
+    match fixture.engine {
+        Engine::Sqlite => {
             let mut connection = rusqlite::Connection::open(fixture.database()).unwrap();
             let tx = connection.transaction().unwrap();
             Inbox::new("outbox").unwrap().first_time(&tx, "billing", id).unwrap()
         }
-        "postgres" => {
+        Engine::Postgres => {
             let store = PostgresStore::new(PostgresOptions::new(fixture.url())).unwrap();
             let mut client = store.client().await.unwrap();
             let tx = client.transaction().await.unwrap();
             store.inbox().first_time(&tx, "billing", id).await.unwrap()
         }
-        _ => {
+        Engine::MySql | Engine::MariaDb => {
             let store = MySqlStore::new(MySqlOptions::new(fixture.url())).unwrap();
             let mut client = store.client().await.unwrap();
             let mut tx = client.start_transaction(mysql_async::TxOpts::default()).await.unwrap();
@@ -40,13 +41,13 @@ fn event_types(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["event_type"].as_str().unwrap()).collect()
 }
 
-fn check_contents(fixture: &Fixture, database: &str, release: &str) {
-    if has_init(release) {
+fn check_contents(fixture: &Fixture, dump: &Dump) {
+    if dump.sql.contains("posthaste_history") {
         let dead = fixture.list(&["--event-type", "dead"]).remove(0);
         let history = &fixture.show(dead["id"].as_str().unwrap())["history"];
         assert_eq!(history[0]["error"], dead["last_error"], "{history}");
     }
-    if release != FIRST_RELEASE {
+    if dump.release != FIRST_RELEASE {
         assert_eq!(event_types(&fixture.list(&["--state", "cancelled"])), ["cancelled"]);
         fixture.ok(&["discard", "--state", "cancelled", "--yes"]);
     }
@@ -64,8 +65,8 @@ fn check_contents(fixture: &Fixture, database: &str, release: &str) {
     fixture
         .run(&["enqueue", "--event-type", "e", "--idempotency-key", "used"])
         .failed_with(1, &["idempotency key"]);
-    assert!(!is_new_to_the_inbox(fixture, database, "seen"));
-    assert!(is_new_to_the_inbox(fixture, database, "unseen"));
+    assert!(!is_new_to_the_inbox(fixture, "seen"));
+    assert!(is_new_to_the_inbox(fixture, "unseen"));
 
     fixture.enqueue_one(&["--event-type", "new", "--aggregate", "order/2"]);
     let published = fixture.drain();
@@ -81,77 +82,64 @@ fn check_contents(fixture: &Fixture, database: &str, release: &str) {
 }
 
 #[matrix(sqlite, postgres, mysql, mariadb)]
-#[slow_repeat(every_release)]
-fn released_tables_work_without_migrating(engine: Engine) {
-    let database = engine.key();
-    for release in sample(releases()) {
-        let fixture = &Fixture::bare_on(engine);
-        restore(fixture, database, release);
+fn the_tables_of_each_format_keep_their_contents(engine: Engine) {
+    for dump in Dump::all(engine, Contents::Messages) {
+        let fixture = &dump.restore(engine);
+        if WITHOUT_RELAY_HEALTH.contains(&dump.release.as_str()) {
+            assert!(!fixture.ok(&["migrate"]).contains("applied"));
+        }
         fixture.ok(&["migrate", "--check"]);
-        check_contents(fixture, database, release);
+        check_contents(fixture, &dump);
     }
 }
 
 #[matrix(sqlite, postgres, mysql, mariadb)]
-#[slow_repeat(every_release)]
-fn released_tables_accept_additions(engine: Engine) {
-    let database = engine.key();
-    for release in sample(releases()) {
-        let fixture = &Fixture::bare_on(engine);
-        restore(fixture, database, release);
-        assert!(!fixture.ok(&["migrate"]).contains("applied"));
-        for name in ["idempotency-key-index", "aggregate-index"] {
-            let (add, check) = (["migrate", "--add", name], ["migrate", "--add", name, "--check"]);
-            if release == FIRST_RELEASE {
-                let pending = fixture.run(&check);
-                assert_eq!((pending.code, pending.stdout), (1, format!("pending {name}\n")));
-                assert_eq!(fixture.ok(&add), format!("added {name}\n"));
-            }
-            assert_eq!(fixture.ok(&check), "up to date\n");
-            assert_eq!(fixture.ok(&add), "up to date\n");
-        }
+fn the_oldest_tables_accept_additions(engine: Engine) {
+    let dump = Dump::of(FIRST_RELEASE, engine, Contents::Messages);
+    let fixture = &dump.restore(engine);
+    fixture.ok(&["migrate"]);
 
-        // The tables of 0.1.4 and later have this index already.
-        let has_time_index = recorded(release, &format!("{database}.sql")).contains("_by_time");
-        let expected = if has_time_index { "up to date\n" } else { "added time-index\n" };
-        assert_eq!(fixture.ok(&["migrate", "--add", "time-index"]), expected);
-        check_contents(fixture, database, release);
+    for name in ["idempotency-key-index", "aggregate-index", "time-index", "history"] {
+        let add = ["migrate", "--add", name];
+        let check = ["migrate", "--add", name, "--check"];
+        let pending = fixture.run(&check);
+        assert_eq!((pending.code, pending.stdout), (1, format!("pending {name}\n")));
+
+        assert_eq!(fixture.ok(&add), format!("added {name}\n"));
+        assert_eq!(fixture.ok(&check), "up to date\n");
+        assert_eq!(fixture.ok(&add), "up to date\n");
     }
+    check_contents(fixture, &dump);
 }
 
 #[matrix(sqlite, postgres, mysql, mariadb)]
-#[slow_repeat(every_release)]
-fn released_tables_are_converted_to_a_sequence(engine: Engine) {
-    let database = engine.key();
-    for release in sample(releases()) {
-        let fixture = &Fixture::bare_on(engine);
-        restore(fixture, database, release);
-        fixture.ok(&["migrate"]);
-        let convert = ["migrate", "--add", "sequence"];
-        if matches!(database, "sqlite" | "postgres") {
-            fixture.run(&convert).failed_with(2, &["is for MySQL"]);
-            continue;
-        }
-        let advice = "posthaste migrate --add sequence";
-        if release == FIRST_RELEASE {
-            assert!(fixture.run(&["doctor"]).stdout.contains(advice));
-            let pending = fixture.run(&[&convert[..], &["--check"]].concat());
-            assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending sequence\n"));
-            let converted = fixture.run(&convert);
-            assert!(converted.stderr.contains("producers and relays wait"), "{converted:?}");
-            assert_eq!(converted.succeeded(), "added sequence\n");
-        }
-        assert_eq!(fixture.ok(&convert), "up to date\n");
-        assert!(!fixture.run(&["doctor"]).stdout.contains(advice));
-        check_contents(fixture, database, release);
+fn the_oldest_tables_get_a_sequence_only_on_mysql(engine: Engine) {
+    let dump = Dump::of(FIRST_RELEASE, engine, Contents::Messages);
+    let fixture = &dump.restore(engine);
+    fixture.ok(&["migrate"]);
+    let convert = ["migrate", "--add", "sequence"];
+    if !engine.is_mysql() {
+        fixture.run(&convert).failed_with(2, &["is for MySQL"]);
+        return;
     }
+
+    let advice = "posthaste migrate --add sequence";
+    assert!(fixture.run(&["doctor"]).stdout.contains(advice));
+    let pending = fixture.run(&[&convert[..], &["--check"]].concat());
+    assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending sequence\n"));
+
+    let converted = fixture.run(&convert);
+    assert!(converted.stderr.contains("producers and relays wait"), "{converted:?}");
+    assert_eq!(converted.succeeded(), "added sequence\n");
+    assert_eq!(fixture.ok(&convert), "up to date\n");
+    assert!(!fixture.run(&["doctor"]).stdout.contains(advice));
+    check_contents(fixture, &dump);
 }
 
 // Without a sequence, the rows of one statement have the same position, apart from their ids.
 #[matrix(mysql, slow(mariadb))]
 fn a_table_without_a_sequence_counts_each_blocked_row_once(engine: Engine) {
-    let fixture = &Fixture::bare_on(engine);
-    restore(fixture, engine.key(), FIRST_RELEASE);
+    let fixture = &Dump::of(FIRST_RELEASE, engine, Contents::Messages).restore(engine);
     let due = format!("CASE WHEN n = 0 THEN {} END", fixture.time_from_now("3600"));
     let created = fixture.time("1700000000 + SIGN(n)");
     fixture
@@ -162,20 +150,19 @@ fn a_table_without_a_sequence_counts_each_blocked_row_once(engine: Engine) {
 }
 
 // SQLite has no routines, so the command enqueues there.
-#[matrix(sqlite, postgres, mysql, mariadb)]
-#[slow_repeat(every_release)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
 fn the_enqueue_routine_works_before_and_after_migrating(engine: Engine) {
-    let database = engine.key();
-    for release in sample(releases()) {
-        let fixture = &Fixture::bare_on(engine);
-        restore(fixture, database, release);
+    for dump in Dump::all(engine, Contents::Messages) {
+        let fixture = &dump.restore(engine);
         let enqueue = |event_type: &str, key: &str| {
             let values = format!(
                 r#"'{event_type}', '"grüße"', 'order', '2', '{{"tenant": "acme"}}', NULL, '{key}', NULL"#
             );
-            match database {
-                "postgres" => drop(fixture.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})"))),
-                "sqlite" => drop(fixture.ok(&[
+            match engine {
+                Engine::Postgres => {
+                    drop(fixture.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})")))
+                }
+                Engine::Sqlite => drop(fixture.ok(&[
                     "enqueue",
                     "--event-type",
                     event_type,
@@ -186,10 +173,12 @@ fn the_enqueue_routine_works_before_and_after_migrating(engine: Engine) {
                     key,
                     "--skip-duplicates",
                 ])),
-                _ => drop(fixture.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})"))),
+                Engine::MySql | Engine::MariaDb => {
+                    drop(fixture.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})")))
+                }
             }
         };
-        if release == FIRST_RELEASE {
+        if dump.release == FIRST_RELEASE {
             fixture.ok(&["migrate"]);
         }
         enqueue("duplicate", "used");
@@ -197,7 +186,7 @@ fn the_enqueue_routine_works_before_and_after_migrating(engine: Engine) {
         fixture.ok(&["migrate"]);
         enqueue("duplicate", "first");
         enqueue("after", "second");
-        if database == "postgres" {
+        if engine == Engine::Postgres {
             fixture
                 .schema()
                 .sql("INSERT INTO {}.outbox_key (key) VALUES ('00000000-0000-0000-0000-000000000007')");

@@ -1,7 +1,5 @@
 //! What a team does at each stage, and what must hold besides the ledger.
 
-use std::path::Path;
-
 use serde_json::Value;
 
 use super::team::{Shape, Team};
@@ -184,7 +182,7 @@ pub(super) fn repair(team: &mut Team) {
     team.ok("relay", "doctor");
 }
 
-/// The tables lack an addition, as those of an earlier release do. `./test full mixed` also runs the last release's relay.
+/// The tables lack an addition, as those of an earlier release do.
 pub(super) fn upgrade(team: &mut Team) {
     for table in final_tables(team) {
         team.administer(&format!("ALTER TABLE {table}_relay DROP COLUMN report"));
@@ -193,15 +191,6 @@ pub(super) fn upgrade(team: &mut Team) {
     team.ok("migrator", "migrate");
     expect_problems(team, "relay_health", &[]);
 
-    let directory = std::env::var_os("POSTHASTE_TEST_RELEASED_BINARIES");
-    let binary = directory.map(|directory| Path::new(&directory).join("posthaste-0.1.3"));
-    // A run can be limited to another release.
-    if let Some(binary) = binary.filter(|binary| binary.exists()) {
-        team.commit("released", "ready");
-        let relay = isolated_command(binary, &["relay", "--drain"]);
-        run(team.prepare("relay", relay), b"").succeeded();
-        team.ledger.deliver(team.route, None);
-    }
     team.commit("upgraded", "ready");
     team.drain(None);
 }

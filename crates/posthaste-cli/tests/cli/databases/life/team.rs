@@ -89,18 +89,16 @@ impl Team {
         self.accounts.fixture.file("relay.toml", config);
     }
 
-    /// Gives a command the database and the files of a role.
-    pub(super) fn prepare(&self, role: &str, mut command: Command) -> Command {
+    /// A command with the database and the files of a role.
+    fn command(&self, role: &str, line: &str) -> Command {
+        let arguments: Vec<_> = line.split_whitespace().collect();
+        self.commands.borrow_mut().insert(arguments[0].to_owned());
+
+        let mut command = bare_command(&arguments);
         command.env("POSTHASTE_DATABASE_URL", self.accounts.url(role));
         command.env("POSTHASTE_CONFIG", if role == "relay" { "relay.toml" } else { "outboxes.toml" });
         command.current_dir(self.accounts.fixture.path(""));
         command
-    }
-
-    fn command(&self, role: &str, line: &str) -> Command {
-        let arguments: Vec<_> = line.split_whitespace().collect();
-        self.commands.borrow_mut().insert(arguments[0].to_owned());
-        self.prepare(role, bare_command(&arguments))
     }
 
     pub(super) fn run(&self, role: &str, line: &str) -> RunResult {

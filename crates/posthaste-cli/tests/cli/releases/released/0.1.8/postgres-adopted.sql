@@ -28,10 +28,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation 5114af2e-4f00-4bd7-9bf0-1a87a2cf7ca3';
+        installation := 'posthaste installation 0f7bcf8b-68cf-459d-90ae-83c09e1d828e';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(replace(stack, '(information_schema.', '('), '(character_data,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -89,10 +89,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation 5114af2e-4f00-4bd7-9bf0-1a87a2cf7ca3';
+        installation := 'posthaste installation 0f7bcf8b-68cf-459d-90ae-83c09e1d828e';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(replace(stack, '(information_schema.', '('), '(character_data,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -150,10 +150,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation 5114af2e-4f00-4bd7-9bf0-1a87a2cf7ca3';
+        installation := 'posthaste installation 0f7bcf8b-68cf-459d-90ae-83c09e1d828e';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(replace(stack, '(information_schema.', '('), '(character_data,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -211,10 +211,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation 5114af2e-4f00-4bd7-9bf0-1a87a2cf7ca3';
+        installation := 'posthaste installation 0f7bcf8b-68cf-459d-90ae-83c09e1d828e';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(replace(stack, '(information_schema.', '('), '(character_data,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -280,10 +280,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation dc08084c-65ce-40f4-b7f1-b961b3ccec07';
+        installation := 'posthaste installation 2a8b1133-684f-4784-bce9-717b4065ad52';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -374,10 +374,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation dc08084c-65ce-40f4-b7f1-b961b3ccec07';
+        installation := 'posthaste installation 2a8b1133-684f-4784-bce9-717b4065ad52';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -468,10 +468,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation dc08084c-65ce-40f4-b7f1-b961b3ccec07';
+        installation := 'posthaste installation 2a8b1133-684f-4784-bce9-717b4065ad52';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -562,10 +562,10 @@ BEGIN
             'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1]) || '.' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]),
             CASE WHEN current_schema() = (parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1] THEN 'PL/pgSQL function ' || quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[2]) END)
          AND has_schema_privilege(to_regnamespace(quote_ident((parse_ident('"posthaste_adopted"."outbox_enqueue"'))[1])), 'USAGE')
-        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 25220', ' ', 3)::oid
+        THEN to_regclass('"posthaste_adopted"."outbox"')::oid = split_part('posthaste table 16852', ' ', 3)::oid
     END;
     IF is_in_place IS NOT TRUE THEN
-        installation := 'posthaste installation dc08084c-65ce-40f4-b7f1-b961b3ccec07';
+        installation := 'posthaste installation 2a8b1133-684f-4784-bce9-717b4065ad52';
         installed_as := parse_ident('"posthaste_adopted"."outbox_enqueue"');
         called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
         routine := coalesce(called[cardinality(called)], installed_as[2]);
@@ -738,7 +738,7 @@ BEGIN
         NULL,
         NEW."error"::text COLLATE "C");
     IF NEW."id" IS NOT NULL THEN
-        INSERT INTO "posthaste_adopted"."outbox_key" (key) VALUES (('posthaste:adopted:4014617a:' || CASE WHEN octet_length(NEW."id"::text) > 2000 THEN hashtextextended(NEW."id"::text, 0)::text ELSE NEW."id"::text END COLLATE "C")) ON CONFLICT DO NOTHING;
+        INSERT INTO "posthaste_adopted"."outbox_key" (key) VALUES (('posthaste:adopted:f8537d53:' || CASE WHEN octet_length(NEW."id"::text) > 2000 THEN hashtextextended(NEW."id"::text, 0)::text ELSE NEW."id"::text END COLLATE "C")) ON CONFLICT DO NOTHING;
     END IF;
     UPDATE "posthaste_adopted"."events" AS marked SET "state" = 'sent' WHERE marked.ctid = NEW.ctid AND marked.tableoid = TG_RELID AND CASE WHEN NEW."state" IN ('sent') THEN 1 WHEN NEW."state" IN ('dead') THEN -1 ELSE 0 END <> 1;
     RETURN NULL;
@@ -751,11 +751,21 @@ CREATE FUNCTION posthaste_adopted.posthaste_c962a8db_prune() RETURNS trigger
 #variable_conflict use_column
 BEGIN
     DELETE FROM "posthaste_adopted"."events" AS expired WHERE expired."id" = substr(OLD.key COLLATE "default", 28)::pg_catalog.int8 AND "state" IN ('sent');
-    IF NOT FOUND THEN UPDATE "posthaste_adopted"."events" AS expired SET "state" = 'sent' WHERE expired."id" = substr(OLD.key COLLATE "default", 28)::pg_catalog.int8 AND ("state" IN ('sent')) IS NOT TRUE; END IF;
+    IF FOUND THEN RETURN NULL; END IF;
+    UPDATE "posthaste_adopted"."events" AS expired SET "state" = 'sent' WHERE expired."id" = substr(OLD.key COLLATE "default", 28)::pg_catalog.int8 AND ("state" = 'new' AND "state" NOT IN ('sent')) AND 1 = 1;
+    UPDATE "posthaste_adopted"."outbox_adopted" SET definition = replace(definition, '"sent_rows_at_start":1,', '"sent_rows_at_start":null,') WHERE name = 'posthaste_c962a8db' AND EXISTS (SELECT FROM "posthaste_adopted"."events" AS expired WHERE expired."id" = substr(OLD.key COLLATE "default", 28)::pg_catalog.int8 AND 1 = 1);
     RETURN NULL;
 EXCEPTION
     WHEN lock_not_available OR transaction_rollback THEN RAISE;
-    WHEN OTHERS THEN RETURN NULL;
+    WHEN OTHERS THEN
+        BEGIN
+            UPDATE "posthaste_adopted"."events" AS expired SET "state" = 'sent' WHERE expired."id" = substr(OLD.key COLLATE "default", 28)::pg_catalog.int8 AND ("state" = 'new' AND "state" NOT IN ('sent')) AND 1 = 1;
+            UPDATE "posthaste_adopted"."outbox_adopted" SET definition = replace(definition, '"sent_rows_at_start":1,', '"sent_rows_at_start":null,') WHERE name = 'posthaste_c962a8db' AND EXISTS (SELECT FROM "posthaste_adopted"."events" AS expired WHERE expired."id" = substr(OLD.key COLLATE "default", 28)::pg_catalog.int8 AND 1 = 1);
+            RETURN NULL;
+        EXCEPTION
+            WHEN lock_not_available OR transaction_rollback THEN RAISE;
+            WHEN OTHERS THEN RETURN NULL;
+        END;
 END
 $$;
 CREATE TABLE posthaste_adopted.events (
@@ -862,93 +872,93 @@ INSERT INTO posthaste_adopted.events (id, topic, account, body, meta, mime, due,
 	(5, 'forwarded', 'a', 'grüße', '{"tenant": "acme"}', 'text/plain', NULL, 'sent', NULL),
 	(6, 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'a', 'grüße', NULL, NULL, NULL, 'sent', NULL);
 INSERT INTO posthaste_adopted.outbox (seq, id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, idempotency_key, status, attempts, next_attempt_at, last_error, created_at, processed_at) OVERRIDING SYSTEM VALUE VALUES
-	(1, '01a2d57b-ee83-7111-af28-ff17af78c20a', 'dead', 'events', 'a', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '2', -1, 0, NULL, 'no route', '2027-01-02 08:19:58.721135+00', '2027-01-02 08:19:58.721135+00'),
-	(2, '01a2d57b-ee84-786c-9d5b-e13b4959f2a2', 'imported', 'events', 'a', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '3', 0, 0, NULL, NULL, '2027-01-02 08:19:58.721135+00', NULL),
-	(4, '01a2d57b-eefb-7537-97c4-d654e572d37c', 'forwarded', 'events', 'a', '\x6772c3bcc39f65', 'text/plain', '{"tenant": "acme", "x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '5', 0, 0, NULL, NULL, '2027-01-02 08:19:58.832155+00', NULL),
-	(5, '01a2d57b-eefd-786e-8b81-5b53fce05dd3', 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'events', 'a', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "event_type": "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "aggregate_type": ""}}', '6', 0, 0, NULL, NULL, '2027-01-02 08:19:58.832155+00', NULL),
-	(3, '01a2d57b-ee84-703b-85de-cd1883431501', 'delayed', 'events', 'b', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '4', 0, 0, '2200-01-01 00:00:00+00', NULL, '2027-01-02 08:19:58.721135+00', NULL);
+	(1, '01a2f514-21c5-71dc-b02d-162f61f09b38', 'dead', 'events', 'a', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '2', -1, 0, NULL, 'no route', '2027-01-08 11:34:27.011991+00', '2027-01-08 11:34:27.011991+00'),
+	(2, '01a2f514-21c6-7166-a38f-ae8f76e2bea4', 'imported', 'events', 'a', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '3', 0, 0, NULL, NULL, '2027-01-08 11:34:27.011991+00', NULL),
+	(4, '01a2f514-221d-746b-ade9-faa93f4cdf05', 'forwarded', 'events', 'a', '\x6772c3bcc39f65', 'text/plain', '{"tenant": "acme", "x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '5', 0, 0, NULL, NULL, '2027-01-08 11:34:27.092837+00', NULL),
+	(5, '01a2f514-221f-74a2-90bb-fefef755ddef', 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'events', 'a', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "event_type": "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "aggregate_type": ""}}', '6', 0, 0, NULL, NULL, '2027-01-08 11:34:27.092837+00', NULL),
+	(3, '01a2f514-21c6-7d6b-86ee-4cd79caf3d51', 'delayed', 'events', 'b', '\x6772c3bcc39f65', NULL, '{"x-outbox-adopted": {"from": "events", "aggregate_type": ""}}', '4', 0, 0, '2200-01-01 00:00:00+00', NULL, '2027-01-08 11:34:27.011991+00', NULL);
 INSERT INTO posthaste_adopted.outbox_adopted (name, definition) VALUES
-	('posthaste_c962a8db', '{"name":"posthaste_c962a8db","schema":"posthaste_adopted","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"4014617a","id_prefix":"","has_integer_ids":true,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":2843944847,"version":1,"sent_column":"state","sent_values":["sent"],"may_stay_unmarked":false,"may_stay_undeleted":false,"skipped":null,"kept_id":null}');
+	('posthaste_c962a8db', '{"name":"posthaste_c962a8db","schema":"posthaste_adopted","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"f8537d53","id_prefix":"","has_integer_ids":true,"reuses_ids":false,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":2629826078,"version":1,"sent_column":"state","sent_values":["sent"],"default_status":"''new''","may_stay_unmarked":false,"loses_marks":false,"has_custom_statuses":false,"may_stay_undeleted":false,"skipped":null,"last_id_at_import":4,"sent_rows_at_start":1,"is_repeated":false,"kept_id":null}');
 INSERT INTO posthaste_adopted.outbox_destination (name, number, paused_at) VALUES
 	('default', 0, NULL);
 INSERT INTO posthaste_adopted.outbox_key (key, created_at) VALUES
-	('posthaste:adopted:4014617a:2', '2027-01-02 08:19:58.721135+00'),
-	('posthaste:adopted:4014617a:3', '2027-01-02 08:19:58.721135+00'),
-	('posthaste:adopted:4014617a:4', '2027-01-02 08:19:58.721135+00'),
-	('posthaste:adopted:4014617a:5', '2027-01-02 08:19:58.832155+00'),
-	('posthaste:adopted:4014617a:6', '2027-01-02 08:19:58.832155+00');
+	('posthaste:adopted:f8537d53:2', '2027-01-08 11:34:27.011991+00'),
+	('posthaste:adopted:f8537d53:3', '2027-01-08 11:34:27.011991+00'),
+	('posthaste:adopted:f8537d53:4', '2027-01-08 11:34:27.011991+00'),
+	('posthaste:adopted:f8537d53:5', '2027-01-08 11:34:27.092837+00'),
+	('posthaste:adopted:f8537d53:6', '2027-01-08 11:34:27.092837+00');
 INSERT INTO posthaste_adopted.outbox_lane (lane, owner, token, revision, leased_until, destination) VALUES
 	(-1, NULL, 0, 0, NULL, 'default'),
-	(0, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(1, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(2, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(3, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(4, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(5, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(6, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(7, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(8, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(9, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(10, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(11, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(12, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(13, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(14, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(15, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(16, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(17, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(18, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(19, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(20, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(21, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(22, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(23, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(24, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(25, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(26, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(27, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(28, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(29, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(30, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(31, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(32, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(33, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(34, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(35, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(36, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(37, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(38, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(39, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(40, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(41, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(42, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(43, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(44, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(45, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(46, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(47, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(48, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(49, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(50, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(51, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(52, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(53, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(54, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(55, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(56, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(57, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(58, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(59, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(60, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(61, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(62, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default'),
-	(63, 'd7a5a969-0d86-8d80-a111-0fc5d76c7c95', 1, 0, NULL, 'default');
+	(0, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(1, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(2, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(3, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(4, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(5, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(6, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(7, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(8, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(9, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(10, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(11, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(12, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(13, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(14, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(15, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(16, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(17, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(18, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(19, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(20, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(21, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(22, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(23, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(24, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(25, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(26, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(27, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(28, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(29, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(30, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(31, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(32, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(33, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(34, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(35, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(36, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(37, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(38, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(39, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(40, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(41, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(42, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(43, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(44, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(45, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(46, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(47, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(48, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(49, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(50, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(51, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(52, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(53, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(54, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(55, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(56, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(57, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(58, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(59, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(60, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(61, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(62, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default'),
+	(63, '74b852aa-c182-82a8-9af3-74d19f561d1f', 1, 0, NULL, 'default');
 INSERT INTO posthaste_adopted.outbox_migrations (version, name, applied_at) VALUES
-	(1, 'outbox', '2027-01-02 08:19:58.386355+00'),
-	(2, 'inbox', '2027-01-02 08:19:58.386355+00'),
-	(3, 'destinations', '2027-01-02 08:19:58.386355+00');
+	(1, 'outbox', '2027-01-08 11:34:26.735157+00'),
+	(2, 'inbox', '2027-01-08 11:34:26.735157+00'),
+	(3, 'destinations', '2027-01-08 11:34:26.735157+00');
 INSERT INTO posthaste_adopted.outbox_relay (id, name, leased_until, started_at, idle, destinations, unrouted, report) VALUES
-	('d7a5a969-0d86-8d80-a111-0fc5d76c7c95', 'killed', '2027-01-02 08:20:03.134456+00', '2027-01-02 08:19:59.054942+00', true, '{default}', 0, '{"destinations":[{"address":"http://127.0.0.1:18020","concurrency":8,"dead":0,"failed":3,"failing_targets":0,"in_flight":0,"name":"default","outage":{"duration_ms":1001,"reason":"connection refused","retry_in_ms":82,"throttled":false},"published":0,"reach":"failing","refusals":{"messages":{"current":[],"failing":[],"selective":[]},"types":{"current":[],"failing":[],"selective":[]}},"sink":false,"standby":false,"targets":[]}],"lease_ms":3000,"retention_ms":604800000,"routes":false,"routing":{"destinations":[],"digest":1947613349},"unsettled":[]}');
+	('74b852aa-c182-82a8-9af3-74d19f561d1f', 'killed', '2027-01-08 11:34:31.309444+00', '2027-01-08 11:34:27.258904+00', true, '{default}', 0, '{"destinations":[{"address":"http://127.0.0.1:10440","concurrency":8,"dead":0,"event_type_targets":false,"failed":3,"failing_targets":0,"in_flight":0,"name":"default","outage":{"duration_ms":1001,"reason":"connection refused","retry_in_ms":197,"throttled":false},"published":0,"reach":"failing","refusals":{"messages":{"current":[],"failing":[],"selective":[]},"types":{"current":[],"failing":[],"selective":[]}},"sink":false,"standby":false,"targets":[]}],"lease_ms":3000,"retention_ms":604800000,"retry_cap_ms":300000,"routes":false,"routing":{"destinations":[],"digest":1947613349},"stopping":false,"unsettled":[]}');
 INSERT INTO posthaste_adopted.outbox_wake (only_row, idle) VALUES
 	(true, true);
 SELECT pg_catalog.setval('posthaste_adopted.events_id_seq', 6, true);
@@ -982,7 +992,7 @@ CREATE INDEX outbox_key_created_at ON posthaste_adopted.outbox_key USING btree (
 CREATE INDEX outbox_ready ON posthaste_adopted.outbox USING btree (lane, seq) WHERE ((status = 0) AND (next_attempt_at IS NULL));
 CREATE INDEX outbox_waiting ON posthaste_adopted.outbox USING btree (lane, next_attempt_at) WHERE ((status = 0) AND (next_attempt_at IS NOT NULL));
 CREATE TRIGGER posthaste_c962a8db_forward AFTER INSERT ON posthaste_adopted.events FOR EACH ROW EXECUTE FUNCTION posthaste_adopted.posthaste_c962a8db_forward();
-CREATE TRIGGER posthaste_c962a8db_prune AFTER DELETE ON posthaste_adopted.outbox_key FOR EACH ROW WHEN (starts_with(old.key, 'posthaste:adopted:4014617a:'::text)) EXECUTE FUNCTION posthaste_adopted.posthaste_c962a8db_prune();
+CREATE TRIGGER posthaste_c962a8db_prune AFTER DELETE ON posthaste_adopted.outbox_key FOR EACH ROW WHEN (starts_with(old.key, 'posthaste:adopted:f8537d53:'::text)) EXECUTE FUNCTION posthaste_adopted.posthaste_c962a8db_prune();
 REVOKE ALL ON FUNCTION posthaste_adopted.posthaste_c962a8db_forward() FROM PUBLIC;
 REVOKE ALL ON FUNCTION posthaste_adopted.posthaste_c962a8db_prune() FROM PUBLIC;
 GRANT SELECT ON TABLE posthaste_adopted.outbox_adopted TO PUBLIC;

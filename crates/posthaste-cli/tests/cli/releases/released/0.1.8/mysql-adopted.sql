@@ -46,17 +46,17 @@ CREATE TABLE `outbox` (
   KEY `posthaste_ready` (`status`,`lane`,`next_attempt_at`,`seq`,`id`),
   KEY `posthaste_held` (`held_key`,`seq`,`id`)
 ) ENGINE=InnoDB AUTO_INCREMENT=6 DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci ROW_FORMAT=REDUNDANT;
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2D57C194E728C82AF2AFBC641BC2B, 'events', 'b', 'delayed', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-02 08:20:09.678163', '2027-01-02 08:20:09.678163', NULL, '2200-01-01 00:00:00.000000', '0', '0', NULL, 0x34, '3');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2D57C194E728C83947E1C3D30DD10, 'events', 'a', 'imported', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-02 08:20:09.678163', '2027-01-02 08:20:09.678163', NULL, NULL, '0', '0', NULL, 0x33, '2');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2D57C194E728C83D8469B01C80653, 'events', 'a', 'dead', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '-1', '0', 'no route', '2027-01-02 08:20:09.678163', '2027-01-02 08:20:09.678163', '2027-01-02 08:20:09.678163', NULL, '0', '0', NULL, 0x32, '1');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2D57C19D57BC8854F6433781CA0EB, 'events', 'a', 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"event_type\\": \\"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-02 08:20:09.813754', '2027-01-02 08:20:09.813754', NULL, NULL, '0', '0', NULL, 0x36, '5');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2D57C19D57BC88D529E4F52D14C9B, 'events', 'a', 'forwarded', 'null', '{"tenant": "acme", "x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-02 08:20:09.813754', '2027-01-02 08:20:09.813754', NULL, NULL, '0', '0', 'text/plain', 0x35, '4');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5143F5F78A480918FFE45803642, 'events', 'a', 'dead', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '-1', '0', 'no route', '2027-01-08 11:34:34.591553', '2027-01-08 11:34:34.591553', '2027-01-08 11:34:34.591553', NULL, '0', '0', NULL, 0x32, '1');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5143F5F78A484DE919B1768CA11, 'events', 'b', 'delayed', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-08 11:34:34.591553', '2027-01-08 11:34:34.591553', NULL, '2200-01-01 00:00:00.000000', '0', '0', NULL, 0x34, '3');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5143F5F78A487E112FF344833D6, 'events', 'a', 'imported', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-08 11:34:34.591553', '2027-01-08 11:34:34.591553', NULL, NULL, '0', '0', NULL, 0x33, '2');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5143FD779C88C8CE27898C06B09, 'events', 'a', 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"event_type\\": \\"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-08 11:34:34.711626', '2027-01-08 11:34:34.711626', NULL, NULL, '0', '0', NULL, 0x36, '5');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5143FD779C88D5599423E7C900F, 'events', 'a', 'forwarded', 'null', '{"tenant": "acme", "x-outbox-adopted": "{\\"from\\": \\"events\\", \\"payload\\": \\"6772C3BCC39F65\\", \\"aggregate_type\\": \\"\\"}"}', '0', '0', NULL, '2027-01-08 11:34:34.711626', '2027-01-08 11:34:34.711626', NULL, NULL, '0', '0', 'text/plain', 0x35, '4');
 CREATE TABLE `outbox_adopted` (
   `name` varchar(64) NOT NULL,
   `definition` text NOT NULL,
   PRIMARY KEY (`name`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
-INSERT INTO outbox_adopted (name,definition) VALUES ('posthaste_10c733cb', '{"name":"posthaste_10c733cb","schema":"","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"998d6601","id_prefix":"","has_integer_ids":true,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":927150873,"version":1,"sent_column":"state","sent_values":["sent"],"may_stay_unmarked":false,"may_stay_undeleted":false,"skipped":null,"kept_id":null}');
+INSERT INTO outbox_adopted (name,definition) VALUES ('posthaste_10c733cb', '{"name":"posthaste_10c733cb","schema":"","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"d4a468ca","id_prefix":"","has_integer_ids":true,"reuses_ids":false,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":300486079,"version":1,"sent_column":"state","sent_values":["sent"],"default_status":"\'new\'","may_stay_unmarked":false,"loses_marks":false,"has_custom_statuses":false,"may_stay_undeleted":false,"skipped":null,"last_id_at_import":4,"sent_rows_at_start":1,"is_repeated":false,"kept_id":null}');
 CREATE TABLE `outbox_destination` (
   `name` varbinary(256) NOT NULL,
   `number` smallint NOT NULL,
@@ -78,11 +78,11 @@ CREATE TABLE `outbox_key` (
   PRIMARY KEY (`idempotency_key`),
   KEY `created_at` (`created_at`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A39393864363630313A32, '2027-01-02 08:20:09.682506');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A39393864363630313A33, '2027-01-02 08:20:09.682506');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A39393864363630313A34, '2027-01-02 08:20:09.682506');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A39393864363630313A35, '2027-01-02 08:20:09.813754');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A39393864363630313A36, '2027-01-02 08:20:09.813754');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A64346134363863613A32, '2027-01-08 11:34:34.594204');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A64346134363863613A33, '2027-01-08 11:34:34.594204');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A64346134363863613A34, '2027-01-08 11:34:34.594204');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A64346134363863613A35, '2027-01-08 11:34:34.711626');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A64346134363863613A36, '2027-01-08 11:34:34.711626');
 CREATE TABLE `outbox_lane` (
   `lane` smallint NOT NULL,
   `destination` varbinary(256) NOT NULL DEFAULT 'default',
@@ -93,79 +93,79 @@ CREATE TABLE `outbox_lane` (
   PRIMARY KEY (`lane`,`destination`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
 INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('-1', 0x64656661756C74, NULL, '0', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('0', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('1', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('2', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('3', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('4', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('5', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('6', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('7', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('8', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('9', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('10', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('11', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('12', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('13', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('14', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('15', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('16', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('17', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('18', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('19', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('20', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('21', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('22', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('23', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('24', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('25', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('26', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('27', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('28', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('29', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('30', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('31', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('32', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('33', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('34', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('35', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('36', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('37', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('38', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('39', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('40', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('41', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('42', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('43', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('44', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('45', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('46', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('47', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('48', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('49', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('50', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('51', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('52', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('53', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('54', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('55', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('56', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('57', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('58', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('59', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('60', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('61', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('62', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('63', 0x64656661756C74, 0x438AF452279485E883F11F5975E9E806, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('0', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('1', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('2', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('3', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('4', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('5', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('6', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('7', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('8', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('9', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('10', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('11', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('12', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('13', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('14', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('15', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('16', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('17', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('18', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('19', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('20', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('21', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('22', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('23', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('24', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('25', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('26', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('27', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('28', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('29', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('30', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('31', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('32', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('33', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('34', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('35', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('36', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('37', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('38', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('39', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('40', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('41', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('42', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('43', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('44', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('45', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('46', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('47', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('48', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('49', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('50', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('51', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('52', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('53', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('54', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('55', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('56', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('57', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('58', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('59', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('60', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('61', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('62', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('63', 0x64656661756C74, 0x383269E050448F369B8006B041A4351B, '1', '0', NULL);
 CREATE TABLE `outbox_migrations` (
   `version` bigint NOT NULL,
   `name` varchar(64) NOT NULL,
   `applied_at` timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6),
   PRIMARY KEY (`version`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
-INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('1', 'outbox', '2027-01-02 08:20:09.079545');
-INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('2', 'inbox', '2027-01-02 08:20:09.092494');
-INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('3', 'destinations', '2027-01-02 08:20:09.242985');
+INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('1', 'outbox', '2027-01-08 11:34:34.173713');
+INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('2', 'inbox', '2027-01-08 11:34:34.177550');
+INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('3', 'destinations', '2027-01-08 11:34:34.301248');
 CREATE TABLE `outbox_relay` (
   `id` binary(16) NOT NULL,
   `name` text CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci NOT NULL,
@@ -176,7 +176,7 @@ CREATE TABLE `outbox_relay` (
   `report` mediumblob,
   PRIMARY KEY (`id`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
-INSERT INTO outbox_relay (id,name,leased_until,started_at,destinations,unrouted,report) VALUES (0x438AF452279485E883F11F5975E9E806, 'killed', '2027-01-02 08:20:14.184663', '2027-01-02 08:20:10.120940', 0x64656661756C74, '0', 0x7B2264657374696E6174696F6E73223A5B7B2261646472657373223A22687474703A2F2F3132372E302E302E313A3137343330222C22636F6E63757272656E6379223A382C2264656164223A302C226661696C6564223A342C226661696C696E675F74617267657473223A302C22696E5F666C69676874223A302C226E616D65223A2264656661756C74222C226F7574616765223A7B226475726174696F6E5F6D73223A313030382C22726561736F6E223A22636F6E6E656374696F6E2072656675736564222C2272657472795F696E5F6D73223A3830372C227468726F74746C6564223A66616C73657D2C227075626C6973686564223A302C227265616368223A226661696C696E67222C227265667573616C73223A7B226D65737361676573223A7B2263757272656E74223A5B5D2C226661696C696E67223A5B5D2C2273656C656374697665223A5B5D7D2C227479706573223A7B2263757272656E74223A5B5D2C226661696C696E67223A5B5D2C2273656C656374697665223A5B5D7D7D2C2273696E6B223A66616C73652C227374616E646279223A66616C73652C2274617267657473223A5B5D7D5D2C226C656173655F6D73223A333030302C22726574656E74696F6E5F6D73223A3630343830303030302C22726F75746573223A66616C73652C22726F7574696E67223A7B2264657374696E6174696F6E73223A5B5D2C22646967657374223A313934373631333334397D2C22756E736574746C6564223A5B5D7D);
+INSERT INTO outbox_relay (id,name,leased_until,started_at,destinations,unrouted,report) VALUES (0x383269E050448F369B8006B041A4351B, 'killed', '2027-01-08 11:34:38.948053', '2027-01-08 11:34:34.916860', 0x64656661756C74, '0', 0x7B2264657374696E6174696F6E73223A5B7B2261646472657373223A22687474703A2F2F3132372E302E302E313A3135353230222C22636F6E63757272656E6379223A382C2264656164223A302C226576656E745F747970655F74617267657473223A66616C73652C226661696C6564223A332C226661696C696E675F74617267657473223A302C22696E5F666C69676874223A302C226E616D65223A2264656661756C74222C226F7574616765223A7B226475726174696F6E5F6D73223A313030312C22726561736F6E223A22636F6E6E656374696F6E2072656675736564222C2272657472795F696E5F6D73223A3130342C227468726F74746C6564223A66616C73657D2C227075626C6973686564223A302C227265616368223A226661696C696E67222C227265667573616C73223A7B226D65737361676573223A7B2263757272656E74223A5B5D2C226661696C696E67223A5B5D2C2273656C656374697665223A5B5D7D2C227479706573223A7B2263757272656E74223A5B5D2C226661696C696E67223A5B5D2C2273656C656374697665223A5B5D7D7D2C2273696E6B223A66616C73652C227374616E646279223A66616C73652C2274617267657473223A5B5D7D5D2C226C656173655F6D73223A333030302C22726574656E74696F6E5F6D73223A3630343830303030302C2272657472795F6361705F6D73223A3330303030302C22726F75746573223A66616C73652C22726F7574696E67223A7B2264657374696E6174696F6E73223A5B5D2C22646967657374223A313934373631333334397D2C2273746F7070696E67223A66616C73652C22756E736574746C6564223A5B5D7D);
 SET sql_mode = '';
 CREATE FUNCTION `posthaste_10c733cb_enqueue`(
     state INT,
@@ -389,9 +389,10 @@ SET sql_mode = '';
 CREATE TRIGGER `posthaste_10c733cb_prune` AFTER DELETE ON `outbox_key` FOR EACH ROW BEGIN
     DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL;
     DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
-    IF LEFT(OLD.idempotency_key, LENGTH('posthaste:adopted:998d6601:')) = 'posthaste:adopted:998d6601:' THEN
+    IF LEFT(OLD.idempotency_key, LENGTH('posthaste:adopted:d4a468ca:')) = 'posthaste:adopted:d4a468ca:' THEN
         DELETE FROM `events` WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND `state` IN ('sent') AND NOT COALESCE(LENGTH(`body`) >= @@max_allowed_packet * 0.45, FALSE);
-        IF ROW_COUNT() = 0 THEN UPDATE `events` SET `state` = 'sent' WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND (`state` IN ('sent')) IS NOT TRUE; END IF;
+        IF ROW_COUNT() <= 0 THEN UPDATE `events` SET `state` = 'sent' WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND (`state` = 'new' AND `state` NOT IN ('sent')) AND 1 = 1; END IF;
+        IF EXISTS (SELECT 1 FROM `events` WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND 1 = 1) THEN UPDATE `outbox_adopted` SET definition = replace(definition, '"sent_rows_at_start":1,', '"sent_rows_at_start":null,') WHERE name = 'posthaste_10c733cb'; END IF;
     END IF;
 END;
 SET sql_mode = '';
@@ -412,7 +413,7 @@ CREATE TRIGGER `posthaste_10c733cb_forward` AFTER INSERT ON `events` FOR EACH RO
         NULL,
         CONVERT(NEW.`error` USING utf8mb4));
     IF NEW.`id` IS NOT NULL THEN
-        INSERT INTO `outbox_key` (idempotency_key) VALUES ((CONCAT('posthaste:adopted:998d6601:', IF(LENGTH(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY)) > 228, CAST(SHA2(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY), 256) AS BINARY), CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY))))) ON DUPLICATE KEY UPDATE created_at = NOW(6);
+        INSERT INTO `outbox_key` (idempotency_key) VALUES ((CONCAT('posthaste:adopted:d4a468ca:', IF(LENGTH(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY)) > 228, CAST(SHA2(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY), 256) AS BINARY), CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY))))) ON DUPLICATE KEY UPDATE created_at = NOW(6);
     END IF;
 END;
 SET sql_mode = '';

@@ -46,17 +46,17 @@ CREATE TABLE `outbox` (
   KEY `posthaste_ready` (`status`,`lane`,`next_attempt_at`,`seq`,`id`),
   KEY `posthaste_held` (`held_key`,`seq`,`id`)
 ) ENGINE=InnoDB AUTO_INCREMENT=6 DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci ROW_FORMAT=REDUNDANT;
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2CF7D435D77E080374E9AF34D956F, 'events', 'a', 'dead', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '-1', '0', 'no route', '2027-01-01 04:23:42.685504', '2027-01-01 04:23:42.685504', '2027-01-01 04:23:42.685504', '1798777422', NULL, '0', '0', NULL, 0x32, '1');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2CF7D435D77E085F06BD0697EA40A, 'events', 'a', 'imported', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-01 04:23:42.685504', '2027-01-01 04:23:42.685504', NULL, '1798777422', NULL, '0', '0', NULL, 0x33, '2');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2CF7D435D77E08D7E6D94D6A02D33, 'events', 'b', 'delayed', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-01 04:23:42.685504', '2027-01-01 04:23:42.685504', NULL, '1798777422', '2200-01-01 00:00:00.000000', '0', '0', NULL, 0x34, '3');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2CF7D437F7C7082DD9D3B6292BD7A, 'events', 'a', 'forwarded', 'null', '{"tenant": "acme", "x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-01 04:23:42.719796', '2027-01-01 04:23:42.719796', NULL, '1798777422', NULL, '0', '0', 'text/plain', 0x35, '4');
-INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2CF7D437F7C708C06F205E1950C35, 'events', 'a', 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"event_type\\": \\"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-01 04:23:42.719796', '2027-01-01 04:23:42.719796', NULL, '1798777422', NULL, '0', '0', NULL, 0x36, '5');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5148DF97A0C8180F602A0D5A310, 'events', 'a', 'dead', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '-1', '0', 'no route', '2027-01-08 11:34:54.713643', '2027-01-08 11:34:54.713643', '2027-01-08 11:34:54.713643', '1799408094', NULL, '0', '0', NULL, 0x32, '1');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5148DF97A0C8BB338699A8A5381, 'events', 'a', 'imported', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-08 11:34:54.713643', '2027-01-08 11:34:54.713643', NULL, '1799408094', NULL, '0', '0', NULL, 0x33, '2');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5148DF97A0C8BB8A290D352A917, 'events', 'b', 'delayed', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-08 11:34:54.713643', '2027-01-08 11:34:54.713643', NULL, '1799408094', '2200-01-01 00:00:00.000000', '0', '0', NULL, 0x34, '3');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5148E19725883986DF47426B54A, 'events', 'a', 'forwarded', 'null', '{"tenant": "acme", "x-outbox-adopted": "{\\"from\\": \\"events\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-08 11:34:54.745150', '2027-01-08 11:34:54.745150', NULL, '1799408094', NULL, '0', '0', 'text/plain', 0x35, '4');
+INSERT INTO outbox (id,aggregate_type,aggregate_id,event_type,payload,headers,status,attempt_count,last_error,created_at,updated_at,processed_at,created_ts,next_attempt_at,parked,tombstone,content_type,idempotency_key,seq) VALUES (0x01A2F5148E19725889703CB8BCDE53D0, 'events', 'a', 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx', 'null', '{"x-outbox-adopted": "{\\"from\\": \\"events\\", \\"event_type\\": \\"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\\", \\"aggregate_type\\": \\"\\", \\"payload\\": \\"6772C3BCC39F65\\"}"}', '0', '0', NULL, '2027-01-08 11:34:54.745150', '2027-01-08 11:34:54.745150', NULL, '1799408094', NULL, '0', '0', NULL, 0x36, '5');
 CREATE TABLE `outbox_adopted` (
   `name` varchar(64) NOT NULL,
   `definition` text NOT NULL,
   PRIMARY KEY (`name`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci;
-INSERT INTO outbox_adopted (name,definition) VALUES ('posthaste_10c733cb', '{"name":"posthaste_10c733cb","schema":"","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"3cef17e1","id_prefix":"","has_integer_ids":true,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":1685053695,"version":1,"sent_column":"state","sent_values":["sent"],"may_stay_unmarked":false,"may_stay_undeleted":false,"skipped":null,"kept_id":null}');
+INSERT INTO outbox_adopted (name,definition) VALUES ('posthaste_10c733cb', '{"name":"posthaste_10c733cb","schema":"","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"65101206","id_prefix":"","has_integer_ids":true,"reuses_ids":false,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":689328561,"version":1,"sent_column":"state","sent_values":["sent"],"default_status":"\'new\'","may_stay_unmarked":false,"loses_marks":false,"has_custom_statuses":false,"may_stay_undeleted":false,"skipped":null,"last_id_at_import":4,"sent_rows_at_start":1,"is_repeated":false,"kept_id":null}');
 CREATE TABLE `outbox_destination` (
   `name` varbinary(256) NOT NULL,
   `number` smallint(6) NOT NULL,
@@ -78,11 +78,11 @@ CREATE TABLE `outbox_key` (
   PRIMARY KEY (`idempotency_key`),
   KEY `created_at` (`created_at`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci;
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A33636566313765313A32, '2027-01-01 04:23:42.689425');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A33636566313765313A33, '2027-01-01 04:23:42.689425');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A33636566313765313A34, '2027-01-01 04:23:42.689425');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A33636566313765313A35, '2027-01-01 04:23:42.719796');
-INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A33636566313765313A36, '2027-01-01 04:23:42.719796');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A36353130313230363A32, '2027-01-08 11:34:54.715651');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A36353130313230363A33, '2027-01-08 11:34:54.715651');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A36353130313230363A34, '2027-01-08 11:34:54.715651');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A36353130313230363A35, '2027-01-08 11:34:54.745150');
+INSERT INTO outbox_key (idempotency_key,created_at) VALUES (0x706F737468617374653A61646F707465643A36353130313230363A36, '2027-01-08 11:34:54.745150');
 CREATE TABLE `outbox_lane` (
   `lane` smallint(6) NOT NULL,
   `destination` varbinary(256) NOT NULL DEFAULT 'default',
@@ -93,79 +93,79 @@ CREATE TABLE `outbox_lane` (
   PRIMARY KEY (`lane`,`destination`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci;
 INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('-1', 0x64656661756C74, NULL, '0', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('0', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('1', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('2', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('3', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('4', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('5', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('6', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('7', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('8', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('9', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('10', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('11', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('12', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('13', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('14', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('15', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('16', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('17', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('18', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('19', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('20', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('21', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('22', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('23', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('24', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('25', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('26', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('27', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('28', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('29', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('30', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('31', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('32', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('33', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('34', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('35', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('36', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('37', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('38', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('39', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('40', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('41', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('42', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('43', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('44', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('45', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('46', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('47', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('48', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('49', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('50', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('51', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('52', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('53', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('54', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('55', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('56', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('57', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('58', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('59', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('60', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('61', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('62', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
-INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('63', 0x64656661756C74, 0xAE6B9F0A74D3890D8DB613DA38BEF916, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('0', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('1', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('2', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('3', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('4', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('5', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('6', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('7', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('8', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('9', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('10', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('11', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('12', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('13', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('14', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('15', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('16', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('17', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('18', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('19', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('20', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('21', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('22', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('23', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('24', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('25', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('26', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('27', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('28', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('29', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('30', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('31', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('32', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('33', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('34', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('35', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('36', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('37', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('38', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('39', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('40', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('41', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('42', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('43', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('44', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('45', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('46', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('47', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('48', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('49', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('50', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('51', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('52', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('53', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('54', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('55', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('56', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('57', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('58', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('59', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('60', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('61', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('62', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
+INSERT INTO outbox_lane (lane,destination,owner,token,revision,leased_until) VALUES ('63', 0x64656661756C74, 0xC246F51F41D188CCB1B2070F5646F209, '1', '0', NULL);
 CREATE TABLE `outbox_migrations` (
   `version` bigint(20) NOT NULL,
   `name` varchar(64) NOT NULL,
   `applied_at` timestamp(6) NOT NULL DEFAULT current_timestamp(6),
   PRIMARY KEY (`version`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci;
-INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('1', 'outbox', '2027-01-01 04:23:42.505513');
-INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('2', 'inbox', '2027-01-01 04:23:42.507341');
-INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('3', 'destinations', '2027-01-01 04:23:42.511836');
+INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('1', 'outbox', '2027-01-08 11:34:54.530313');
+INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('2', 'inbox', '2027-01-08 11:34:54.531409');
+INSERT INTO outbox_migrations (version,name,applied_at) VALUES ('3', 'destinations', '2027-01-08 11:34:54.536816');
 CREATE TABLE `outbox_relay` (
   `id` binary(16) NOT NULL,
   `name` text NOT NULL,
@@ -176,7 +176,7 @@ CREATE TABLE `outbox_relay` (
   `report` mediumblob DEFAULT NULL,
   PRIMARY KEY (`id`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_general_ci;
-INSERT INTO outbox_relay (id,name,leased_until,started_at,destinations,unrouted,report) VALUES (0xAE6B9F0A74D3890D8DB613DA38BEF916, 'killed', '2027-01-01 04:23:46.829509', '2027-01-01 04:23:42.798217', 0x64656661756C74, '0', 0x7B2264657374696E6174696F6E73223A5B7B2261646472657373223A22687474703A2F2F3132372E302E302E313A3136333030222C22636F6E63757272656E6379223A382C2264656164223A302C226661696C6564223A332C226661696C696E675F74617267657473223A302C22696E5F666C69676874223A302C226E616D65223A2264656661756C74222C226F7574616765223A7B226475726174696F6E5F6D73223A313030312C22726561736F6E223A22636F6E6E656374696F6E2072656675736564222C2272657472795F696E5F6D73223A31362C227468726F74746C6564223A66616C73657D2C227075626C6973686564223A302C227265616368223A226661696C696E67222C2273696E6B223A66616C73652C227374616E646279223A66616C73652C2274617267657473223A5B5D7D5D2C226C656173655F6D73223A333030302C22726574656E74696F6E5F6D73223A3630343830303030302C22726F75746573223A66616C73652C22756E736574746C6564223A5B5D7D);
+INSERT INTO outbox_relay (id,name,leased_until,started_at,destinations,unrouted,report) VALUES (0xC246F51F41D188CCB1B2070F5646F209, 'killed', '2027-01-08 11:34:58.904849', '2027-01-08 11:34:54.878697', 0x64656661756C74, '0', 0x7B2264657374696E6174696F6E73223A5B7B2261646472657373223A22687474703A2F2F3132372E302E302E313A3134343730222C22636F6E63757272656E6379223A382C2264656164223A302C226576656E745F747970655F74617267657473223A66616C73652C226661696C6564223A342C226661696C696E675F74617267657473223A302C22696E5F666C69676874223A302C226E616D65223A2264656661756C74222C226F7574616765223A7B226475726174696F6E5F6D73223A313030342C22726561736F6E223A22636F6E6E656374696F6E2072656675736564222C2272657472795F696E5F6D73223A313133342C227468726F74746C6564223A66616C73657D2C227075626C6973686564223A302C227265616368223A226661696C696E67222C227265667573616C73223A7B226D65737361676573223A7B2263757272656E74223A5B5D2C226661696C696E67223A5B5D2C2273656C656374697665223A5B5D7D2C227479706573223A7B2263757272656E74223A5B5D2C226661696C696E67223A5B5D2C2273656C656374697665223A5B5D7D7D2C2273696E6B223A66616C73652C227374616E646279223A66616C73652C2274617267657473223A5B5D7D5D2C226C656173655F6D73223A333030302C22726574656E74696F6E5F6D73223A3630343830303030302C2272657472795F6361705F6D73223A3330303030302C22726F75746573223A66616C73652C22726F7574696E67223A7B2264657374696E6174696F6E73223A5B5D2C22646967657374223A313934373631333334397D2C2273746F7070696E67223A66616C73652C22756E736574746C6564223A5B5D7D);
 SET sql_mode = 'STRICT_ALL_TABLES,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION';
 CREATE PROCEDURE `outbox_enqueue`(
     event_type      LONGTEXT CHARACTER SET utf8mb4,
@@ -405,7 +405,7 @@ BEGIN
         NULL,
         CONVERT(NEW.`error` USING utf8mb4));
     IF NEW.`id` IS NOT NULL THEN
-        INSERT INTO `outbox_key` (idempotency_key) VALUES ((CONCAT('posthaste:adopted:3cef17e1:', IF(LENGTH(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY)) > 228, CAST(SHA2(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY), 256) AS BINARY), CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY))))) ON DUPLICATE KEY UPDATE created_at = NOW(6);
+        INSERT INTO `outbox_key` (idempotency_key) VALUES ((CONCAT('posthaste:adopted:65101206:', IF(LENGTH(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY)) > 228, CAST(SHA2(CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY), 256) AS BINARY), CAST(CONVERT(NEW.`id` USING utf8mb4) AS BINARY))))) ON DUPLICATE KEY UPDATE created_at = NOW(6);
     END IF;
 END;
 SET sql_mode = '';
@@ -413,7 +413,9 @@ CREATE TRIGGER `posthaste_10c733cb_prune` AFTER DELETE ON `outbox_key` FOR EACH 
 BEGIN
     DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL;
     DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
-    IF LEFT(OLD.idempotency_key, LENGTH('posthaste:adopted:3cef17e1:')) = 'posthaste:adopted:3cef17e1:' THEN
+    IF LEFT(OLD.idempotency_key, LENGTH('posthaste:adopted:65101206:')) = 'posthaste:adopted:65101206:' THEN
         DELETE FROM `events` WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND `state` IN ('sent') AND NOT COALESCE(LENGTH(`body`) >= @@max_allowed_packet * 0.45, FALSE);
+        IF ROW_COUNT() <= 0 THEN UPDATE `events` SET `state` = 'sent' WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND (`state` = 'new' AND `state` NOT IN ('sent')) AND 1 = 1; END IF;
+        IF EXISTS (SELECT 1 FROM `events` WHERE `id` = CAST(substr(OLD.idempotency_key, 28) AS DECIMAL(65)) AND 1 = 1) THEN UPDATE `outbox_adopted` SET definition = replace(definition, '"sent_rows_at_start":1,', '"sent_rows_at_start":null,') WHERE name = 'posthaste_10c733cb'; END IF;
     END IF;
 END;

@@ -8,9 +8,9 @@ CREATE TABLE IF NOT EXISTS "outbox_migrations" (
     applied_at INTEGER NOT NULL DEFAULT
                (strftime('%s', 'now') * 1000 + CAST(substr(strftime('%f', 'now'), 4) AS INTEGER))
 );
-INSERT INTO outbox_migrations VALUES(1,'create outbox',1798877987586);
-INSERT INTO outbox_migrations VALUES(2,'inbox',1798877987586);
-INSERT INTO outbox_migrations VALUES(3,'destinations',1798877987588);
+INSERT INTO outbox_migrations VALUES(1,'create outbox',1799408059234);
+INSERT INTO outbox_migrations VALUES(2,'inbox',1799408059234);
+INSERT INTO outbox_migrations VALUES(3,'destinations',1799408059235);
 CREATE TABLE IF NOT EXISTS "outbox" (
     seq             INTEGER PRIMARY KEY AUTOINCREMENT,
     id              TEXT    NOT NULL DEFAULT (printf(
@@ -68,29 +68,29 @@ CREATE TABLE IF NOT EXISTS "outbox" (
     CONSTRAINT "payload must be text, blob or NULL" CHECK (
         typeof(payload) <> 'integer' AND typeof(payload) <> 'real')
 );
-INSERT INTO outbox VALUES(1,'01a2d57b-c343-76cd-9859-1f55bd957a0e','dead','events','a',-1,0,NULL,1798877987651,1798877987651,'no route',NULL,'{"x-outbox-adopted":{"from":"events","aggregate_type":""}}','2','grüße');
-INSERT INTO outbox VALUES(2,'01a2d57b-c343-7b20-a2fd-2c1b4203db7d','imported','events','a',0,0,NULL,1798877987651,1798877987651,NULL,NULL,'{"x-outbox-adopted":{"from":"events","aggregate_type":""}}','3','grüße');
-INSERT INTO outbox VALUES(3,'01a2d57b-c343-7131-96eb-66b549f2d95e','delayed','events','b',0,0,7258118400000,1798877987651,1798877987651,NULL,NULL,'{"x-outbox-adopted":{"from":"events","aggregate_type":""}}','4','grüße');
-INSERT INTO outbox VALUES(4,'01a2d57b-c370-7542-b9e0-a4442ed25d1b','forwarded','events','a',0,0,NULL,1798877987696,1798877987696,NULL,'text/plain','{"tenant":"acme","x-outbox-adopted":{"from":"events","aggregate_type":""}}','5','grüße');
-INSERT INTO outbox VALUES(5,'01a2d57b-c370-79b3-89d3-54bde21310a9','xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx','events','a',0,0,NULL,1798877987696,1798877987696,NULL,NULL,'{"x-outbox-adopted":{"from":"events","event_type":"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx","aggregate_type":""}}','6','grüße');
+INSERT INTO outbox VALUES(1,'01a2f514-039e-750c-a18e-c4ab7c74baf0','dead','events','a',-1,0,NULL,1799408059294,1799408059294,'no route',NULL,'{"x-outbox-adopted":{"from":"events","aggregate_type":""}}','2','grüße');
+INSERT INTO outbox VALUES(2,'01a2f514-039e-76c0-a028-c6e70f2f2a6b','imported','events','a',0,0,NULL,1799408059294,1799408059294,NULL,NULL,'{"x-outbox-adopted":{"from":"events","aggregate_type":""}}','3','grüße');
+INSERT INTO outbox VALUES(3,'01a2f514-039e-769f-a1e1-180efe6eacbe','delayed','events','b',0,0,7258118400000,1799408059294,1799408059294,NULL,NULL,'{"x-outbox-adopted":{"from":"events","aggregate_type":""}}','4','grüße');
+INSERT INTO outbox VALUES(4,'01a2f514-03cc-7044-a5ca-ca86208ffc7a','forwarded','events','a',0,0,NULL,1799408059340,1799408059340,NULL,'text/plain','{"tenant":"acme","x-outbox-adopted":{"from":"events","aggregate_type":""}}','5','grüße');
+INSERT INTO outbox VALUES(5,'01a2f514-03cc-73b5-9656-5a7efee4892a','xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx','events','a',0,0,NULL,1799408059340,1799408059340,NULL,NULL,'{"x-outbox-adopted":{"from":"events","event_type":"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx","aggregate_type":""}}','6','grüße');
 CREATE TABLE IF NOT EXISTS "outbox_key" (
     seq             INTEGER PRIMARY KEY,
     idempotency_key TEXT    NOT NULL UNIQUE,
     created_at      INTEGER NOT NULL DEFAULT
                     (strftime('%s', 'now') * 1000 + CAST(substr(strftime('%f', 'now'), 4) AS INTEGER))
 );
-INSERT INTO outbox_key VALUES(1,'posthaste:adopted:c79be21f:2',1798877987651);
-INSERT INTO outbox_key VALUES(2,'posthaste:adopted:c79be21f:3',1798877987651);
-INSERT INTO outbox_key VALUES(3,'posthaste:adopted:c79be21f:4',1798877987651);
-INSERT INTO outbox_key VALUES(4,'posthaste:adopted:c79be21f:5',1798877987696);
-INSERT INTO outbox_key VALUES(5,'posthaste:adopted:c79be21f:6',1798877987696);
+INSERT INTO outbox_key VALUES(1,'posthaste:adopted:4cfc5f4a:2',1799408059294);
+INSERT INTO outbox_key VALUES(2,'posthaste:adopted:4cfc5f4a:3',1799408059294);
+INSERT INTO outbox_key VALUES(3,'posthaste:adopted:4cfc5f4a:4',1799408059294);
+INSERT INTO outbox_key VALUES(4,'posthaste:adopted:4cfc5f4a:5',1799408059340);
+INSERT INTO outbox_key VALUES(5,'posthaste:adopted:4cfc5f4a:6',1799408059340);
 CREATE TABLE IF NOT EXISTS "outbox_relay" (
     id           TEXT    NOT NULL PRIMARY KEY,
     name         TEXT    NOT NULL,
     leased_until INTEGER NOT NULL,
     started_at   INTEGER NOT NULL
 , destinations TEXT NOT NULL DEFAULT ',default,', unrouted INTEGER NOT NULL DEFAULT 0, report TEXT) WITHOUT ROWID;
-INSERT INTO outbox_relay VALUES('9c1d7914-06ee-8f82-86ee-fb78499da5e0','killed',1798877991837,1798877987820,',default,',0,'{"destinations":[{"address":"http://127.0.0.1:17210","concurrency":8,"dead":0,"failed":3,"failing_targets":0,"in_flight":0,"name":"default","outage":{"duration_ms":1002,"reason":"connection refused","retry_in_ms":72,"throttled":false},"published":0,"reach":"failing","refusals":{"messages":{"current":[],"failing":[],"selective":[]},"types":{"current":[],"failing":[],"selective":[]}},"sink":false,"standby":false,"targets":[]}],"lease_ms":3000,"retention_ms":604800000,"routes":false,"routing":{"destinations":[],"digest":1947613349},"unsettled":[]}');
+INSERT INTO outbox_relay VALUES('24a06c9e-05cf-89cd-9730-95322d4e01e5','killed',1799408063424,1799408059404,',default,',0,'{"destinations":[{"address":"http://127.0.0.1:13860","concurrency":8,"dead":0,"event_type_targets":false,"failed":3,"failing_targets":0,"in_flight":0,"name":"default","outage":{"duration_ms":1001,"reason":"connection refused","retry_in_ms":101,"throttled":false},"published":0,"reach":"failing","refusals":{"messages":{"current":[],"failing":[],"selective":[]},"types":{"current":[],"failing":[],"selective":[]}},"sink":false,"standby":false,"targets":[]}],"lease_ms":3000,"retention_ms":604800000,"retry_cap_ms":300000,"routes":false,"routing":{"destinations":[],"digest":1947613349},"stopping":false,"unsettled":[]}');
 CREATE TABLE IF NOT EXISTS "outbox_inbox" (
     seq        INTEGER PRIMARY KEY,
     consumer   TEXT    NOT NULL,
@@ -115,7 +115,7 @@ CREATE TABLE IF NOT EXISTS "outbox_lane" (
     PRIMARY KEY (lane, destination)
 ) WITHOUT ROWID;
 INSERT INTO outbox_lane VALUES(-1,'default',NULL,0,0,NULL);
-INSERT INTO outbox_lane VALUES(0,'default','9c1d7914-06ee-8f82-86ee-fb78499da5e0',1,0,NULL);
+INSERT INTO outbox_lane VALUES(0,'default','24a06c9e-05cf-89cd-9730-95322d4e01e5',1,0,NULL);
 CREATE TABLE events (id INTEGER PRIMARY KEY, topic TEXT, account TEXT, body TEXT, meta TEXT, mime TEXT, due TEXT,
         state VARCHAR(10) DEFAULT 'new', error TEXT);
 INSERT INTO events VALUES(1,'sent','a','grüße',NULL,NULL,NULL,'sent',NULL);
@@ -125,7 +125,7 @@ INSERT INTO events VALUES(4,'delayed','b','grüße',NULL,NULL,'2200-01-01','sent
 INSERT INTO events VALUES(5,'forwarded','a','grüße','{"tenant": "acme"}','text/plain',NULL,'sent',NULL);
 INSERT INTO events VALUES(6,'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx','a','grüße',NULL,NULL,NULL,'sent',NULL);
 CREATE TABLE IF NOT EXISTS "outbox_adopted" (name TEXT PRIMARY KEY, definition TEXT NOT NULL) WITHOUT ROWID;
-INSERT INTO outbox_adopted VALUES('posthaste_10c733cb','{"name":"posthaste_10c733cb","schema":"","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"c79be21f","id_prefix":"","has_integer_ids":true,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":2483961762,"version":1,"sent_column":"state","sent_values":["sent"],"may_stay_unmarked":false,"may_stay_undeleted":false,"skipped":null,"kept_id":null}');
+INSERT INTO outbox_adopted VALUES('posthaste_10c733cb','{"name":"posthaste_10c733cb","schema":"","table":"events","columns":["id","state","topic","account","body","mime","meta","due","error","id"],"token":"4cfc5f4a","id_prefix":"","has_integer_ids":true,"reuses_ids":true,"marks_rows":true,"keeps_rows":false,"imports_backlog":true,"fingerprint":2954651604,"version":1,"sent_column":"state","sent_values":["sent"],"default_status":"''new''","may_stay_unmarked":false,"loses_marks":false,"has_custom_statuses":false,"may_stay_undeleted":false,"skipped":null,"last_id_at_import":4,"sent_rows_at_start":1,"is_repeated":false,"kept_id":null}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('outbox',5);
 CREATE UNIQUE INDEX "outbox_id" ON "outbox" (id);
@@ -173,14 +173,15 @@ BEGIN
         CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) AS now
         LIMIT 1 OFFSET 0);
 END;
-CREATE TRIGGER "posthaste_10c733cb_prune" AFTER DELETE ON "outbox_key" WHEN substr(OLD.idempotency_key, 1, length('posthaste:adopted:c79be21f:')) = 'posthaste:adopted:c79be21f:'
+CREATE TRIGGER "posthaste_10c733cb_prune" AFTER DELETE ON "outbox_key" WHEN substr(OLD.idempotency_key, 1, length('posthaste:adopted:4cfc5f4a:')) = 'posthaste:adopted:4cfc5f4a:'
 BEGIN
     DELETE FROM "events" WHERE "id" = (SELECT json_extract(definition, '$.kept_id') FROM "outbox_adopted" WHERE name = 'posthaste_10c733cb') AND "id" < (SELECT max("id") FROM "events") AND "state" IN ('sent');
-    UPDATE "outbox_adopted" SET definition = json_set(definition, '$.kept_id', (SELECT max("id") FROM "events")) WHERE name = 'posthaste_10c733cb' AND OLD.idempotency_key = 'posthaste:adopted:c79be21f:' || (SELECT max("id") FROM "events");
+    UPDATE "outbox_adopted" SET definition = json_set(definition, '$.kept_id', (SELECT max("id") FROM "events")) WHERE name = 'posthaste_10c733cb' AND OLD.idempotency_key = 'posthaste:adopted:4cfc5f4a:' || (SELECT max("id") FROM "events");
     DELETE FROM "events" WHERE "id" IN (substr(OLD.idempotency_key, 28), substr(CAST(OLD.idempotency_key AS BLOB), 28)) AND "state" IN ('sent')
         AND "id" < (SELECT max("id") FROM "events")
     ;
-    UPDATE OR IGNORE "events" SET "state" = 'sent' WHERE "id" IN (substr(OLD.idempotency_key, 28), substr(CAST(OLD.idempotency_key AS BLOB), 28)) AND ("state" IN ('sent')) IS NOT TRUE;
+    UPDATE OR IGNORE "events" SET "state" = 'sent' WHERE "id" IN (substr(OLD.idempotency_key, 28), substr(CAST(OLD.idempotency_key AS BLOB), 28)) AND ("state" = 'new' AND "state" NOT IN ('sent')) AND EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name <> 'outbox_key' COLLATE NOCASE AND instr(sql, 'posthaste:adopted:4cfc5f4a:') AND (tbl_name = 'events' COLLATE NOCASE OR NOT EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = 'events' COLLATE NOCASE)));
+    UPDATE "outbox_adopted" SET definition = replace(definition, '"sent_rows_at_start":1,', '"sent_rows_at_start":null,') WHERE name = 'posthaste_10c733cb' AND EXISTS (SELECT 1 FROM "events" WHERE "id" IN (substr(OLD.idempotency_key, 28), substr(CAST(OLD.idempotency_key AS BLOB), 28)) AND 1 = 1);
 END;
 CREATE TRIGGER "posthaste_10c733cb_forward" AFTER INSERT ON "events"
 BEGIN
@@ -196,7 +197,7 @@ BEGIN
         NULL,
         NULL,
         CAST(NEW."error" AS TEXT));
-    INSERT INTO "outbox_key" (idempotency_key) SELECT ('posthaste:adopted:c79be21f:' || NEW."id") WHERE NEW."id" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM "outbox_key" WHERE "outbox_key".idempotency_key = ('posthaste:adopted:c79be21f:' || NEW."id"));
+    INSERT INTO "outbox_key" (idempotency_key) SELECT ('posthaste:adopted:4cfc5f4a:' || NEW."id") WHERE NEW."id" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM "outbox_key" WHERE "outbox_key".idempotency_key = ('posthaste:adopted:4cfc5f4a:' || NEW."id"));
     UPDATE OR IGNORE "events" SET "state" = 'sent' WHERE "id" = NEW."id" AND CASE WHEN NEW."state" IN ('sent') THEN 1 WHEN NEW."state" IN ('dead') THEN -1 ELSE 0 END <> 1;
 END;
 COMMIT;
