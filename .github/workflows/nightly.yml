@@ -1,4 +1,4 @@
-# Runs ./test full, which adds the repeats, soaks, released binaries and server versions that CI leaves out.
+# Runs ./test full, which adds the repeats, soaks, rolling upgrade and server versions that CI leaves out.
 name: Nightly
 
 on:

@@ -74,8 +74,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # The released binaries are built from the history.
-          fetch-depth: ${{ inputs.full && '0' || '1' }}
+          # The last release's programs and binary come from the history.
+          fetch-depth: 0
       - run: ci/github/require-kafka
       # Debian's Node.js is too old.
       - uses: actions/setup-node@v6

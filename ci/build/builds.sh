@@ -1,5 +1,5 @@
-# Sourced by ./test and ci/api/check: the builds of the workspace. Cargo commands select one of them, because any other
-# selection resolves other features, and compiles the dependencies again. ci/build/test-deps lets the builds share theirs.
+# Sourced by ./test: the builds of the workspace. Cargo commands select one of them, because any other selection
+# resolves other features, and compiles the dependencies again. ci/build/test-deps lets the builds share theirs.
 
 # The crates that the default binary lacks.
 optional_crates=(posthaste-aws posthaste-kafka posthaste-pubsub)

@@ -10,18 +10,24 @@ needs_of() { # PART
   local scripts=(python-venv node)
 
   case $1 in
-    tests) echo "${suites[@]}" ;;
+    tests | rolling-upgrade) echo "${suites[@]}" ;;
     # The tests of the runner start PostgreSQL and PgBouncer.
     lints) echo rustfmt clippy promtool postgres pooler "${scripts[@]}" "${kafka_needs[@]}" ;;
     extended) echo "${suites[@]}" nss-wrapper ;;
     producers) echo "${servers[@]}" "${scripts[@]}" curl promtool ;;
-    clients | client-repeats | old-clients) echo "${servers[@]}" "${scripts[@]}" make g++ libpq libmariadb python-headers ;;
+    clients | client-repeats | old-clients | released-programs)
+      echo "${servers[@]}" "${scripts[@]}" make g++ libpq libmariadb python-headers
+      ;;
+    released-recipes)
+      needs_of clients
+      needs_of frameworks
+      ;;
     browser) echo "${scripts[@]}" chromium ;;
     book) echo "${scripts[@]}" chromium micromamba ;;
     api | unlocked) echo "${kafka_needs[@]}" ;;
     examples | old-drivers) echo "${servers[@]}" clippy libpq libmariadb ;;
     fault-repeats) echo mysql mariadb ;;
-    features | traces | kafka | mixed) echo "${suites[@]}" "${kafka_needs[@]}" ;;
+    features | traces | kafka) echo "${suites[@]}" "${kafka_needs[@]}" ;;
     cloud | slow) echo "${suites[@]}" "${kafka_needs[@]}" nss-wrapper emulators ;;
     frameworks)
       echo "${servers[@]}" "${scripts[@]}"

@@ -12,9 +12,11 @@ clippy() { # default|all TARGET_OPTION…
   cargo clippy "${build[@]}" "${@:2}" -- -D warnings
 }
 
-public_api() {
-  step "documentation and public API"
-  ci/api/check
+api_documentation() {
+  step "API documentation"
+  select_build all
+  # With --examples, Cargo resolves the features of dev-dependencies too, and so reuses the dependencies that clippy has checked.
+  RUSTDOCFLAGS='-D warnings' cargo doc "${build[@]}" --lib --examples --no-deps --quiet
 }
 
 lints() {
@@ -36,7 +38,7 @@ lints() {
   need_script_packages
   ci/lints/python
   ci/lints/node
-  "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider ci/{api,build,runner}/tests -k "$(supported_python_tests)"
+  "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider ci/{build,runner}/tests -k "$(supported_python_tests)"
   clippy all --all-targets
   # Finds code that is unused without a feature. With --examples, Cargo reuses the dependencies of the previous step.
   clippy default --bins --examples
@@ -111,6 +113,10 @@ features() {
 # Runs a command with the URLs of the servers and the path of the binary.
 with_binary_and_servers() { env "${server_urls[@]}" POSTHASTE_TEST_BINARY="$CARGO_TARGET_DIR/debug/posthaste" "$@"; }
 
+manual_tests() { # PYTEST_ARGUMENT…
+  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider "$@"
+}
+
 drivers() { # WORKSPACE
   need_servers
   local -x "${server_urls[@]}"
@@ -138,8 +144,7 @@ producers() {
   need_servers
   compile default
   step "producers in other languages"
-  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual \
-    --ignore tests/manual/frameworks -k "$(supported_python_tests)"
+  manual_tests tests/manual --ignore tests/manual/frameworks -k "$(supported_python_tests)"
 }
 
 # Sets `client_packages` to the directory of the drivers and frameworks.
@@ -163,8 +168,6 @@ clients() {
   prepare_clients "clients"
   step "clients: formatting and types"
   ci/lints/clients
-  step "clients: public API"
-  ci/api/clients
   step "clients: Python, and the examples"
   python_client_tests
   step "clients: TypeScript"
@@ -197,8 +200,7 @@ frameworks() {
   need_servers
   compile default
   step "frameworks"
-  with_binary_and_servers "$POSTHASTE_TEST_PYTHON" -m pytest -q -p no:cacheprovider tests/manual/frameworks \
-    -k "$(supported_python_tests)"
+  manual_tests tests/manual/frameworks -k "$(supported_python_tests)"
 }
 
 browser_tests() {
@@ -234,15 +236,56 @@ installation() {
   compiled=''
 }
 
-mixed_deployment() {
-  local release binary releases=crates/posthaste-cli/tests/cli/releases/released/releases.txt
-  for release in ${POSTHASTE_TEST_RELEASE:-$(cut -d' ' -f1 $releases)}; do
-    step "released binary $release"
-    binary=$(ci/releases/released-binary "$release")
-  done
-  export POSTHASTE_TEST_RELEASED_BINARIES=${binary%/*}
+# Points the tests of programs at those of the last release. The caller declares the variable as local.
+prepare_released_programs() { # TITLE
+  prepare_clients "$1"
+  step "$1: sources"
+  POSTHASTE_TEST_PROGRAMS=$(ci/releases/released-programs)
+  PATH=$client_packages/node_modules/.bin:$PATH npm run --silent --prefix clients/typescript build
+}
+
+released_rust_programs() {
+  local -x "${server_urls[@]}"
+  local workspace=$POSTHASTE_TEST_PROGRAMS/examples output
+  step "released programs: the Rust pages"
+  retry_download in_workspace "$workspace" cargo fetch
+  in_workspace "$workspace" cargo test --workspace --doc --quiet
+
+  step "released programs: the Rust examples and the README"
+  in_workspace "$workspace" cargo nextest run --workspace --config-file "$PWD/.config/nextest-drivers.toml"
+  output=$(in_workspace "$(mktemp -d)" "$CARGO_TARGET_DIR/debug/examples/readme")
+  [ "$output" = "invoicing order 7" ] || { echo "the README's example printed: $output" >&2; false; }
+}
+
+released_programs() {
+  local -x POSTHASTE_TEST_PROGRAMS
+  prepare_released_programs "released programs"
+  released_rust_programs
+
+  step "released programs: Python, TypeScript and SQL"
+  python_client_tests -k 'test_manual or test_immediate.py or test_the_fastapi_example or test_the_express_example'
+  with_binary_and_servers node --test --test-reporter dot --test-timeout 1200000 clients/typescript/tests/manual.test.mjs
+  manual_tests tests/manual/test_other_verifiers.py \
+    tests/manual/test_documented_sql.py::{test_readme_and_help,test_the_inbox_statement}
+}
+
+released_recipes() {
+  local -x POSTHASTE_TEST_PROGRAMS
+  prepare_released_programs "released recipes"
+  step "released recipes: the RabbitMQ consumers"
+  python_client_tests -k test_rabbitmq_examples
+  manual_tests tests/manual/test_rabbitmq_consumer.py
+  step "released recipes: frameworks"
+  manual_tests tests/manual/frameworks -k "$(supported_python_tests)"
+}
+
+rolling_upgrade() {
+  local binary
+  step "the last release's binary"
+  binary=$(ci/releases/released-binary)
+  local -x POSTHASTE_TEST_RELEASED_BINARIES=${binary%/*}
   compile default
-  run_tests "mixed deployment" 'test(/^(releases::mixed|databases::life)::/)' --run-ignored all
+  run_tests "rolling upgrade" 'test(/^releases::rolling_upgrade::/)' --run-ignored all
 }
 
 server_version() { # SERVER VERSION
@@ -279,7 +322,7 @@ run_part() { # PART
     readme) readme_example ;;
     unlocked) unlocked ;;
     features) features ;;
-    api) public_api ;;
+    api) api_documentation ;;
     traces | kafka | cloud) optional_tests "$1" ;;
     slow) slow_tests ;;
     browser) browser_tests ;;
@@ -292,7 +335,9 @@ run_part() { # PART
     old-clients) old_clients ;;
     install) installation ;;
     frameworks) frameworks ;;
-    mixed) mixed_deployment ;;
+    released-programs) released_programs ;;
+    released-recipes) released_recipes ;;
+    rolling-upgrade) rolling_upgrade ;;
     *) server_version "${1%-*}" "${1#*-}" ;;
   esac
 }

@@ -16,6 +16,8 @@ from sqlalchemy import NullPool, create_engine, make_url, text
 from sqlalchemy.exc import OperationalError
 
 ROOT = Path(__file__).parents[2]
+# The directory with the README, the manual and the examples whose programs are tested.
+PROGRAMS = Path(os.environ.get("POSTHASTE_TEST_PROGRAMS", ROOT))
 SERVERS = ["postgres", "mysql", "mariadb"]
 DRIVERS = {"postgres": "postgresql+psycopg", "mysql": "mysql+pymysql", "sqlite": "sqlite"}
 TEXTS = ["C:\\new\\\\", "it's \"quoted\"", "café 日本 🦀", "\\x41", "\\u00e9 \\101", "a\r\n\tb ", "%s :name $1 ?"]

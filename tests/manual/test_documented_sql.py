@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from textwrap import dedent
 
 import pytest
-from conftest import ROOT, SERVERS, on, payload_of
+from conftest import PROGRAMS, SERVERS, on, payload_of
 from sqlalchemy import MetaData, Table, insert, text
 from sqlalchemy.exc import DBAPIError
 
@@ -13,7 +13,7 @@ DIALECTS = {"PostgreSQL": "postgres", "MySQL": "mysql", "SQLite": "sqlite"}
 
 
 def sql_blocks(path):
-    return re.findall(r"```sql\n(.*?)```", (ROOT / path).read_text("utf-8"), re.DOTALL)
+    return re.findall(r"```sql\n(.*?)```", (PROGRAMS / path).read_text("utf-8"), re.DOTALL)
 
 
 def statements(db, blocks):
@@ -95,7 +95,7 @@ def test_an_exact_instant_across_a_clock_change(shop):
 
 @on("mysql", "mariadb")
 def test_an_exact_instant_in_seconds(shop):
-    [delay] = re.findall(r"`(TIMESTAMPDIFF\(.*?)`", (ROOT / "docs/sql-contract.md").read_text("utf-8"))
+    [delay] = re.findall(r"`(TIMESTAMPDIFF\(.*?)`", (PROGRAMS / "docs/sql-contract.md").read_text("utf-8"))
     pay_by = f"'{datetime.now(UTC) + timedelta(hours=1):%Y-%m-%d %H:%M:%S}'"
     with shop.delaying_by_an_hour(1):
         shop.sql(f"CALL outbox_enqueue('e', NULL, NULL, NULL, NULL, NULL, NULL, {delay.replace('pay_by', pay_by)})")

@@ -53,13 +53,6 @@ def test_the_packaged_manual_is_complete(tmp_path):
     assert ROOT / "README.md" not in packaged
 
 
-def test_links_in_released_messages_and_alerts():
-    lines = (ROOT / "tests/manual/released-links.txt").read_text("utf-8").splitlines()
-    links = [line for line in lines if not line.startswith("#")]
-    assert links
-    assert [link for link in links if not exists(ROOT, link)] == []
-
-
 def test_references_in_messages_alerts_and_the_sample_configuration():
     references = [
         (source, link)

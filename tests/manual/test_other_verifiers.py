@@ -5,7 +5,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
-from conftest import ROOT, on
+from conftest import PROGRAMS, on
 from standardwebhooks import WebhookVerificationError
 
 
@@ -37,7 +37,7 @@ def test_a_tombstone_is_verified(db, receiver, tmp_path, monkeypatch):
               VALUES ('e', 'order', '7', '{"id": 7}'), ('e', 'order', '7', NULL)""")
     db.cli("relay", "--config", "posthaste.toml", "--drain")
 
-    [code] = re.findall(r"```python\n(.*?)```", (ROOT / "docs/consuming.md").read_text("utf-8"), re.DOTALL)
+    [code] = re.findall(r"```python\n(.*?)```", (PROGRAMS / "docs/consuming.md").read_text("utf-8"), re.DOTALL)
     names = {}
     exec(code, names)
     verified_payload = names["verified_payload"]

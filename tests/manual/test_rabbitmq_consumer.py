@@ -9,7 +9,7 @@ import uuid
 from contextlib import contextmanager
 
 import pika
-from conftest import ROOT, SERVERS, on
+from conftest import PROGRAMS, ROOT, SERVERS, on
 
 BROKER = os.environ["POSTHASTE_TEST_RABBITMQ"]
 
@@ -19,7 +19,7 @@ def example_consumer(db, queue):
     """Runs the consumer, and yields a function that returns its next outcome."""
     env = os.environ | {"DATABASE_URL": db.driver_url, "AMQP_URL": BROKER, "QUEUE": queue}
     env["PYTHONPATH"] = str(ROOT / "clients/python/src")
-    command = [sys.executable, ROOT / "examples/python/rabbitmq_consumer.py"]
+    command = [sys.executable, PROGRAMS / "examples/python/rabbitmq_consumer.py"]
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as consumer:
         watchdog = threading.Timer(300, consumer.kill)
         watchdog.start()

@@ -16,6 +16,8 @@ import pytest
 from sqlalchemy import NullPool, create_engine, inspect, make_url
 
 ROOT = Path(__file__).parents[3]
+# The directory with the README, the manual and the examples whose programs are tested.
+PROGRAMS = Path(os.environ.get("POSTHASTE_TEST_PROGRAMS", ROOT))
 SERVERS = ["postgres", "mysql", "mariadb"]
 KINDS = [*SERVERS, "sqlite"]
 SECRET = "whsec_" + base64.b64encode(bytes(range(32))).decode()

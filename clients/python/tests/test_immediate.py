@@ -11,11 +11,11 @@ import pytest
 from sqlalchemy import event, text
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
-from support import ROOT, run
+from support import PROGRAMS, ROOT, run
 
 from posthaste_client import AsyncOutbox, Outbox
 
-SECTION = (ROOT / "docs/python.md").read_text("utf-8").split("\n### SQLite\n")[1].split("\n### ")[0]
+SECTION = (PROGRAMS / "docs/python.md").read_text("utf-8").split("\n### SQLite\n")[1].split("\n### ")[0]
 DJANGO, SQLALCHEMY, SQLITE3 = re.findall(r"```python\n(.*?)```", SECTION, re.DOTALL)
 
 DJANGO_PROGRAM = f"""

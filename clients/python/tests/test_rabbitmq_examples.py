@@ -10,7 +10,7 @@ import time
 import amqp
 import kombu
 import pytest
-from support import ROOT, on, run
+from support import PROGRAMS, ROOT, on, run
 
 from posthaste_client import Message, Outbox
 
@@ -45,7 +45,7 @@ def until(condition):
 @pytest.fixture(scope="module", params=["aio-pika", "amqplib"])
 def example(request, tmp_path_factory):
     """The example's directory, and the command that starts it."""
-    source = ROOT / "examples" / request.param
+    source = PROGRAMS / "examples" / request.param
     if request.param == "aio-pika":
         return source, [sys.executable, source / "consumer.py"]
 

@@ -9,7 +9,7 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
-from support import ROOT, on, repeats, run
+from support import PROGRAMS, ROOT, on, repeats, run
 
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text("utf-8"), re.MULTILINE)[1]
 PATH = f"{Path(os.environ['POSTHASTE_TEST_BINARY']).parent}:{os.environ['PATH']}"
@@ -25,7 +25,7 @@ def artifacts(tmp_path_factory):
 
 def copy_example(name, directory):
     generated = shutil.ignore_patterns("node_modules", "dist", "__pycache__")
-    return shutil.copytree(ROOT / "examples" / name, directory / name, ignore=generated)
+    return shutil.copytree(PROGRAMS / "examples" / name, directory / name, ignore=generated)
 
 
 def test_the_fastapi_example(artifacts, tmp_path):

@@ -1,16 +1,24 @@
-// The manual's advice on transactions, with each driver that it names.
+// The programs of the TypeScript page, and its advice on transactions with each driver that it names.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 
 import { transformSync } from "esbuild";
-import { NoTransaction, Outbox } from "posthaste-client";
+import * as client from "posthaste-client";
 
 import { withDriver } from "./drivers.mjs";
 
+const { DuplicateKey, NoTransaction, Outbox, fromPrisma } = client;
+const AsyncFunction = (async () => {}).constructor;
+
+/** The directory with the README and the manual whose programs are tested. */
+const PROGRAMS = process.env.POSTHASTE_TEST_PROGRAMS ?? join(import.meta.dirname, "../../..");
+
 const outbox = new Outbox();
-const page = readFileSync(new URL("../../../docs/typescript.md", import.meta.url), "utf8");
+const readme = readFileSync(join(PROGRAMS, "README.md"), "utf8");
+const page = readFileSync(join(PROGRAMS, "docs/typescript.md"), "utf8");
 const [source] = page.match(/async function lend.*?^}/ms);
 const lend = new Function("NoTransaction", `return ${transformSync(source, { loader: "ts" }).code}`)(NoTransaction);
 
@@ -75,3 +83,78 @@ for (const [name, immediate] of Object.entries({
       assert.deepEqual(await db.counts("outbox"), [1]);
     }));
 }
+
+/** Runs a page's only program that contains this text, with the names that it assumes. */
+function execute(markdown, text, names) {
+  const programs = [...markdown.matchAll(/```ts\n(.*?)```/gs)].filter(([, code]) => code.includes(text));
+  assert.equal(programs.length, 1, text);
+
+  const typescript = programs[0][1].replace(/^import (.*) from "posthaste-client";$/m, "const $1 = client;");
+  const { code } = transformSync(typescript, { loader: "ts" });
+  const scope = { client, DuplicateKey, fromPrisma, outbox, ...names };
+  // In a block, the program can declare a name of the scope again.
+  return new AsyncFunction(...Object.keys(scope), `{ ${code} }`)(...Object.values(scope));
+}
+
+/** Runs a function with an outbox, and a Prisma client that has the page's model. */
+function withPrisma(use) {
+  return withDriver("Prisma", "postgres", async (driver, db) => {
+    await db.migrate();
+    // The generated client has no models, and no test reads the orders.
+    const order = { create: async () => ({ id: 7 }), update: async () => ({ id: 7 }) };
+    const prisma = driver.root.$extends({ client: { order } });
+    const $transaction = (run) => prisma.$transaction(run, { maxWait: 120_000, timeout: 600_000 });
+    await use({ $transaction, root: prisma }, db);
+  });
+}
+
+function eventTypes(db) {
+  return db.sql("SELECT event_type FROM outbox ORDER BY seq");
+}
+
+test("the README's program enqueues", () =>
+  withPrisma(async (prisma, db) => {
+    await prisma.$transaction((tx) => execute(readme, "enqueue", { tx }));
+    assert.deepEqual(await eventTypes(db), ["order.created"]);
+  }));
+
+test("the first program passes the test on the page", () =>
+  withPrisma(async (prisma, db) => {
+    const steps = [];
+    await execute(page, "beforeEach", {
+      assert,
+      prisma: prisma.root,
+      beforeEach: (step) => steps.push(step),
+      test: (_, step) => steps.push(step),
+      payOrder: () => execute(page, "tx.order.update", { prisma }),
+    });
+
+    for (const step of [...steps, ...steps]) await step();
+    assert.deepEqual(await eventTypes(db), ["order.paid"]);
+  }));
+
+test("the program for batches and reminders withdraws its reminder", () =>
+  withPrisma(async (prisma, db) => {
+    const names = { orders: [{ id: 7 }, { id: 8 }], payBy: new Date(Date.now() + 86_400_000) };
+    await prisma.$transaction((tx) => execute(page, "enqueueAll", { tx, ...names }));
+    assert.deepEqual(await eventTypes(db), ["order.exported", "order.exported"]);
+  }));
+
+test("the program for repeated requests enqueues once", () =>
+  withPrisma(async (prisma, db) => {
+    const request = () => execute(page, "instanceof DuplicateKey", { prisma, requestId: "request" });
+    await request();
+    await request();
+    assert.deepEqual(await eventTypes(db), ["order.created", "stock.reserved"]);
+  }));
+
+// A change to these lists needs an upgrade step in the changelog.
+test("the names that the page shows only in prose exist", () => {
+  const adapters = ["fromBetterSqlite3", "fromDrizzle", "fromKnex", "fromKysely", "fromMysql2", "fromTypeOrm"];
+  for (const name of [...adapters, "drizzleTablesFilter", "InvalidMessage", "PayloadTooLarge"]) {
+    assert.equal(typeof client[name], "function", name);
+  }
+  for (const name of ["install", "uninstall", "ownsTable"]) {
+    assert.equal(typeof outbox[name], "function", name);
+  }
+});

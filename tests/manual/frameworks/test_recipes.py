@@ -5,7 +5,7 @@ import re
 import shutil
 from contextlib import contextmanager
 
-from conftest import ROOT, SERVERS, on, payload_of, run
+from conftest import PROGRAMS, ROOT, SERVERS, on, payload_of, run
 from sqlalchemy import inspect
 
 NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
@@ -20,7 +20,7 @@ class Project:
 
     def __init__(self, db, directory, name, url, **env):
         self.directory, self.env = directory / "project", {"DATABASE_URL": url, "LC_ALL": "C.UTF-8", **env}
-        shutil.copytree(ROOT / "examples/frameworks" / name, self.directory)
+        shutil.copytree(PROGRAMS / "examples/frameworks" / name, self.directory)
         shutil.copytree(ROOT / "sql" / db.kind, self.directory / "db/outbox")
 
     def run(self, *command, code=0, **env):

@@ -4,6 +4,7 @@
 mod concurrent;
 mod conflicts;
 mod database;
+mod prose;
 mod scenarios;
 mod typed;
 
