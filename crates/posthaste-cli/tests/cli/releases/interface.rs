@@ -128,7 +128,7 @@ impl Interface {
         receiver.refuse("/whole", 503, Some(3_600));
         receiver.refuse("/part", 429, Some(3_600));
         let configuration = format!(
-            "[destinations.whole]\nto = '{}'\n[destinations.part]\nto = '{}'\n\
+            "[destinations.whole]\nto = '{}'\nisolate_event_types = false\n[destinations.part]\nto = '{}'\n\
              [[routes]]\nevent_type = 'whole'\nto = 'whole'\n[[routes]]\nto = 'part'",
             receiver.url("/whole"),
             receiver.url("/{event_type}"),
