@@ -22,7 +22,7 @@ async fn transaction(
 async fn connections(
     outbox: &Outbox,
     sqlx: &mut PgConnection,
-    client: &mut deadpool_postgres::Client,
+    mut client: deadpool_postgres::Client,
 ) -> Result<(), Error> {
     let message = Message::new("e");
     outbox.enqueue(posthaste::sqlx_0_9::InTransaction(sqlx), &message).await?;
