@@ -160,7 +160,7 @@ fn the_enqueue_routine_works_before_and_after_migrating(engine: Engine) {
             );
             match engine {
                 Engine::Postgres => {
-                    drop(fixture.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})")))
+                    fixture.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})"));
                 }
                 Engine::Sqlite => drop(fixture.ok(&[
                     "enqueue",
@@ -174,7 +174,7 @@ fn the_enqueue_routine_works_before_and_after_migrating(engine: Engine) {
                     "--skip-duplicates",
                 ])),
                 Engine::MySql | Engine::MariaDb => {
-                    drop(fixture.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})")))
+                    fixture.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})"));
                 }
             }
         };
