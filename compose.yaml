@@ -41,10 +41,6 @@ services:
     environment: &environment
       POSTHASTE_DATABASE_URL: postgres://shop:shop@database/shop
       POSTHASTE_TO: amqp://guest:guest@broker/?exchange=events&declare=topic
-      # Retry a failing message for a day. After that, its key waits for an operator.
-      POSTHASTE_RETRY_PERIOD: 24h
-      POSTHASTE_RETRY_CAP: 5m
-      POSTHASTE_ON_DEAD: park
       POSTHASTE_LOG_FORMAT: text
     command: ["migrate"]
     depends_on:

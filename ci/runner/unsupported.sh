@@ -25,6 +25,7 @@ unsupported_tests() {
 
   printf 'none()'
   has_programs systemd-analyze || skip "systemd-analyze" 'test(the_systemd_unit_is_valid)'
+  [ "$(id -u)" = 0 ] || skip "root, to change a file's owner" 'test(a_file_or_link_of_another_user_is_ignored)'
   can_mount || skip "permission to mount a file system" 'test(relay_waits_while_the_disk_is_full)'
 
   if lacks_postgres_programs; then

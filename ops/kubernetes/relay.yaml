@@ -17,10 +17,6 @@ data:
     [relay]
     to_file = "/run/secrets/posthaste/rabbitmq-url"
     drain_timeout = "30s"
-    # Retry a failing message for a day. After that, its key waits for an operator.
-    retry_period = "24h"
-    retry_cap = "5m"
-    on_dead = "park"
 
     [http]
     listen = "0.0.0.0:9186"

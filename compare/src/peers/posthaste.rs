@@ -56,7 +56,7 @@ impl Peer for Posthaste {
     }
 
     async fn consume(&self, ledger: Arc<Ledger>, workload: Workload) -> Result<Stop> {
-        let relay = Relay::builder(Arc::new(PostgresStore::new(self.options.clone())?))
+        let relay = Relay::recommended(Arc::new(PostgresStore::new(self.options.clone())?))
             .publisher(Handler(ledger))
             .max_in_flight(256)
             .retain(if workload.rows(&ABOUT) == Rows::Deleted {

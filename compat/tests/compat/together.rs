@@ -27,7 +27,7 @@ async fn a_relay_in_the_same_process_publishes_messages_committed_with_sqlx() {
         into.lock().unwrap().push(record.event_type.clone());
         async { Ok::<_, BoxError>(()) }
     });
-    let relay = Relay::builder(Arc::new(store)).publisher(publisher).build().unwrap();
+    let relay = Relay::recommended(Arc::new(store)).publisher(publisher).build().unwrap();
     assert_eq!(relay.drain().await.unwrap().published, 2);
     assert_eq!(*published.lock().unwrap(), ["first", "second"]);
 }

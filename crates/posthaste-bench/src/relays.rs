@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    Destination, PublishError, Relay, RelayBuilder, RelayHandle, Retain, RetryPolicy, Route, Summary,
+    Destination, PublishError, Relay, RelayBuilder, RelayHandle, Retain, RetryPolicy, Route, Store, Summary,
     publish_fn,
 };
 use tokio::task::JoinSet;
@@ -111,7 +111,8 @@ fn connect(builder: RelayBuilder, degraded: Option<Degraded>, recorder: Arc<Reco
 
 fn builder(trial: &Trial<'_>) -> Result<RelayBuilder, Error> {
     let load = trial.load();
-    let mut builder = Relay::builder(trial.backend.store()?)
+    let store: Arc<dyn Store> = trial.backend.store()?;
+    let mut builder = Relay::recommended(store)
         .name("bench")
         .publish_timeout(PUBLISH_TIMEOUT * 2)
         .max_in_flight(load.in_flight.get())

@@ -31,7 +31,6 @@ const EXAMPLES: &str = "\
 Examples:
   posthaste demo
   posthaste init --database-url sqlite:outbox.db --to http://localhost:8080
-  export POSTHASTE_CONFIG=posthaste.toml
   posthaste migrate
   posthaste enqueue --event-type order.created --payload hello
   posthaste relay";
@@ -105,7 +104,9 @@ pub(crate) struct Global {
 
     /// TOML configuration file.
     ///
-    /// `posthaste config check` validates it.
+    /// Without this option and without a database URL, a command reads posthaste.toml in the working directory. You or
+    /// root must own that file, and nobody else may be able to write it. `bench` and `demo` do not read it.
+    /// `posthaste config check` validates a file.
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_CONFIG")]
     #[arg(help_heading = "Global options")]
     config: Option<PathBuf>,
@@ -150,6 +151,23 @@ impl Command {
             Self::Cleanup(args) => args.schedule.outboxes.reach(),
             Self::Partitions(args) => args.schedule.outboxes.reach(),
         }
+    }
+
+    /// Whether the command can change the outbox's database.
+    pub(crate) fn changes_database(&self) -> bool {
+        !matches!(
+            self,
+            Self::Demo(_)
+                | Self::Init(_)
+                | Self::Config(_)
+                | Self::Status(_)
+                | Self::Doctor(_)
+                | Self::List(_)
+                | Self::Tail(_)
+                | Self::Show(_)
+                | Self::Explain(_)
+                | Self::Completions(_)
+        )
     }
 
     /// The settings for `LISTEN`, if the command connects with them.
@@ -197,7 +215,7 @@ impl Cli {
 pub(crate) enum Command {
     /// Verify delivery in a temporary database, with injected failures
     Demo(demo::Args),
-    /// Write posthaste.toml with the recommended settings
+    /// Write posthaste.toml for a database and a destination
     Init(init::Args),
     /// Create or upgrade the tables
     Migrate(migrate::Args),

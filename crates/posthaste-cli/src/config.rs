@@ -11,6 +11,7 @@ mod effective;
 mod file;
 mod keys;
 mod lists;
+mod locate;
 mod nearest;
 mod outboxes;
 mod preview;
@@ -24,19 +25,18 @@ mod variables;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
 
-use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use posthaste_connect::pasted::unquote;
 
-use self::file::{Entry, File};
+use self::file::Entry;
 use self::routing::Routing;
 use crate::destinations::missing_feature;
 use crate::failure::{ExitError, Failure};
 
 pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
 pub(crate) use self::effective::{Configuration, quoted};
+pub(crate) use self::locate::FILE_NAME;
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::outboxes::outbox_key;
 pub(crate) use self::preview::Delivery;
@@ -45,7 +45,7 @@ pub(crate) use self::routes::{Route, Routes};
 pub(crate) use self::routing::{check_name as check_destination_name, parse_routes};
 pub(crate) use self::sources::Sources;
 
-/// Parses the command line, the environment, and the configuration file if either of them names one.
+/// Parses the command line, the environment, and the configuration file.
 pub(crate) fn parse(
     command: &Command,
     arguments: &[OsString],
@@ -55,17 +55,17 @@ pub(crate) fn parse(
     let mut entries = Vec::new();
     let mut in_file = BTreeMap::new();
     let mut configured = None;
-    if let Some(path) = file_to_read(&matches)? {
-        let file = File::read(path)?;
+    let file = locate::read(&matches)?;
+    if let Some(file) = &file {
         entries = file.entries()?;
-        let values = defaults::check(&file, &entries, command)
+        let values = defaults::check(file, &entries, command)
             .map_err(|failure| explain(failure, arguments, &entries))?;
         in_file.extend(values.iter().map(|value| (value.key.option, value.text.clone())));
         matches = parse(configured.insert(defaults::with_defaults(command.clone(), &values)).clone())?;
     }
     let invalid = |failure| explain(failure, arguments, &entries);
     let routing = Routing::load(&entries, &matches).map_err(invalid)?;
-    let mut config = Configuration::new(&matches, &in_file, routing);
+    let mut config = Configuration::new(&matches, file.as_ref(), &in_file, routing);
     config.sources.normalize_lists(|option, text| {
         let has_quoted_names = option == "outboxes" && lists::are_sql_names(text);
         keys::is_list(option, command) && !has_quoted_names
@@ -75,18 +75,6 @@ pub(crate) fn parse(
     variables::check(command, &matches, &config.routing, &config.outbox_names).map_err(invalid)?;
     config.routing.unnamed.iter_mut().for_each(|unnamed| unnamed.follow_url_file(&config.sources));
     Ok((matches, config))
-}
-
-/// The file of `--config`. `init` reads none, because its variable may name the file that does not exist yet.
-fn file_to_read(matches: &ArgMatches) -> Result<Option<&PathBuf>, Failure> {
-    if matches.subcommand_name() != Some("init") {
-        return Ok(matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()));
-    }
-    if matches.value_source("config") == Some(ValueSource::CommandLine) {
-        return Err(Failure::bad_input("init takes no --config")
-            .hint("it writes posthaste.toml in the current directory"));
-    }
-    Ok(None)
 }
 
 /// Replaces a failure with the error about a missing Cargo feature, if a configured URL needs one. A build without the
@@ -107,7 +95,6 @@ fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Failu
 #[cfg(feature = "default")]
 pub(crate) mod schema {
     pub(crate) use crate::config::destination::variable as destination_variable;
-    pub(crate) use crate::config::file::{Entry, File, Value};
     pub(crate) use crate::config::keys::{KEYS, Key};
     pub(crate) use crate::config::outboxes::{keys as outbox_keys, variables as outbox_variables};
     pub(crate) use crate::config::routing::ROUTE_KEYS;

@@ -145,7 +145,7 @@ impl Target {
         self.url.as_deref().ok_or_else(|| {
             Failure::bad_input("no database is configured").hint(
                 "set POSTHASTE_DATABASE_URL or --database-url, for example to sqlite:outbox.db, \
-                 postgres://user@host/database or mysql://user@host/database",
+                 postgres://user@host/database or mysql://user@host/database; or pass --config",
             )
         })
     }

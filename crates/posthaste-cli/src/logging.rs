@@ -94,7 +94,8 @@ impl LogArgs {
         match self.log_format {
             Format::Text => failure,
             Format::Json => {
-                tracing::error!(target: "posthaste", "{}", failure.text());
+                let hint = Some(failure.hint_or("")).filter(|hint| !hint.is_empty());
+                tracing::error!(target: "posthaste", hint, "{}", failure.text());
                 failure.into_silent()
             }
         }

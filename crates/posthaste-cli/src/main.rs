@@ -39,6 +39,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use posthaste::internal::text::is_invisible;
 use posthaste::ops::Action;
+use posthaste_connect::pasted::unquote;
 use posthaste_connect::redact;
 
 use crate::cli::{Cli, Command};
@@ -48,6 +49,7 @@ use crate::database::has_password;
 use crate::failure::{ExitError, Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
 use crate::outboxes::select::{self, Reach};
 use crate::outboxes::{Outbox, Outboxes};
+use crate::output::name_list;
 
 fn main() -> ExitCode {
     posthaste::internal::text::redirect_warnings(warnings::add);
@@ -121,6 +123,10 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
 }
 
 async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration) -> Result<(), Failure> {
+    if config.is_file_implicit && command.changes_database() {
+        name_databases(outboxes);
+    }
+
     let target = outboxes.target();
     let repair = |action, args| commands::repair::run(outboxes, action, args, config);
     match command {
@@ -154,6 +160,19 @@ async fn dispatch(outboxes: &Outboxes, command: Command, config: &Configuration)
         Command::Bench(args) => commands::bench::run(target, args, config).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),
     }
+}
+
+/// Says which databases a command is about to change, because the user has not named them.
+fn name_databases(outboxes: &Outboxes) {
+    const MAX_LISTED: usize = 5;
+
+    let urls: Vec<_> = outboxes.urls().map(|url| redact(unquote(url))).collect();
+    let note = match urls.as_slice() {
+        [] => return,
+        [url] => format!("the database is {url}"),
+        _ => format!("the databases are {}", name_list(&urls, MAX_LISTED)),
+    };
+    warnings::add_note(note);
 }
 
 /// The id, flag and variable of each option whose URL may contain a password.

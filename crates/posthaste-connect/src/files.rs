@@ -123,8 +123,12 @@ pub fn read(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
 }
 
 fn read_now(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+    read_open(File::open(path)?, max_bytes)
+}
+
+pub(crate) fn read_open(file: File, max_bytes: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take((max_bytes as u64).saturating_add(1)).read_to_end(&mut bytes)?;
+    file.take((max_bytes as u64).saturating_add(1)).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 

@@ -77,7 +77,7 @@ pub use secret::Secret;
 pub use secret::watch_variable_or_home;
 pub use target_names::TargetNames;
 pub use template::Template;
-pub use text_file::read_text_file;
+pub use text_file::{read_text, read_text_file};
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};
 pub use unroutable::UnroutablePolicy;
 pub use url::escape_credentials;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BatchOutcome, Batching, Error, FailureClass, Finding, PublishError, Publisher, PublisherLimits, Record,
-    TraceAddress, async_trait,
+    BatchOutcome, Batching, Error, FailureClass, FailureScope, Finding, PublishError, Publisher,
+    PublisherLimits, Record, TraceAddress, async_trait,
 };
 
 use self::generations::{Generation, Generations};
@@ -128,9 +128,11 @@ impl<P: Publisher> ReloadingPublisher<P> {
                 watcher.check_now().await;
             }
 
-            // A server that refuses the message itself is working, so the server that it replaces must not get the
-            // message.
-            let blames_message = error.class() == FailureClass::Failed && error.scope().is_none();
+            // A server that may refuse the message itself, as with HTTP 422 or 500, is working. The server that it replaces
+            // must not get the message.
+            let blames_message = error.class() == FailureClass::Failed
+                && error.scope() != Some(FailureScope::Target)
+                && error.hint().is_none();
             failures.push((generation.number, outcome));
 
             let first = match request {

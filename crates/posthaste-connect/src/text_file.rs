@@ -1,5 +1,6 @@
 //! Text files with a size limit.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
@@ -10,9 +11,18 @@ use crate::{decode_text, files};
 /// # Errors
 /// The file is unreadable, too large or not UTF-8.
 pub fn read_text_file(path: impl AsRef<Path>, max_bytes: usize) -> io::Result<String> {
-    let bytes = files::read(path.as_ref(), max_bytes)?;
+    decode_limited(&files::read(path.as_ref(), max_bytes)?, max_bytes)
+}
+
+/// As [`read_text_file`], for a file that is open.
+#[doc(hidden)]
+pub fn read_text(file: File, max_bytes: usize) -> io::Result<String> {
+    decode_limited(&files::read_open(file, max_bytes)?, max_bytes)
+}
+
+fn decode_limited(bytes: &[u8], max_bytes: usize) -> io::Result<String> {
     if bytes.len() > max_bytes {
         return Err(io::Error::other(format!("it is larger than the limit of {max_bytes} bytes")));
     }
-    decode_text(&bytes).map(str::to_owned)
+    decode_text(bytes).map(str::to_owned)
 }

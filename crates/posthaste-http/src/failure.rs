@@ -43,9 +43,8 @@ pub(crate) fn check_status(
         401 => denied(reason).with_source(Unauthorized::default()),
         403..=405 | 410 | 501 => denied(reason),
         413 if delay.is_none() => PublishError::rejected(reason),
-        // These statuses concern the message. A bad deployment, a proxy or a revoked token can cause any other status.
-        400 | 409 | 412 | 422 => PublishError::failed(reason),
         300..=399 => denied(format!("{reason}; redirects are not followed")),
+        // Even 400 need not concern the message: some receivers answer a wrong signature with it.
         _ => PublishError::failed(reason).with_scope(Unknown),
     };
     Err(delay.into_iter().fold(error, PublishError::with_retry_after))

@@ -46,7 +46,7 @@ impl HttpOptions {
             tls: TlsOptions::default(),
             unavailable_statuses: Vec::new(),
             keep_error_body: false,
-            isolate_event_types: false,
+            isolate_event_types: true,
             max_message_bytes: usize::MAX,
             connect_timeout: None,
             overrides: Overrides::default(),
@@ -87,7 +87,7 @@ impl HttpOptions {
         options.unavailable_statuses =
             statuses.map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
         options.keep_error_body = settings.take_bool("keep_error_body")?.unwrap_or(false);
-        options.isolate_event_types = settings.take_bool("isolate_event_types")?.unwrap_or(false);
+        options.isolate_event_types = settings.take_bool("isolate_event_types")?.unwrap_or(true);
         options.overrides = Overrides::take_from(&mut settings)?;
         options.batch_size = settings.take_integer("batch_size")?;
         options.batch_bytes = settings.take_integer("batch_bytes")?;
@@ -193,7 +193,7 @@ impl HttpOptions {
 
     /// Makes each event type a [target](posthaste::Publisher::target), so that a failing type does not delay the others.
     /// Throttling and overload still slow the whole URL. It has no effect with batches, or on a URL with placeholders.
-    /// Default: `false`.
+    /// Default: `true`.
     pub fn isolate_event_types(mut self, isolate: bool) -> Self {
         self.isolate_event_types = isolate;
         self

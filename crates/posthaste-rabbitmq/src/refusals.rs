@@ -101,9 +101,10 @@ mod tests {
         transaction.commit();
         let start = Instant::now();
         let queue = Arc::new(Queue { capacity, start, acks: 0.into(), nacks: 0.into() });
-        let relay = Relay::builder(Arc::new(store))
+        let relay = Relay::recommended(Arc::new(store))
             .publisher(queue.clone())
-            .retry(RetryPolicy::default().max_attempts(1));
+            .retry(RetryPolicy::default().max_attempts(1))
+            .grace_period(Duration::ZERO);
         let run = relay.build().unwrap().run_until(async {
             while queue.acks.load(Relaxed) < 200 && start.elapsed() < Duration::from_mins(10) {
                 sleep(Duration::from_millis(100)).await;

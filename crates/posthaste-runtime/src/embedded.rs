@@ -38,12 +38,8 @@ pub struct Runtime {
 #[must_use]
 #[non_exhaustive]
 pub struct RuntimeBuilder {
-    new_relay: NewRelay,
     outboxes: Outboxes,
 }
-
-/// Creates a builder with the settings that a service then changes.
-type NewRelay = fn(Arc<dyn Store>) -> RelayBuilder;
 
 struct Outboxes(Vec<Outbox>);
 
@@ -51,20 +47,14 @@ struct Outbox {
     name: String,
     store: Arc<dyn Store>,
     admin: Arc<dyn Admin>,
-    new_relay: NewRelay,
     configure: Box<dyn Fn(RelayBuilder) -> RelayBuilder + Send + Sync>,
     destinations: Vec<String>,
 }
 
 impl Runtime {
-    /// Returns a builder whose relays start with the settings of [`Relay::recommended`].
+    /// Returns a builder whose relays start as from [`Relay::recommended`].
     pub fn recommended() -> RuntimeBuilder {
-        RuntimeBuilder { new_relay: Relay::recommended, outboxes: Outboxes(Vec::new()) }
-    }
-
-    /// Returns a builder whose relays start with the default settings of [`Relay::builder`].
-    pub fn builder() -> RuntimeBuilder {
-        RuntimeBuilder { new_relay: Relay::builder, outboxes: Outboxes(Vec::new()) }
+        RuntimeBuilder { outboxes: Outboxes(Vec::new()) }
     }
 
     /// Serves `/metrics`, `/readyz` and `/livez`, without authentication. Merge or nest it into your router.
@@ -108,14 +98,7 @@ impl RuntimeBuilder {
         let name = name.into();
         let configure = Box::new(configure);
         let admin = store.clone();
-        self.outboxes.0.push(Outbox {
-            name,
-            store,
-            admin,
-            new_relay: self.new_relay,
-            configure,
-            destinations: Vec::new(),
-        });
+        self.outboxes.0.push(Outbox { name, store, admin, configure, destinations: Vec::new() });
         self
     }
 
@@ -149,7 +132,7 @@ impl RuntimeBuilder {
 
 impl Outbox {
     fn relay(&self, outboxes: usize) -> RelayBuilder {
-        (self.configure)((self.new_relay)(self.store.clone()).idle_poll(default_idle_poll(outboxes)))
+        (self.configure)(Relay::recommended(self.store.clone()).idle_poll(default_idle_poll(outboxes)))
     }
 }
 

@@ -323,7 +323,7 @@ mod tests {
     async fn readiness_after_fault(hang_reads: bool) -> Readiness {
         let store = Arc::new(HangingStore { store: MemoryStore::new(4), reads_hang: AtomicBool::new(false) });
         let publisher = publish_fn(async |_| Ok::<_, PublishError>(()));
-        let relay = Relay::builder(store.clone())
+        let relay = Relay::recommended(store.clone())
             .publisher(publisher)
             .idle_poll(Duration::from_millis(400))
             .build()

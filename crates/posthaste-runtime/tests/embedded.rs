@@ -30,7 +30,7 @@ fn outboxes(names: &[&str], latency: Duration) -> RuntimeBuilder {
         sleep(latency).await;
         Ok::<_, BoxError>(())
     }));
-    names.iter().fold(Runtime::builder(), |builder, name| {
+    names.iter().fold(Runtime::recommended(), |builder, name| {
         let store = MemoryStore::new(2);
         let publisher = publisher.clone();
         let mut transaction = store.begin();
@@ -84,9 +84,9 @@ async fn a_shutdown_that_abandons_messages_is_an_error() {
 
 #[test]
 fn invalid_settings_are_refused_before_anything_runs() {
-    let without_publisher = Runtime::builder().outbox("c", Arc::new(MemoryStore::new(1)), |relay| relay);
+    let without_publisher = Runtime::recommended().outbox("c", Arc::new(MemoryStore::new(1)), |relay| relay);
     for (builder, cause) in [
-        (Runtime::builder(), "no outbox"),
+        (Runtime::recommended(), "no outbox"),
         (outboxes(&["a", "a"], Duration::ZERO), "two outboxes have the name a"),
         (without_publisher, "outbox c: "),
     ] {
@@ -122,7 +122,7 @@ async fn an_idle_runtime_is_unready_while_a_destination_is_down_for_all_its_outb
         (vec![("bus", &flaky), ("mail", &steady)], 503),
         (vec![("bus", &flaky), ("bus", &steady)], 200),
     ] {
-        let mut builder = Runtime::builder();
+        let mut builder = Runtime::recommended();
         for (number, (name, broker)) in destinations.into_iter().enumerate() {
             let broker = broker.clone();
             builder = builder.outbox(number.to_string(), Arc::new(MemoryStore::new(1)), move |relay| {
@@ -162,7 +162,7 @@ impl Observer for CountPublished {
 #[tokio::test(start_paused = true)]
 async fn a_service_keeps_its_observer_and_its_groups() {
     let published = Arc::new(AtomicUsize::new(0));
-    let mut builder = Runtime::builder();
+    let mut builder = Runtime::recommended();
     for name in ["a", "b"] {
         let published = published.clone();
         builder = builder.outbox(name, store_with([Message::new("paid")]), move |relay| {
@@ -188,13 +188,11 @@ async fn a_service_keeps_its_observer_and_its_groups() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_recommended_runtime_parks_a_key() {
-    for (builder, dead) in [(Runtime::recommended(), 1), (Runtime::builder(), 2)] {
-        let store = store_with(["paid", "shipped"].map(|name| Message::new(name).aggregate("order", 7)));
-        let configure =
-            |relay: RelayBuilder| relay.publisher(publish_fn(async |_| Err(PublishError::rejected("bug"))));
-        let runtime = builder.outbox("outbox", store.clone(), configure).build().unwrap();
-        runtime.run_until(sleep(Duration::from_secs(5))).await.unwrap();
-        assert_eq!(store.stats(None).await.unwrap().dead.count, dead);
-    }
+async fn a_dead_letter_parks_its_key() {
+    let store = store_with(["paid", "shipped"].map(|name| Message::new(name).aggregate("order", 7)));
+    let configure =
+        |relay: RelayBuilder| relay.publisher(publish_fn(async |_| Err(PublishError::rejected("bug"))));
+    let runtime = Runtime::recommended().outbox("outbox", store.clone(), configure).build().unwrap();
+    runtime.run_until(sleep(Duration::from_secs(5))).await.unwrap();
+    assert_eq!(store.stats(None).await.unwrap().dead.count, 1);
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::diagnostics::Finding;
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::internal::backoff::exponential;
@@ -10,16 +9,18 @@ use crate::internal::text::human;
 use crate::validate::MAX_DELAY;
 
 /// The default bound of the first delay.
-pub(crate) const DEFAULT_BASE: Duration = Duration::from_secs(1);
-/// Retries that end sooner than this do not outlast a bad deployment.
-const SHORT_PERIOD: Duration = Duration::from_mins(1);
+const DEFAULT_BASE: Duration = Duration::from_secs(1);
+/// Delivery resumes within this time after a fix.
+const DEFAULT_CAP: Duration = Duration::from_mins(5);
+/// It outlasts a bad deployment.
+const DEFAULT_PERIOD: Duration = Duration::from_hours(24);
 /// Stores count attempts in a signed 32-bit column.
 const MAX_DERIVED_ATTEMPTS: u32 = 1 << 30;
 
 /// The backoff and attempt limit for failed publishes.
 ///
-/// The default is exponential backoff from 1 s to 5 min with full jitter. A record is dead-lettered after 5 attempts,
-/// which take less than 15 s. Set a [`retry_period`](Self::retry_period) to outlast a fault of the receiver.
+/// The default is exponential backoff from 1 s to 5 min with full jitter, for about a day. A policy without a limit of its
+/// own keeps the limit of its destination or relay, so choosing a backoff does not change how long a record is retried.
 ///
 /// ```
 /// use std::time::Duration;
@@ -28,20 +29,24 @@ const MAX_DERIVED_ATTEMPTS: u32 = 1 << 30;
 /// let policy = RetryPolicy::fixed(Duration::from_secs(10)).max_attempts(3);
 /// assert!(policy.check().is_ok());
 /// ```
-#[derive(Debug, Clone, Copy, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryPolicy {
     backoff: Backoff,
+    limit: Limit,
+    /// The number of attempts that `limit` allows with this backoff.
     max_attempts: Option<u32>,
-    explicit_limit: bool,
-    /// The time from which `max_attempts` was derived.
-    period: Option<Duration>,
 }
 
-/// Compares the backoff and the limit, whether that is the default or was set.
-impl PartialEq for RetryPolicy {
-    fn eq(&self, other: &Self) -> bool {
-        (self.backoff, self.max_attempts) == (other.backoff, other.max_attempts)
-    }
+/// What ends the retries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Limit {
+    /// That of the destination or the relay, or else [`DEFAULT_PERIOD`].
+    Inherited,
+    Attempts(u32),
+    Period(Duration),
+    Unlimited,
+    /// Both a number and a period were set, which [`RetryPolicy::check`] refuses.
+    Conflicting,
 }
 
 /// The delay between attempts.
@@ -95,52 +100,64 @@ impl Backoff {
 }
 
 impl RetryPolicy {
+    fn new(backoff: Backoff, limit: Limit) -> Self {
+        let max_attempts = match limit {
+            Limit::Inherited => Some(backoff.attempts_for(DEFAULT_PERIOD)),
+            Limit::Attempts(attempts) => Some(attempts),
+            Limit::Period(period) => Some(backoff.attempts_for(period)),
+            Limit::Unlimited | Limit::Conflicting => None,
+        };
+        Self { backoff, limit, max_attempts }
+    }
+
     /// Waits a random time up to a bound that starts at `base` and doubles after each failure, up to `cap`.
     pub fn exponential(base: Duration, cap: Duration) -> Self {
-        Self { backoff: Backoff::Exponential { base, cap }, ..Self::default() }
+        Self::new(Backoff::Exponential { base, cap }, Limit::Inherited)
     }
 
     /// Waits the same time after every failed attempt.
     pub fn fixed(delay: Duration) -> Self {
-        Self { backoff: Backoff::Fixed(delay), ..Self::default() }
+        Self::new(Backoff::Fixed(delay), Limit::Inherited)
     }
 
-    /// Retries without delay. Keep an attempt limit, or a failing message is retried in a tight loop.
+    /// Retries without delay. It needs [`max_attempts`](Self::max_attempts), because no period can limit it.
     pub fn immediate() -> Self {
-        Self { backoff: Backoff::Immediate, ..Self::default() }
+        Self::new(Backoff::Immediate, Limit::Inherited)
     }
 
-    /// Dead-letters a record after this many attempts, also
-    /// [within a grace period](crate::PublishError::within_grace_period).
-    pub fn max_attempts(mut self, attempts: u32) -> Self {
-        self.max_attempts = Some(attempts);
-        self.explicit_limit = true;
-        self
+    /// Dead-letters a record after this many attempts. Failures within the
+    /// [grace period](crate::RelayBuilder::grace_period) use none.
+    pub fn max_attempts(self, attempts: u32) -> Self {
+        let has_period = matches!(self.limit, Limit::Period(_) | Limit::Conflicting);
+        Self::new(self.backoff, if has_period { Limit::Conflicting } else { Limit::Attempts(attempts) })
     }
 
     /// Retries a failing record for about this long, and then dead-letters it.
     ///
-    /// The limit is the number of attempts whose delays add up to the period on average. Unlike
-    /// [`max_attempts`](Self::max_attempts), this leaves the [grace period](crate::RelayBuilder::grace_period) on.
-    /// Failures that use no attempts, such as outages, stay unlimited. [`check`](Self::check) refuses a policy with both
-    /// limits, or with a period and no delay.
+    /// The limit is the number of attempts whose delays add up to the period on average. Failures that use no attempts,
+    /// such as outages, stay unlimited. [`check`](Self::check) refuses a policy with both limits, or with a period and
+    /// no delay.
     ///
     /// ```
     /// use std::time::Duration;
     /// use posthaste::RetryPolicy;
     ///
-    /// let policy = RetryPolicy::default().retry_period(Duration::from_hours(24));
-    /// assert!(!policy.is_exhausted(500));
+    /// let policy = RetryPolicy::default().retry_period(Duration::from_hours(72));
+    /// assert!(!policy.is_exhausted(1_500));
     /// ```
-    pub fn retry_period(mut self, period: Duration) -> Self {
-        self.max_attempts = Some(self.backoff.attempts_for(period));
-        self.period = Some(period);
-        self
+    pub fn retry_period(self, period: Duration) -> Self {
+        let has_number = matches!(self.limit, Limit::Attempts(_) | Limit::Conflicting);
+        Self::new(self.backoff, if has_number { Limit::Conflicting } else { Limit::Period(period) })
     }
 
     /// Retries indefinitely.
     pub fn unlimited_attempts(self) -> Self {
-        Self { max_attempts: None, explicit_limit: false, period: None, ..self }
+        Self::new(self.backoff, Limit::Unlimited)
+    }
+
+    /// This policy, with the limit of `parent` unless it has its own.
+    fn within(self, parent: Self) -> Self {
+        if self.limit == Limit::Inherited { Self::new(self.backoff, parent.limit) } else { self }
     }
 
     /// Says how long a failing message is retried.
@@ -152,29 +169,6 @@ impl RetryPolicy {
             Some((attempts, Duration::ZERO)) => format!("is retried without a delay ({attempts} attempts)"),
             Some((attempts, wait)) => format!("is retried for about {} ({attempts} attempts)", human(wait)),
         }
-    }
-
-    /// The warning for a relay that skips dead letters, if the default limit ends the retries within a minute.
-    #[doc(hidden)]
-    pub fn posthaste_check_period(&self) -> Option<Finding> {
-        let is_chosen = self.explicit_limit || self.period.is_some();
-        if is_chosen || self.backoff.mean_wait(self.max_attempts?) >= SHORT_PERIOD {
-            return None;
-        }
-
-        let message = format!(
-            "with these settings, a failing message {}, and then its key goes on without it",
-            self.posthaste_describe()
-        );
-        Some(Finding::warning(
-            "retries",
-            message,
-            "set retry_period, for example to 24h, and set on_dead to park",
-        ))
-    }
-
-    pub(crate) fn has_explicit_limit(&self) -> bool {
-        self.explicit_limit && self.max_attempts.is_some()
     }
 
     /// Whether this many failed attempts reach the limit.
@@ -195,17 +189,20 @@ impl RetryPolicy {
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the attempt limit is zero or the cap is below the
-    /// base delay. A retry period must be from more than zero to ten years, needs a delay, and excludes `max_attempts`.
+    /// base delay. A retry period must be from more than zero to ten years, and excludes `max_attempts`. A policy without
+    /// any delay needs `max_attempts`.
     pub fn check(&self) -> Result<(), Error> {
-        let problem = match self.backoff {
-            _ if self.max_attempts == Some(0) => "max attempts is 0; it must be at least 1",
-            Backoff::Exponential { base, cap } if cap < base => "the backoff cap is below the base delay",
-            _ if self.period.is_none() => return Ok(()),
-            _ if self.explicit_limit => "max_attempts and retry_period are both set; remove one of them",
-            _ if self.period == Some(Duration::ZERO) => "retry_period is 0; it must be greater than zero",
-            _ if self.period > Some(MAX_DELAY) => "retry_period is longer than ten years",
-            backoff if backoff.mean_wait(2).is_zero() => {
-                "retry_period needs a backoff, but that is zero; raise retry_base, or set max_attempts instead"
+        let has_delay = !self.backoff.mean_wait(2).is_zero();
+        let problem = match (self.backoff, self.limit) {
+            (Backoff::Exponential { base, cap }, _) if cap < base => {
+                "the backoff cap is below the base delay"
+            }
+            (_, Limit::Attempts(0)) => "max attempts is 0; it must be at least 1",
+            (_, Limit::Conflicting) => "max_attempts and retry_period are both set; remove one of them",
+            (_, Limit::Period(Duration::ZERO)) => "retry_period is 0; it must be greater than zero",
+            (_, Limit::Period(period)) if period > MAX_DELAY => "retry_period is longer than ten years",
+            (_, Limit::Inherited | Limit::Period(_)) if !has_delay => {
+                "the retry delay is zero, so retry_period cannot limit the retries; set max_attempts, or raise retry_base"
             }
             _ => return Ok(()),
         };
@@ -215,8 +212,7 @@ impl RetryPolicy {
 
 impl Default for RetryPolicy {
     fn default() -> Self {
-        let backoff = Backoff::Exponential { base: DEFAULT_BASE, cap: Duration::from_mins(5) };
-        Self { backoff, max_attempts: Some(5), explicit_limit: false, period: None }
+        Self::exponential(DEFAULT_BASE, DEFAULT_CAP)
     }
 }
 
@@ -255,13 +251,17 @@ impl RetryPolicies {
         self.by_event_type.iter().map(|(_, policy)| cap(policy)).fold(cap(&self.default), Duration::max)
     }
 
-    /// Applies a destination's overrides. A destination with its own default inherits no policy from the relay.
-    pub(crate) fn with(&self, default: Option<RetryPolicy>, by_event_type: Vec<(Glob, RetryPolicy)>) -> Self {
-        let mut policies = Self { default: default.unwrap_or(self.default), by_event_type };
-        if default.is_none() {
-            policies.by_event_type.extend_from_slice(&self.by_event_type);
+    /// Applies a destination's overrides. A destination with its own default inherits at most the relay's limit.
+    pub(crate) fn with(&self, own: Option<RetryPolicy>, mut by_event_type: Vec<(Glob, RetryPolicy)>) -> Self {
+        if own.is_none() {
+            by_event_type.extend_from_slice(&self.by_event_type);
         }
-        policies
+
+        let default = own.map_or(self.default, |policy| policy.within(self.default));
+        for (_, policy) in &mut by_event_type {
+            *policy = policy.within(default);
+        }
+        Self { default, by_event_type }
     }
 
     pub(crate) fn check(&self) -> Result<(), Error> {
@@ -327,7 +327,7 @@ mod tests {
             (RetryPolicy::fixed(second * 7), second * 600),
         ] {
             let policy = backoff.retry_period(period);
-            assert!(policy.check().is_ok() && !policy.has_explicit_limit());
+            assert!(policy.check().is_ok());
             let retries = (1..u32::MAX).take_while(|attempts| !policy.is_exhausted(*attempts));
             let total: Duration = retries.map(|attempts| policy.delay(attempts, &mut random)).sum();
             assert!((0.9..1.1).contains(&total.div_duration_f64(period)), "{policy:?}: {total:?}");
@@ -352,15 +352,39 @@ mod tests {
     }
 
     #[test]
-    fn zero_delays_are_valid() {
+    fn a_policy_without_any_delay_needs_a_number_of_attempts() {
         let cap = Duration::from_secs(1);
         let zero = Duration::ZERO;
         for policy in
             [RetryPolicy::immediate(), RetryPolicy::fixed(zero), RetryPolicy::exponential(zero, cap)]
         {
-            assert!(policy.check().is_ok());
+            assert!(policy.check().unwrap_err().to_string().contains("set max_attempts"), "{policy:?}");
+            assert!(policy.max_attempts(3).check().is_ok());
+
             let mut random = fastrand::Rng::with_seed(1);
             assert!((1..100).all(|attempts| policy.delay(attempts, &mut random).is_zero()), "{policy:?}");
+        }
+    }
+
+    #[test]
+    fn a_policy_without_a_limit_keeps_that_of_its_destination_or_relay() {
+        let hourly = RetryPolicy::fixed(Duration::from_hours(1));
+        let relay = RetryPolicy::default();
+        let for_hours = |hours| relay.retry_period(Duration::from_hours(hours));
+
+        // The relay's policy, the destination's, and the attempts of an hourly policy for one event type.
+        for (default, destination, expected) in [
+            (relay, None, Some(25)),
+            (for_hours(48), None, Some(49)),
+            (for_hours(48), Some(hourly), Some(49)),
+            (for_hours(48), Some(for_hours(2)), Some(3)),
+            (relay.max_attempts(7), Some(hourly), Some(7)),
+            (relay.unlimited_attempts(), None, None),
+        ] {
+            let overrides = vec![(Glob::new("a"), hourly), (Glob::new("b"), hourly.max_attempts(2))];
+            let policies = RetryPolicies { default, by_event_type: Vec::new() }.with(destination, overrides);
+            assert_eq!(policies.of("a").max_attempts, expected, "{default:?}, {destination:?}");
+            assert_eq!(policies.of("b").max_attempts, Some(2));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::support::FanOutSupport;
 
 /// The relay's interface to a database.
 ///
-/// **Audience:** store authors. Applications only pass a store to [`Relay::builder`](crate::Relay::builder).
+/// **Audience:** store authors. Applications only pass a store to [`Relay::recommended`](crate::Relay::recommended).
 ///
 /// The `store_conformance!` macro of `posthaste-testkit` tests this contract. All times use the database's clock.
 ///

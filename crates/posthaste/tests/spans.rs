@@ -44,7 +44,7 @@ async fn reads_publishes_and_settles_have_spans_without_payloads() {
     tx.enqueue(&Message::new("order.created").aggregate("order", 7).text("s3cret")).unwrap();
     tx.commit();
     let publisher = publish_fn(|_| async { Ok::<_, BoxError>(()) });
-    let relay = Relay::builder(Arc::new(store)).publisher(publisher).build().unwrap();
+    let relay = Relay::recommended(Arc::new(store)).publisher(publisher).build().unwrap();
     relay.drain().await.unwrap();
     let seen = seen.0.lock().unwrap().clone();
     for line in ["span read lanes=1", "span publish ", "span settle outcomes=1", "message=settled applied=1"]

@@ -21,7 +21,7 @@ async fn publish(store: &MemoryStore, exporter: &InMemorySpanExporter) -> (Vec<A
             async { Ok::<_, BoxError>(()) }
         }
     });
-    let relay = Relay::builder(Arc::new(store.clone())).publisher(handler).build().unwrap();
+    let relay = Relay::recommended(Arc::new(store.clone())).publisher(handler).build().unwrap();
     relay.drain().await.unwrap();
     let spans = exporter.get_finished_spans().unwrap();
     let records = records.lock().unwrap().clone();

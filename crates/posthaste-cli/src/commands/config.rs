@@ -4,7 +4,7 @@ pub(crate) mod route;
 
 use clap::{Command, Subcommand};
 
-use super::relay::{Plan, RelayArgs, Retries};
+use super::relay::{Plan, RelayArgs, describe_retries};
 use crate::config::Configuration;
 use crate::failure::{Failure, warn};
 use crate::outboxes::{Outboxes, select};
@@ -41,8 +41,8 @@ pub(crate) struct Check {
 
 const OVERVIEW: &str = "\
 Examples:
-  posthaste config check --config posthaste.toml
-  posthaste config route --config posthaste.toml --event-type order.paid";
+  posthaste config check
+  posthaste config route --event-type order.paid";
 
 const EXAMPLES: &str = "\
 Takes the same file, variables and options as `posthaste relay`, and opens no connection. The output \
@@ -52,7 +52,7 @@ Exits with code 2 if a key is unknown or a value is invalid.
 
 Examples:
   posthaste config check --config posthaste.toml
-  POSTHASTE_LEASE=5s posthaste config check --config posthaste.toml --max-in-flight 64";
+  POSTHASTE_LEASE=5s posthaste config check --max-in-flight 64";
 
 pub(crate) fn run(
     outboxes: &Outboxes,
@@ -68,15 +68,17 @@ pub(crate) fn run(
     outboxes.names().iter().try_for_each(|name| plan.check_files(name))?;
     plan.validate(settings)?;
     crate::traces::check();
+    if !config.has_destination() {
+        warn("no destination is set, so a relay will not start without --to or POSTHASTE_TO");
+    }
     for warning in plan.warnings().chain(config.route_warnings(&outboxes.names(), false)) {
         warn(&format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }
 
-    let retries = Retries::new(settings, config);
     let mut output = Output::new();
-    config.print(&mut output, cli, &|destination| retries.ignores_grace_period(destination))?;
+    config.print(&mut output, cli)?;
     output.line("")?;
-    for line in retries.describe() {
+    for line in describe_retries(settings, config) {
         output.line(format_args!("# {line}"))?;
     }
     Ok(output.finish()?)

@@ -16,7 +16,7 @@ use posthaste::{DiagnoseOptions, Finding, Retain, Severity};
 use self::findings::{count, finding_json, reconcile, summary, table, totals, with_advice};
 use self::overview::Report;
 use super::CommandFuture;
-use super::relay::{Plan, RelayArgs, Retries};
+use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
 use crate::durations;
 use crate::failure::{Failure, diagnostic};
@@ -90,10 +90,6 @@ pub(crate) fn run<'a>(
         let are_complete =
             outboxes.is_many() && batch.is_ok() && outcomes.clone().all(|it| it.result.is_ok());
         destinations.extend(config.route_warnings(&names, are_complete));
-        // The defaults say nothing about a relay that is configured elsewhere, as inside a service.
-        if config.describes_relay() {
-            destinations.extend(Retries::new(&args.settings, config).warnings());
-        }
 
         if let Ok(plan) = &plan {
             destinations.extend(startup::of_process(plan, &args.settings).await);

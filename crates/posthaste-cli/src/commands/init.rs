@@ -1,4 +1,4 @@
-//! `posthaste init`: write a configuration with the recommended settings.
+//! `posthaste init`: write a configuration for a database and a destination.
 
 mod files;
 
@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use posthaste::{DeadPolicy, recommended};
 use posthaste_connect::files::is_stream;
 use posthaste_connect::pasted::unquote;
 use posthaste_connect::{Parameters, redact_url};
 
-use self::files::{CONFIG, Secrets};
-use crate::config::{Configuration, Destination, quoted};
+use self::files::Secrets;
+use crate::config::{Configuration, Destination, FILE_NAME, quoted};
 use crate::database::{DatabaseUrl, Target};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -26,7 +25,7 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-The command writes posthaste.toml in the current directory. It connects to nothing, and overwrites nothing.
+The command writes posthaste.toml in the current directory, where the other commands find it. It connects to nothing, and overwrites nothing.
 
 URLs with a password and a webhook's new signing secret go into the directory posthaste-secrets, which only you can \
 read and which git ignores. The file refers to them by their absolute paths.
@@ -35,20 +34,11 @@ Examples:
   posthaste init --database-url postgres://app@localhost/shop --to http://localhost:8080/events
   posthaste init --database-url-file /run/secrets/database-url --to 'amqp://rabbit.internal?exchange=events'";
 
-const HEADER: &str =
-    "# `posthaste config check --config posthaste.toml` shows all settings, and what they do.";
-
-const BINARY_LAYOUT: &str = r#"
-# MySQL's JSON layout rounds numbers, and cannot be converted later.
-payload = "binary""#;
+const HEADER: &str = "# `posthaste config check` shows all settings, and what they do.";
 
 const DESTINATION: &str = "\
 # The name lets you add a second destination later, and roll that back. Do not change it.
 [destinations.main]";
-
-const ISOLATION: &str = "\
-# While the receiver fails one event type, the other types are delivered without delay.
-isolate_event_types = true";
 
 const UNROUTABLE: &str = r#"
 # A message that matches no binding waits, and so do the later messages of its key.
@@ -65,17 +55,22 @@ const CONSUMERS: &str = "
 Bind one queue for each consuming service to the exchange, with a single active consumer and a prefetch of 1.
 See docs/rabbitmq.md#consuming.";
 
-/// The variables that would override the file's URLs, or conflict with them.
-const URL_VARIABLES: [&str; 4] =
-    ["POSTHASTE_DATABASE_URL", "POSTHASTE_DATABASE_URL_FILE", "POSTHASTE_TO", "POSTHASTE_TO_FILE"];
+/// The variables that would replace the file or its URLs.
+const OVERRIDING_VARIABLES: [&str; 5] = [
+    "POSTHASTE_CONFIG",
+    "POSTHASTE_DATABASE_URL",
+    "POSTHASTE_DATABASE_URL_FILE",
+    "POSTHASTE_TO",
+    "POSTHASTE_TO_FILE",
+];
 
 /// The relay's default, against which the destination's settings are validated.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the command writes and prints.
-pub(crate) struct Plan {
+struct Plan {
     /// The text of the configuration file.
-    pub(crate) text: String,
+    text: String,
     secrets: Secrets,
     /// The file with a webhook's signing secret.
     secret_file: Option<PathBuf>,
@@ -88,7 +83,7 @@ pub(crate) fn run(target: &Target, args: &Args, config: &Configuration) -> Resul
     Ok(print_next_steps(&secrets, secret_file, notes)?)
 }
 
-pub(crate) fn plan(target: &Target, args: &Args, config: &Configuration) -> Result<Plan, Failure> {
+fn plan(target: &Target, args: &Args, config: &Configuration) -> Result<Plan, Failure> {
     if config.sources.is_on_command_line("outbox") {
         return Err(Failure::bad_input("init takes no --outbox").hint("name the table with --table"));
     }
@@ -103,12 +98,9 @@ pub(crate) fn plan(target: &Target, args: &Args, config: &Configuration) -> Resu
     let mut secrets = Secrets::default();
     let signing_secret = is_webhook.then(new_signing_secret).transpose()?;
     let secret_file = signing_secret.map(|secret| secrets.add("webhook-secret", &secret));
-    let layout = if matches!(database, DatabaseUrl::MySql(_)) { BINARY_LAYOUT } else { "" };
     let sections = [
         HEADER,
         &database_section(target, &database, config, &mut secrets)?,
-        &(migrate_section() + layout),
-        &relay_section(),
         &(destination_section(unquote(&args.to), secret_file.as_deref(), &mut secrets)? + advice),
     ];
 
@@ -153,34 +145,6 @@ fn database_section(
     Ok(lines.join("\n"))
 }
 
-fn migrate_section() -> String {
-    format!(
-        "[migrate]
-# With these indexes, a search by key, id or time does not read the whole table.
-# With history, `show` and the dashboard list a message's failed attempts and repairs.
-add = {:?}",
-        recommended::ADDITIONS
-    )
-}
-
-fn relay_section() -> String {
-    let hours = recommended::RETRY_PERIOD.as_secs() / 3_600;
-    let minutes = recommended::RETRY_CAP.as_secs() / 60;
-    let on_dead = match recommended::ON_DEAD {
-        DeadPolicy::Park => "park",
-        DeadPolicy::Skip => "skip",
-    };
-    format!(
-        r#"[relay]
-# Retry a failing message for about a day, so that it outlasts a bad deployment.
-retry_period = "{hours}h"
-# Wait at most this long between attempts, so that delivery resumes soon after a fix.
-retry_cap = "{minutes}m"
-# After a dead letter, the later messages of its key wait, so that they stay in order.
-on_dead = "{on_dead}""#
-    )
-}
-
 fn destination_section(
     url: &str,
     secret_file: Option<&Path>,
@@ -192,10 +156,6 @@ fn destination_section(
             "# Requests are signed with this secret, so that the receiver can reject forged ones.".to_owned(),
         );
         lines.push(path_setting("secret_file", path)?);
-        let has_placeholders = url.contains('{');
-        if !has_placeholders {
-            lines.push(ISOLATION.to_owned());
-        }
     }
     Ok(lines.join("\n"))
 }
@@ -238,7 +198,7 @@ fn new_signing_secret() -> Result<String, Failure> {
 
 fn print_next_steps(secrets: &Secrets, secret_file: Option<PathBuf>, notes: &[&str]) -> std::io::Result<()> {
     let mut output = Output::new();
-    for path in [Path::new(CONFIG)].into_iter().chain(secrets.paths()) {
+    for path in [Path::new(FILE_NAME)].into_iter().chain(secrets.paths()) {
         output.line(format_args!("wrote {}", path.display()))?;
     }
     if let Some(path) = secret_file {
@@ -252,11 +212,11 @@ fn print_next_steps(secrets: &Secrets, secret_file: Option<PathBuf>, notes: &[&s
     }
 
     output.line("\nNext, create the tables and start a relay:")?;
-    for name in URL_VARIABLES.into_iter().filter(|name| std::env::var_os(name).is_some()) {
+    for name in OVERRIDING_VARIABLES.into_iter().filter(|name| std::env::var_os(name).is_some()) {
         output.line(format_args!("  unset {name}"))?;
     }
     for command in ["migrate", "relay"] {
-        output.line(format_args!("  posthaste {command} --config {CONFIG}"))?;
+        output.line(format_args!("  posthaste {command}"))?;
     }
     output.finish()
 }

@@ -20,11 +20,11 @@ use tokio::sync::watch;
 pub(crate) use self::args::{Args, RelayArgs};
 pub(crate) use self::destination::Plan;
 use self::drain::Drain;
-pub(crate) use self::retries::Retries;
+pub(crate) use self::retries::describe_retries;
 use self::source::Configured;
 use super::CommandFuture;
 use crate::config::Configuration;
-use crate::confirm::{ask, is_interactive};
+use crate::confirm::is_interactive;
 use crate::destinations::STDOUT_TERMINATION;
 use crate::durations::human;
 use crate::failure::Failure;
@@ -34,20 +34,24 @@ use crate::service;
 use crate::shutdown::StopRequests;
 use crate::traces::Traces;
 
+const DESTINATION_HINT: &str = "set POSTHASTE_TO or --to to the URL of a webhook or broker, or add a destination to the \
+    configuration file; to watch messages without taking them, use `posthaste tail`";
+
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         let settings = &args.settings;
         settings.logs.start();
         let result = async {
             let drain = args.drain()?;
+            if !config.has_destination() {
+                return Err(Failure::bad_input("no destination is set").hint(DESTINATION_HINT));
+            }
             let outboxes = outboxes.with(settings.database_settings());
             let mut plan = Plan::new(settings, config)?;
 
             // Ask before the signal handlers are installed, so that Ctrl-C ends the prompt.
-            let may_ask = !args.yes && is_interactive();
-            let has_asked = may_ask && sharing::confirm(&outboxes, &plan, config).await?;
-            if !config.has_destination() {
-                confirm_stdout(may_ask && !has_asked)?;
+            if !args.yes && is_interactive() {
+                sharing::confirm(&outboxes, &plan, config).await?;
             }
 
             plan.traces = Traces::start();
@@ -177,17 +181,4 @@ fn deletions(summary: &Summary) -> Vec<String> {
         count => deleted.push(format!("{count} inbox entries")),
     }
     deleted
-}
-
-/// Confirms the default destination, stdout, so that no outbox is consumed by accident. Without `may_ask`, only warns.
-fn confirm_stdout(may_ask: bool) -> Result<(), Failure> {
-    let warning = "no destination is set: messages will be written to stdout and marked as published";
-    let hint =
-        "set a destination with --to, or confirm this one with --to stdout; `posthaste tail` only watches";
-    if !may_ask {
-        tracing::warn!("{warning}; {hint}");
-    } else if !ask(&format!("warning: {warning}\nContinue?")) {
-        return Err(Failure::failed("cancelled; no message was published").hint(hint));
-    }
-    Ok(())
 }

@@ -13,22 +13,17 @@ use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
 use super::destination_keys::{is_secret, table_entry};
+use super::file::File;
 use super::keys::KEYS;
 use super::outboxes::{self, outbox_key};
 use super::routing::Routing;
-use super::sources::{Source, SourcedValue, Sources};
+use super::sources::{Source, Sources};
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
-const SIGNIFICANT_WHEN_SET: [&str; 4] = ["to", "max_attempts", "settle_linger", "retain"];
+const SIGNIFICANT_WHEN_SET: [&str; 2] = ["settle_linger", "retain"];
 /// Options whose values are used without the quotes around them.
 const URL_OPTIONS: [&str; 6] = ["database_url", "listen_url", "to", "proxy", "oauth_token_url", "endpoint"];
-
-/// Follows the source of a `grace_period` that has no effect.
-const IGNORED: &str = "; ignored because max_attempts is set (set retry_period instead)";
-
-/// Tells whether the `grace_period` of a destination, or else that of `[relay]`, has no effect.
-type IgnoresGrace<'a> = &'a dyn Fn(Option<&Destination>) -> bool;
 
 /// The result of merging the file, the environment and the command line.
 #[derive(Debug)]
@@ -39,8 +34,10 @@ pub(crate) struct Configuration {
     pub(crate) outbox_names: Vec<String>,
     /// The name of the one outbox among many that the command works on.
     pub(crate) outbox: Option<String>,
-    /// The file that `--config` or its variable names.
+    /// The path of the configuration file.
     file: Option<String>,
+    /// Whether the file was found in the working directory, as opposed to being named.
+    pub(crate) is_file_implicit: bool,
     file_has_destinations: bool,
     /// The file's `relay.to`, which `sources` has only for the commands that take `--to`.
     to_in_file: Option<String>,
@@ -48,15 +45,28 @@ pub(crate) struct Configuration {
 
 impl Configuration {
     /// `in_file` has the values of the configuration file, by option.
-    pub(super) fn new(matches: &ArgMatches, in_file: &BTreeMap<&str, String>, routing: Routing) -> Self {
+    pub(super) fn new(
+        matches: &ArgMatches,
+        file: Option<&File>,
+        in_file: &BTreeMap<&str, String>,
+        routing: Routing,
+    ) -> Self {
         let sources = Sources::new(matches, in_file);
         let outbox = sources.get("outbox").map(|value| value.text.clone());
-        let file = SourcedValue::find(matches, "config", false).map(|it| it.text).filter(|it| !it.is_empty());
         let has_to = in_file.contains_key("to") || in_file.contains_key("to_file");
         let is_replaced = sources.is_on_command_line("to") || sources.is_on_command_line("to_file");
         let file_has_destinations = (has_to && !is_replaced) || (file.is_some() && !routing.is_empty());
         let to_in_file = in_file.get("to").cloned();
-        Self { sources, routing, outbox_names: Vec::new(), outbox, file, file_has_destinations, to_in_file }
+        Self {
+            sources,
+            routing,
+            outbox_names: Vec::new(),
+            outbox,
+            file: file.map(|file| file.name.clone()),
+            is_file_implicit: file.is_some_and(|file| file.is_implicit),
+            file_has_destinations,
+            to_in_file,
+        }
     }
 
     /// The options that make another command select the same outboxes.
@@ -130,17 +140,9 @@ impl Configuration {
         self.sources.is_set("to") || self.sources.is_set("to_file")
     }
 
-    /// Whether the user chose a destination, as opposed to relying on the default of `--to`.
+    /// Whether there is a destination, with or without a name.
     pub(crate) fn has_destination(&self) -> bool {
         !self.routing.is_empty() || self.has_to()
-    }
-
-    /// Whether there is a file, a destination, or an option or variable of a relay.
-    pub(crate) fn describes_relay(&self) -> bool {
-        self.file.is_some()
-            || self.has_destination()
-            || self.routing.unnamed.as_ref().is_some_and(|unnamed| !unnamed.sources.values.is_empty())
-            || KEYS.iter().any(|key| key.is_for_relay() && self.sources.is_set(key.option))
     }
 
     /// The name and the URL of each destination in the file. A URL can contain secrets.
@@ -151,12 +153,7 @@ impl Configuration {
     }
 
     /// Prints every setting with its source. A setting without a value is printed as a comment.
-    pub(crate) fn print(
-        &self,
-        output: &mut Output,
-        command: &Command,
-        ignores_grace: IgnoresGrace<'_>,
-    ) -> io::Result<()> {
+    pub(crate) fn print(&self, output: &mut Output, command: &Command) -> io::Result<()> {
         let mut table = "";
         for key in KEYS {
             if key.table != table {
@@ -168,9 +165,6 @@ impl Configuration {
             // output is used as a configuration file.
             if key.name == "idle_poll" && self.has_outboxes() && !self.sources.is_set(key.name) {
                 line = line.map(|line| format!("# {line}"));
-            }
-            if key.name == "grace_period" && ignores_grace(None) {
-                line = line.map(|line| line + IGNORED);
             }
             output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
         }
@@ -188,18 +182,18 @@ impl Configuration {
                 }
             }
         }
-        print_routing(output, &self.routing, ignores_grace)
+        print_routing(output, &self.routing)
     }
 }
 
-fn print_routing(output: &mut Output, routing: &Routing, ignores_grace: IgnoresGrace<'_>) -> io::Result<()> {
+fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
     if let Some(unnamed) = routing.unnamed.as_ref().filter(|unnamed| !unnamed.sources.values.is_empty()) {
         output.line("\n[destination]")?;
-        print_destination(output, unnamed, ignores_grace)?;
+        print_destination(output, unnamed)?;
     }
     for destination in &routing.destinations {
         output.line(format_args!("\n[destinations.{}]", quoted_key(&destination.name)))?;
-        print_destination(output, destination, ignores_grace)?;
+        print_destination(output, destination)?;
     }
     for route in routing.routes.iter() {
         output.line("\n[[routes]]")?;
@@ -221,15 +215,10 @@ fn print_routing(output: &mut Output, routing: &Routing, ignores_grace: IgnoresG
     Ok(())
 }
 
-fn print_destination(
-    output: &mut Output,
-    destination: &Destination,
-    ignores_grace: IgnoresGrace<'_>,
-) -> io::Result<()> {
+fn print_destination(output: &mut Output, destination: &Destination) -> io::Result<()> {
     for option in destination::options(&destination.name) {
         if let Some(line) = setting(option.get_id().as_str(), option, &destination.sources) {
-            let is_ignored = option.get_id() == "grace_period" && ignores_grace(Some(destination));
-            output.line(if is_ignored { line + IGNORED } else { line })?;
+            output.line(line)?;
         }
     }
     for (key, value) in &destination.sources.values {

@@ -1,8 +1,9 @@
 //! Parses the TOML file into entries with byte offsets. Errors give a line and column, and never quote a value.
 
 use std::path::Path;
+use std::{fs, io};
 
-use posthaste_connect::read_text_file;
+use posthaste_connect::{read_text, read_text_file};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -14,7 +15,9 @@ const MAX_BYTES: usize = 1024 * 1024;
 /// The name and contents of a configuration file.
 #[derive(Debug)]
 pub(crate) struct File {
-    name: String,
+    pub(super) name: String,
+    /// Whether it was found in the working directory, as opposed to being named.
+    pub(super) is_implicit: bool,
     text: String,
 }
 
@@ -59,16 +62,24 @@ impl Entry {
 
 impl File {
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let name = path.display().to_string();
-        let text = read_text_file(path, MAX_BYTES).map_err(|error| {
+        Self::new(path.display().to_string(), false, read_text_file(path, MAX_BYTES))
+    }
+
+    /// Reads the file of the working directory from the handle whose permissions were checked.
+    pub(super) fn read_implicit(name: &str, handle: fs::File) -> Result<Self, Failure> {
+        Self::new(name.to_owned(), true, read_text(handle, MAX_BYTES))
+    }
+
+    fn new(name: String, is_implicit: bool, text: io::Result<String>) -> Result<Self, Failure> {
+        let text = text.map_err(|error| {
             Failure::bad_input(format!("the configuration {name} cannot be read: {error}"))
         })?;
-        Ok(Self { name, text })
+        Ok(Self { name, is_implicit, text })
     }
 
     #[cfg(test)]
     pub(crate) fn from_text(text: &str) -> Self {
-        Self { name: "posthaste.toml".to_owned(), text: text.to_owned() }
+        Self { name: "posthaste.toml".to_owned(), is_implicit: false, text: text.to_owned() }
     }
 
     /// All entries, in file order.

@@ -90,12 +90,6 @@ impl Key {
         self.table == "migrate"
     }
 
-    /// Whether it configures a relay, as opposed to a migration or the connection of every command.
-    pub(super) fn is_for_relay(&self) -> bool {
-        matches!(self.table, "relay" | "http" | "log")
-            || matches!(self.name, "listen_url" | "listen_url_file" | "no_listen")
-    }
-
     /// The commands that take the key's option, unless that is global.
     pub(super) fn commands(&self) -> Vec<&'static [&'static str]> {
         if self.is_for_migrate() {

@@ -42,11 +42,9 @@ impl Url {
             return Ok(Self::FromFile(url));
         }
 
-        // Settings without a URL are not meant for the default, which is stdout.
-        let is_meant = sources.is_set("to") || destination.sources.values.is_empty();
         Ok(match sources.get("to") {
-            Some(url) if is_meant => Self::Given(url.text.clone()),
-            _ => Self::Unknown("its URL is not set".to_owned()),
+            Some(url) => Self::Given(url.text.clone()),
+            None => Self::Unknown("its URL is not set".to_owned()),
         })
     }
 }

@@ -124,7 +124,7 @@ impl Sources {
         let [attempts, period] = options.map(|option| self.name(option));
         let source = self.values["retry_period"].source.name();
         Err(Failure::bad_input(format!("{attempts} and {period} are both given ({source})"))
-            .hint("remove one of them; only retry_period leaves the grace period on"))
+            .hint("remove one of them"))
     }
 
     /// Whether the option's alternative has a source of higher precedence. That of a URL or secret is its `_file` option.

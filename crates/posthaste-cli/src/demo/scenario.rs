@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use posthaste::{
-    Admin, ListFilter, MessageId, MessageInfo, Relay, RelayHandle, RetryPolicy, State, Summary, publish_fn,
+    Admin, DeadPolicy, ListFilter, MessageId, MessageInfo, Relay, RelayHandle, RetryPolicy, State, Summary,
+    publish_fn,
 };
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::Connection;
@@ -24,6 +25,8 @@ use crate::shutdown::StopRequests;
 /// The time without progress after which the demo stops waiting.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 const PUBLISH_TIMEOUT: Duration = Duration::from_millis(100);
+/// Enough for the deliveries that hang not to delay the others.
+const MAX_IN_FLIGHT: usize = 256;
 
 /// The database and destination of a demo run.
 pub(crate) struct Scenario {
@@ -67,11 +70,15 @@ impl Scenario {
         let destination = self.destination.clone();
         let base = Duration::from_millis(10);
         let cap = Duration::from_millis(100);
-        let relay = Relay::builder(Arc::new(self.store.clone()))
+        let relay = Relay::recommended(Arc::new(self.store.clone()))
             .publisher(publish_fn(move |record| destination.clone().deliver(record)))
             .name("demo")
             .publish_timeout(PUBLISH_TIMEOUT)
+            .max_in_flight(MAX_IN_FLIGHT)
+            // The demo must end by itself, so nothing may wait for an operator or for the end of an outage.
             .retry(RetryPolicy::exponential(base, cap).max_attempts(5))
+            .grace_period(Duration::ZERO)
+            .on_dead(DeadPolicy::Skip)
             .seed(self.parameters.seed);
         Ok(relay.build()?)
     }

@@ -140,7 +140,7 @@ impl Shop {
             let destinations = self.destinations.clone();
             Destination::new(name, publish_fn(move |record| destinations.clone().deliver(record)))
         };
-        let builder = Relay::builder(Arc::new(self.store.clone()))
+        let builder = Relay::recommended(Arc::new(self.store.clone()))
             .name("shop-relay")
             .destination(destination("billing").rate_limit(14, Duration::from_secs(1)))
             .destination(destination("mailer"))

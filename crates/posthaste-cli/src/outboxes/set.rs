@@ -135,6 +135,13 @@ impl Outboxes {
         &self.named
     }
 
+    /// The distinct URLs of the outboxes' databases. They can contain passwords.
+    pub(crate) fn urls(&self) -> impl Iterator<Item = &str> {
+        let named = self.named.iter().map(|outbox| &outbox.target);
+        let targets = named.chain(self.has_patterns().then_some(&self.server));
+        targets.filter_map(|target| target.url.as_deref()).collect::<BTreeSet<_>>().into_iter()
+    }
+
     /// The names of all `[outboxes.NAME]`, including those whose settings cannot be loaded.
     pub(crate) fn names(&self) -> Vec<String> {
         let named = self.named.iter().map(|outbox| &outbox.name);

@@ -1,12 +1,10 @@
 //! Generates `docs/reference/settings.md` from the keys of the configuration file and their options.
 
-mod from_init;
 mod kinds;
 
 use clap::{Arg, Args, Command, CommandFactory};
 use posthaste_test_support::reference::{assert_current, code, table};
 
-use self::from_init::FromInit;
 use super::option;
 use crate::cli::Cli;
 use crate::config::DestinationArgs;
@@ -16,15 +14,12 @@ const INTRODUCTION: &str = "\
 # Settings
 
 These are the keys of `posthaste.toml`. An option overrides a variable, and a variable overrides the file.
-`posthaste config check` prints the result. See [Configuration](../relay.md#configuration) for the syntax.
-
-The column \"From `init`\" has what `posthaste init` writes. Where it is empty, the default applies. **Prefer the values
-from `init`.** With the defaults, a failing message [soon becomes a dead letter](../retries.md), and its key continues.";
+`posthaste config check` prints the result. See [Configuration](../relay.md#configuration) for the syntax.";
 
 const OUTBOXES: &str = "\
 ## `[outboxes.NAME]`
 
-Each table defines one of [many outboxes](../outboxes.md). These keys have no options, and `init` writes none of them.
+Each table defines one of [many outboxes](../outboxes.md). These keys have no options.
 An outbox with its own URL [does not inherit every default](../adr/many-outboxes.md#settings-of-a-named-outbox).";
 
 const DESTINATIONS: &str = "\
@@ -44,7 +39,7 @@ destination needs none.";
 const NO_DEFAULT: &str = "not set";
 
 /// A table of the file whose keys have options: an overview, and then a section for each key.
-fn with_options(keys: &[Key], program: &Command, init: &FromInit) -> Vec<String> {
+fn with_options(keys: &[Key], program: &Command) -> Vec<String> {
     let mut rows = Vec::new();
     let mut sections = Vec::new();
     for key in keys {
@@ -54,13 +49,12 @@ fn with_options(keys: &[Key], program: &Command, init: &FromInit) -> Vec<String>
             code(option::name(option)),
             option::variable(option).unwrap_or_else(|| "none".to_owned()),
             default(option),
-            init.value(&key.path()),
         ]);
         sections.push(format!("### `{}`\n\n{}", key.name, option::description(option)));
     }
 
     let heading = format!("## `[{}]`", keys[0].table);
-    let overview = table(["Key", "Option", "Variable", "Default", "From `init`"], rows);
+    let overview = table(["Key", "Option", "Variable", "Default"], rows);
     [vec![heading, overview], sections].concat()
 }
 
@@ -80,7 +74,7 @@ fn named_outboxes() -> Vec<String> {
     vec![OUTBOXES.to_owned(), table(["Key", "Variable", "Default"], rows)]
 }
 
-fn named_destinations(init: &FromInit) -> Vec<String> {
+fn named_destinations() -> Vec<String> {
     let mut rows = Vec::new();
     let mut descriptions = Vec::new();
     for option in DestinationArgs::augment_args(Command::new("destination")).get_arguments() {
@@ -92,10 +86,10 @@ fn named_destinations(init: &FromInit) -> Vec<String> {
         } else {
             inherited("relay", key)
         };
-        rows.push([code(key), code(destination_variable("NAME", key)), default, init.destination_value(key)]);
+        rows.push([code(key), code(destination_variable("NAME", key)), default]);
     }
 
-    let overview = table(["Key", "Variable", "Default", "From `init`"], rows);
+    let overview = table(["Key", "Variable", "Default"], rows);
     vec![DESTINATIONS.to_owned(), overview, descriptions.join("\n")]
 }
 
@@ -121,16 +115,15 @@ fn routes() -> Vec<String> {
 fn the_reference_page_of_the_settings_is_current() {
     let mut program = Cli::command();
     program.build();
-    let init = FromInit::collect();
 
     let mut blocks = vec![INTRODUCTION.to_owned()];
     for keys in KEYS.chunk_by(|first, second| first.table == second.table) {
-        blocks.extend(with_options(keys, &program, &init));
+        blocks.extend(with_options(keys, &program));
     }
     blocks.extend(named_outboxes());
-    blocks.extend(named_destinations(&init));
+    blocks.extend(named_destinations());
     blocks.extend(routes());
-    blocks.extend(kinds::sections(&init));
+    blocks.extend(kinds::sections());
 
     assert_current("settings.md", &blocks);
 }

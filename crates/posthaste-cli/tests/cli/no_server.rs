@@ -12,6 +12,7 @@ mod features;
 pub(crate) mod help;
 mod http;
 pub(crate) mod identity;
+mod implicit_file;
 pub(crate) mod init;
 mod invisible;
 mod limits;

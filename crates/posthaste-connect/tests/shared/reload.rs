@@ -253,8 +253,12 @@ async fn late_confirmations_do_not_make_a_rotation_count_attempts() {
         transaction.commit();
     };
     enqueue(&[0, 1_500, 2_000, 3_000, 4_000, 5_000, 6_000]);
-    let relay = posthaste::Relay::builder(store.clone()).publisher(publisher.unwrap());
-    let relay = relay.retry(posthaste::RetryPolicy::default().max_attempts(1)).build().unwrap();
+    let relay = posthaste::Relay::recommended(store.clone()).publisher(publisher.unwrap());
+    let relay = relay
+        .retry(posthaste::RetryPolicy::default().max_attempts(1))
+        .grace_period(Duration::ZERO)
+        .build()
+        .unwrap();
     let rotate = async {
         sleep(Duration::from_secs(1)).await;
         *valid.lock().unwrap() = "two";
@@ -282,7 +286,7 @@ async fn a_reload_ends_the_pause_of_a_relay() {
     let mut transaction = store.begin();
     let _ = transaction.enqueue(&posthaste::Message::new("e")).unwrap();
     transaction.commit();
-    let relay = posthaste::Relay::builder(store).publisher(publisher.unwrap()).build().unwrap();
+    let relay = posthaste::Relay::recommended(store).publisher(publisher.unwrap()).build().unwrap();
     let correct = async move {
         sleep(Duration::from_secs(30)).await;
         fs::write(path, "right").unwrap();

@@ -171,11 +171,12 @@ async fn the_timeout_of_the_relay_is_an_outage_too() {
     let mut transaction = store.begin();
     transaction.enqueue(&Message::new("hangs")).unwrap();
     transaction.commit();
-    let builder = Relay::builder(store)
+    let builder = Relay::recommended(store)
         .publisher(fixture.publisher())
         .lease(DEADLINE)
         .publish_timeout(Duration::from_millis(20));
-    let relay = builder.retry(RetryPolicy::default().max_attempts(1)).build().unwrap();
+    let relay =
+        builder.retry(RetryPolicy::default().max_attempts(1)).grace_period(Duration::ZERO).build().unwrap();
     let handle = relay.handle();
     let is_running = || handle.snapshot().destinations.iter().all(|it| it.state == DestinationState::Running);
     let run = relay.run_until(async {

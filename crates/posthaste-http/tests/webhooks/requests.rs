@@ -32,7 +32,7 @@ fn a_target_names_the_url_without_its_secrets() {
         crate::publisher(HttpOptions::new(format!("http://u:s3cret@127.0.0.1{url}"))).target(record)
     };
     for (url, expected) in [
-        ("/hook?code=s3cret", None),
+        ("/hook?code=s3cret", Some("thing.happened")),
         ("/hooks/{event_type}", Some("/hooks/thing.happened")),
         ("/s3crets3crets3cret/{aggregate_id}/s3crets3crets3cret", Some("/***/{aggregate_id}/***")),
         (
@@ -43,6 +43,9 @@ fn a_target_names_the_url_without_its_secrets() {
     ] {
         assert_eq!(target(url, &with_id("a\n")).as_deref(), expected);
     }
+    let whole_url = crate::publisher(HttpOptions::new("http://127.0.0.1/hook").isolate_event_types(false));
+    assert_eq!(whole_url.target(&with_id("a")), None);
+
     let names =
         ["s3cret", "other"].map(|key| target("/{header.key}", &with_headers(&[("key", key)])).unwrap());
     assert!(names[0] != names[1] && !names[0].contains("s3cret"), "{names:?}");

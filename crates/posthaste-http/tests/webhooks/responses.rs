@@ -69,8 +69,9 @@ async fn the_status_and_retry_after_decide_the_scope() {
         (&[429, 502, 503, 504, 507], Some(20), Some(Target)),
         (&[502, 503, 504, 507, 410, 302, 401, 403, 404, 405, 408, 414, 415, 431, 500], None, Some(Unknown)),
         (&[403, 410, 413, 414, 431, 500], Some(20), Some(Unknown)),
-        (&[400, 409, 422, 413], None, None),
-        (&[400, 409, 422], Some(20), None),
+        (&[400, 409, 412, 422], None, Some(Unknown)),
+        (&[400, 409, 412, 422], Some(20), Some(Unknown)),
+        (&[413], None, None),
     ] {
         for status in statuses {
             receiver.refuse("/", *status, retry_after);

@@ -58,7 +58,8 @@ async fn a_relay_that_starts_with_an_offline_partition_fills_the_others() {
     }
     transaction.commit();
     let url = server.url("topic=events&key={event_type}");
-    let builder = Relay::builder(Arc::new(store)).lease(Duration::from_mins(5)).publish_timeout(LONG_TIMEOUT);
+    let builder =
+        Relay::recommended(Arc::new(store)).lease(Duration::from_mins(5)).publish_timeout(LONG_TIMEOUT);
     let relay = builder.publisher(publisher(&url)).build().unwrap();
     let handle = relay.handle();
     let until = async |count| {

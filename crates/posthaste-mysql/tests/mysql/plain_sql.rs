@@ -68,7 +68,7 @@ async fn documented_inserts_are_published() {
                 async { Ok::<_, BoxError>(()) }
             }
         });
-        let relay = Relay::builder(Arc::new(fixture.store.clone())).publisher(publisher).build().unwrap();
+        let relay = Relay::recommended(Arc::new(fixture.store.clone())).publisher(publisher).build().unwrap();
         relay.drain().await.unwrap();
         let records = records.lock().unwrap();
         assert_eq!(records.len(), 1, "{server:?}");

@@ -88,7 +88,13 @@ async fn rows_are_deleted_on_shared_connections() {
         store.migrate().await.unwrap();
         enqueue(&database, &store.outbox(), &[message().idempotency_key("k")]).await;
         let publisher = publish_fn(|_| async { Ok::<_, BoxError>(()) });
-        Relay::builder(Arc::new(store.clone())).publisher(publisher).build().unwrap().drain().await.unwrap();
+        Relay::recommended(Arc::new(store.clone()))
+            .publisher(publisher)
+            .build()
+            .unwrap()
+            .drain()
+            .await
+            .unwrap();
         database.execute("UPDATE outbox SET processed_at = NOW() - INTERVAL 2 YEAR").await;
         database.execute("UPDATE outbox_key SET created_at = NOW() - INTERVAL 2 YEAR").await;
         database.execute("UPDATE outbox_lane SET leased_until = NOW() - INTERVAL 2 YEAR").await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{self, stream};
 use async_nats::{Client, ConnectOptions};
-use posthaste::{FailureClass, Publisher, Record, RetryPolicy, async_trait};
+use posthaste::{FailureClass, Publisher, Record, async_trait};
 use posthaste_nats::{NatsOptions, NatsPublisher};
 use posthaste_testkit::broker::{Broker, LONG_TIMEOUT, ServerProcess, arrival};
 use posthaste_testkit::{Arrival, reserve_port};
@@ -75,7 +75,7 @@ pub(crate) fn publisher(url: &str) -> NatsPublisher {
 pub(crate) async fn assert_waits(publisher: &NatsPublisher, record: Record) -> String {
     let error = publisher.publish(record.into()).await.unwrap_err();
     let is_counted = matches!(error.class(), FailureClass::Failed | FailureClass::Rejected)
-        && error.uncounted_retry(&RetryPolicy::default().max_attempts(1)).is_none();
+        && error.uncounted_retry(Duration::ZERO).is_none();
     assert!(!is_counted, "{error:?}");
     error.reason().to_owned()
 }

@@ -2,7 +2,7 @@
 
 use async_nats::jetstream::stream::Config;
 use posthaste::FailureClass::{Failed, Unavailable};
-use posthaste::{Publisher, RetryPolicy};
+use posthaste::Publisher;
 use posthaste_nats::{NatsOptions, NatsPublisher};
 use posthaste_testkit::broker::{Broker, SHORT_TIMEOUT, assert_fails, eventually, with_event_type};
 use posthaste_testkit::{record, reserve_port};
@@ -82,7 +82,7 @@ async fn a_domain_tells_a_missing_stream_from_an_outage() {
 
     let templated = publisher(&leaf.url("subject={event_type}&domain=hub"));
     let missing = assert_fails(&templated, with_event_type("other"), Failed, "no stream captures").await;
-    assert_eq!(missing.uncounted_retry(&RetryPolicy::default().max_attempts(1)), None);
+    assert_eq!(missing.uncounted_retry(std::time::Duration::ZERO), None);
     disconnect(&hub, &leaf).await;
     assert_fails(&templated, with_event_type("events"), Unavailable, "\"hub\" is not responding").await;
 }

@@ -56,7 +56,7 @@ async fn expired_inbox_rows_are_purged_in_bounded_steps() {
 async fn a_relay_purges_the_inbox() {
     let fixture = PostgresFixture::migrated(|options| options).await;
     fill_inbox(&fixture, "VALUES ('c', 'old', now() - interval '31 days'), ('c', 'young', now())").await;
-    let relay = Relay::builder(Arc::new(fixture.store.clone()))
+    let relay = Relay::recommended(Arc::new(fixture.store.clone()))
         .publisher(publish_fn(async |_| Ok::<_, BoxError>(())))
         .upkeep_every(Duration::from_millis(20))
         .build()

@@ -16,7 +16,7 @@ fn start(
     store: &PostgresStore,
     publisher: ScriptedPublisher,
 ) -> (RelayHandle, JoinHandle<Result<Summary, Error>>) {
-    let relay = Relay::builder(Arc::new(store.clone())).publisher(publisher).build().unwrap();
+    let relay = Relay::recommended(Arc::new(store.clone())).publisher(publisher).build().unwrap();
     let handle = relay.handle();
     (handle, tokio::spawn(relay.run_until(std::future::pending())))
 }

@@ -76,7 +76,7 @@ async fn relays_of_many_outboxes_stay_within_the_pool() {
             published.fetch_add(1, Ordering::Relaxed);
             async { Ok::<_, BoxError>(()) }
         });
-        let relay = Relay::builder(Arc::new(store.clone())).publisher(count).build().unwrap();
+        let relay = Relay::recommended(Arc::new(store.clone())).publisher(count).build().unwrap();
         relay.run_until(std::future::pending()).await.unwrap();
     });
     let test = async {

@@ -24,7 +24,7 @@ fn relay(
     idle_poll: Duration,
 ) -> (tokio::task::JoinHandle<()>, RelayHandle, mpsc::UnboundedReceiver<Record>) {
     let (sender, receiver) = mpsc::unbounded_channel();
-    let relay = Relay::builder(Arc::new(store.clone()))
+    let relay = Relay::recommended(Arc::new(store.clone()))
         .publisher(publish_fn(move |record: Arc<Record>| {
             let sender = sender.clone();
             async move {
@@ -233,7 +233,7 @@ async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
     let mut relays = Vec::new();
     for store in &stores {
         let published = published.clone();
-        let relay = Relay::builder(Arc::new(store.clone()))
+        let relay = Relay::recommended(Arc::new(store.clone()))
             .publisher(publish_fn(move |record: Arc<Record>| {
                 let number =
                     std::str::from_utf8(record.payload.as_deref().unwrap()).unwrap().parse().unwrap();

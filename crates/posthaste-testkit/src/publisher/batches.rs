@@ -1,9 +1,11 @@
 //! Tests of [`Publisher::publish_batch`](posthaste::Publisher::publish_batch). They pass for a publisher without batches.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use posthaste::{
-    BatchKeys, BatchOutcome, Batching, FailureClass, MemoryStore, Message, Record, Relay, RetryPolicy, Rules,
+    BatchKeys, BatchOutcome, Batching, DeadPolicy, FailureClass, MemoryStore, Message, Record, Relay,
+    RetryPolicy, Rules,
 };
 
 use super::fixture::{Outage, PublisherFixture};
@@ -149,8 +151,11 @@ pub async fn a_relay_dead_letters_only_the_bad_message_of_a_batch(f: &dyn Publis
         transaction.enqueue(&message).expect("a valid message");
     }
     transaction.commit();
-    let builder = Relay::builder(Arc::new(store.clone())).lease(DEADLINE * 3).publish_timeout(DEADLINE);
-    let builder = builder.retry(RetryPolicy::default().max_attempts(1));
+    let builder = Relay::recommended(Arc::new(store.clone())).lease(DEADLINE * 3).publish_timeout(DEADLINE);
+    let builder = builder
+        .retry(RetryPolicy::default().max_attempts(1))
+        .grace_period(Duration::ZERO)
+        .on_dead(DeadPolicy::Skip);
     let relay = builder.publisher(f.publisher()).build().expect("valid settings");
     let summary = relay.drain().await.expect("a relay");
     assert_eq!((summary.published, summary.dead), (MESSAGES as u64 - 1, 1));

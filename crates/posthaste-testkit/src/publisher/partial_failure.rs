@@ -35,7 +35,7 @@ pub async fn a_relay_delivers_past_a_broken_target(f: &dyn PublisherFixture) {
         }
     }
     transaction.commit();
-    let builder = Relay::builder(Arc::new(store.clone())).lease(DEADLINE * 3).publish_timeout(DEADLINE);
+    let builder = Relay::recommended(Arc::new(store.clone())).lease(DEADLINE * 3).publish_timeout(DEADLINE);
     let relay = builder.publisher(publisher).build().expect("valid settings");
     let handle = relay.handle();
     let run = relay.run_until(async {

@@ -24,9 +24,10 @@ pub async fn survives_restart(
     mut start: impl AsyncFnMut(),
 ) {
     let store = Arc::new(MemoryStore::new(4));
-    let relay = Relay::builder(store.clone())
+    let relay = Relay::recommended(store.clone())
         .publisher(f.publisher())
         .retry(RetryPolicy::default().max_attempts(1))
+        .grace_period(Duration::ZERO)
         .lease(DEADLINE * 5)
         .publish_timeout(DEADLINE * 2)
         .idle_poll(Duration::from_millis(20))

@@ -18,9 +18,9 @@ pub(super) async fn run(group: RelayGroup, config: Arc<Config>, mut rng: Rng) {
         sleep(Duration::from_millis(50)).await;
         Ok::<_, BoxError>(())
     });
-    let relay = Relay::builder(Arc::new(store.clone()))
+    let relay = Relay::recommended(Arc::new(store.clone()))
         .group(&group)
-        .destination(Destination::new("neighbour", publisher))
+        .destination(Destination::new("neighbour", publisher).max_in_flight(256))
         .route("*", "neighbour")
         .window_rows(config.window_rows)
         .window_bytes(config.window_bytes)

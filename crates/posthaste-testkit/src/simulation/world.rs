@@ -302,7 +302,7 @@ impl World {
             began: Instant::now(),
         };
         let retry = RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400));
-        let builder = Relay::builder(Arc::new(store))
+        let builder = Relay::recommended(Arc::new(store))
             .group(group)
             .lease(config.lease)
             .max_in_flight(config.in_flight)
@@ -313,6 +313,7 @@ impl World {
             .drain_timeout(DEADLINE / 2)
             .idle_poll(config.idle_poll)
             .retry(retry.max_attempts(MAX_ATTEMPTS))
+            .grace_period(Duration::ZERO)
             .on_dead(config.on_dead)
             .observer(Events { oracle: self.oracle.clone(), relay: number })
             .seed(self.rng().u64(..))

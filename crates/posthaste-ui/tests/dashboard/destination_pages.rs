@@ -36,7 +36,7 @@ impl Fixture {
 
     /// A relay whose destinations accept every message, unless their name starts with `down`.
     fn relay(&self, names: &[&'static str], routes: impl IntoIterator<Item = Route>) -> Relay {
-        let mut builder = Relay::builder(Arc::new(self.store.clone())).lease(Duration::from_secs(30));
+        let mut builder = Relay::recommended(Arc::new(self.store.clone())).lease(Duration::from_secs(30));
         for &name in names {
             let publisher = publish_fn(move |_: Arc<Record>| async move {
                 if name.starts_with("down") { Err(PublishError::unavailable("refused")) } else { Ok(()) }

@@ -16,7 +16,7 @@ fn branches(store: &MemoryStore) -> Branches {
 /// Enqueues messages, which each destination rejects unless it is paused.
 async fn reject(store: &MemoryStore, messages: usize) {
     enqueue(store, (0..messages).map(|number| Message::new("paid").aggregate("order", number.to_string())));
-    let mut relay = Relay::builder(Arc::new(store.clone())).route_by(Route::to_each(["a", "b"]));
+    let mut relay = Relay::recommended(Arc::new(store.clone())).route_by(Route::to_each(["a", "b"]));
     for name in ["a", "b"] {
         branches(store).create(name).await.unwrap();
         let publisher = publish_fn(move |_: Arc<Record>| async move {

@@ -106,7 +106,7 @@ async fn a_form_that_proves_nothing_changes_nothing() {
 
 /// Fails each due message, which then waits for a minute.
 async fn fail_due_messages(store: &MemoryStore) {
-    let relay = Relay::builder(std::sync::Arc::new(store.clone()))
+    let relay = Relay::recommended(std::sync::Arc::new(store.clone()))
         .publisher(publish_fn(async |_| Err(PublishError::failed("refused"))))
         .retry(RetryPolicy::fixed(Duration::from_mins(1)));
     relay.build().unwrap().drain().await.unwrap();

@@ -123,7 +123,7 @@ pub(crate) async fn publish(store: &MemoryStore, messages: impl IntoIterator<Ite
         }
         _ => Ok(()),
     });
-    Relay::builder(Arc::new(store.clone())).publisher(publisher).build().unwrap().drain().await.unwrap();
+    Relay::recommended(Arc::new(store.clone())).publisher(publisher).build().unwrap().drain().await.unwrap();
 }
 
 pub(crate) async fn store_with(messages: impl IntoIterator<Item = Message>) -> MemoryStore {

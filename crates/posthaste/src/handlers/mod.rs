@@ -5,7 +5,6 @@ mod delivery;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -15,13 +14,9 @@ use tracing::{Instrument, Level, Span};
 pub use self::delivery::Delivery;
 use crate::error::{BoxError, Error};
 use crate::glob::Glob;
-use crate::publisher::{Outages, PublishError, Publisher, PublisherLimits, timed_out, typed_handler_error};
+use crate::publisher::{PublishError, Publisher, PublisherLimits, handler_error, timed_out};
 use crate::record::Record;
 use crate::typed_event::TypedEvent;
-
-/// A usual pool has ten connections, and the service needs most of them for its requests.
-const MAX_IN_FLIGHT: usize = 4;
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Parses a record, and starts the call of a handler.
 type Handler<S> =
@@ -110,7 +105,7 @@ impl<S: Clone> Registry<S> {
         let event_type = record.event_type.as_str();
         match self.by_type.get(event_type) {
             Some(handler) => {
-                handler(record, self.state.clone()).map_err(failed)?.await.map_err(typed_handler_error)
+                handler(record, self.state.clone()).map_err(failed)?.await.map_err(handler_error)
             }
             None if self.ignored.iter().any(|pattern| pattern.matches(event_type)) => Ok(()),
             None => Err(PublishError::failed(format!(
@@ -135,11 +130,11 @@ fn handler_span(record: &Record) -> Span {
 impl<S: Clone + Send + Sync + 'static> Publisher for Handlers<S> {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let span = handler_span(&record);
-        self.0.dispatch(record).instrument(span).await.map_err(|error| Outages::Detected.apply(error))
+        self.0.dispatch(record).instrument(span).await.map_err(PublishError::or_outage)
     }
 
     fn timeout_error(&self) -> PublishError {
-        Outages::Detected.apply(timed_out())
+        timed_out().or_outage()
     }
 
     fn target(&self, record: &Record) -> Option<String> {
@@ -148,11 +143,7 @@ impl<S: Clone + Send + Sync + 'static> Publisher for Handlers<S> {
 
     fn posthaste_limits(&self) -> Result<PublisherLimits, Error> {
         self.0.check()?;
-        Ok(PublisherLimits {
-            max_in_flight: Some(MAX_IN_FLIGHT),
-            publish_timeout: Some(TIMEOUT),
-            has_one_endpoint: false,
-        })
+        Ok(PublisherLimits::HANDLER)
     }
 
     fn instance(&self) -> usize {

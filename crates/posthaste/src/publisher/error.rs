@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::wrapped;
 use crate::error::BoxError;
-use crate::retry::RetryPolicy;
 
 /// Why a record was not published. The class decides how the relay retries.
 ///
@@ -38,15 +37,15 @@ pub enum FailureScope {
     /// The record's [target](crate::Publisher::target) currently accepts nothing, for example because its queue is full or it
     /// has a rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
     ///
-    /// With [`PublishError::failed`], attempts count once the grace period is over, or if `max_attempts` is explicit.
+    /// With [`PublishError::failed`], attempts count once the grace period is over.
     Target,
     /// Either the record or its target is at fault, as with HTTP 500 or a timeout. If the target accepts other records,
     /// only this record's key waits. If it accepts none, that is an outage of the target.
     ///
     /// | Class | Counts an attempt |
     /// |---|---|
-    /// | `Failed` | if other records are accepted, the [grace period](crate::RelayBuilder::grace_period) is over, or `max_attempts` is explicit |
-    /// | `Unavailable` | if other records are accepted and `max_attempts` is explicit |
+    /// | `Failed` | if other records are accepted, or the [grace period](crate::RelayBuilder::grace_period) is over |
+    /// | `Unavailable` | if other records are accepted and the grace period is zero |
     /// | `Throttled` | never |
     Unknown,
 }
@@ -64,11 +63,11 @@ pub enum FailureHint {
     /// until the target accepts another record. It is then treated as [`PublishError::failed`] with an unknown scope.
     Rotating(Duration),
     /// No attempt counts until the target has failed like this for this long, even if it accepts other records. After that,
-    /// every attempt counts. An explicit `max_attempts` disables the period.
+    /// every attempt counts. It does not apply if the relay's grace period is zero.
     GracePeriod(Duration),
     /// The error is also the destination's answer to an exceeded quota, which lets some records through. No attempt counts
     /// until the record has failed like this for this long, while no retry of any record has succeeded. The error is then
-    /// judged by its class and scope. An explicit `max_attempts` disables the period.
+    /// judged by its class and scope. It does not apply if the relay's grace period is zero.
     Quota(Duration),
 }
 
@@ -156,21 +155,22 @@ impl PublishError {
 
     /// This record failed for a reason that is expected to pass, for example because a binding does not exist yet.
     ///
-    /// The relay treats it as [`backpressure`](Self::backpressure), unless the retry policy has an explicit
-    /// [`max_attempts`](RetryPolicy::max_attempts). The publisher decides when the grace period ends.
+    /// The relay treats it as [`backpressure`](Self::backpressure), unless its own
+    /// [grace period](crate::RelayBuilder::grace_period) is zero. The publisher decides when this period ends.
     pub fn within_grace_period(retry_after: Duration, reason: impl Into<Cow<'static, str>>) -> Self {
         Self { exemption: Some(Exemption::GracePeriod(retry_after)), ..Self::failed(reason) }
     }
 
-    /// The delay before the next try, if this failure is retried under `policy` without counting an attempt.
-    pub fn uncounted_retry(&self, policy: &RetryPolicy) -> Option<Duration> {
+    /// The delay before the next try, if this failure is retried without counting an attempt. `grace_period` is that
+    /// of the destination.
+    pub fn uncounted_retry(&self, grace_period: Duration) -> Option<Duration> {
         if self.class != FailureClass::Failed {
             return None;
         }
 
         match self.exemption? {
             Exemption::Backpressure(delay) => Some(delay),
-            Exemption::GracePeriod(delay) => (!policy.has_explicit_limit()).then_some(delay),
+            Exemption::GracePeriod(delay) => (!grace_period.is_zero()).then_some(delay),
         }
     }
 
@@ -269,9 +269,11 @@ impl PublishError {
         &self.reason
     }
 
-    /// Whether it blames the record, so that it counts an attempt even during an outage.
-    pub(super) fn always_counts(&self) -> bool {
-        self.class == FailureClass::Failed && self.scope.is_none() && self.exemption.is_none()
+    /// Lets the relay decide whether the record or an outage has caused a plain [failure](Self::failed).
+    pub(crate) fn or_outage(self) -> Self {
+        let blames_record =
+            self.class == FailureClass::Failed && self.scope.is_none() && self.exemption.is_none();
+        if blames_record { self.with_scope(FailureScope::Unknown) } else { self }
     }
 
     /// Applies the user's classification. If it differs from the publisher's, the publisher's scope and details are dropped.

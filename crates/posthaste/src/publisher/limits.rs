@@ -14,6 +14,14 @@ pub struct PublisherLimits {
 }
 
 impl PublisherLimits {
+    /// The limits of a service's own code. A usual pool has ten connections, and the service needs most of them for its
+    /// requests.
+    pub(crate) const HANDLER: Self = Self {
+        max_in_flight: Some(4),
+        publish_timeout: Some(Duration::from_secs(30)),
+        has_one_endpoint: false,
+    };
+
     /// Says whether the publisher's targets are kinds of message for one endpoint, whose capacity they share.
     #[doc(hidden)]
     #[must_use]

@@ -19,7 +19,7 @@ pub(crate) use self::batch::no_results;
 pub use self::batch::{BatchKeys, BatchOutcome, Batching};
 pub(crate) use self::error::timed_out;
 pub use self::error::{FailureClass, FailureHint, FailureScope, PublishError};
-pub(crate) use self::handler::{HANDLER_PANICKED, Outages, typed_handler_error};
+pub(crate) use self::handler::{HANDLER_PANICKED, handler_error};
 pub use self::handler::{PublishBatchFn, PublishFn, publish_batch_fn, publish_fn};
 pub use self::limits::PublisherLimits;
 use crate::diagnostics::Finding;

@@ -12,7 +12,7 @@ use super::handle::RelayHandle;
 use super::premise::Premise;
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use super::snapshot::Summary;
-use super::{ineffective, recommended, routing, runner};
+use super::{ineffective, routing, runner};
 use crate::admin::Admin;
 use crate::error::Error;
 use crate::fan_out::{Branches, Parent};
@@ -20,7 +20,7 @@ use crate::glob::Glob;
 use crate::health::DEFAULT_DESTINATION;
 use crate::publisher::{FailureClass, PublishError, Publisher};
 use crate::record::{Origin, Record};
-use crate::retry::{DEFAULT_BASE, RetryPolicy};
+use crate::retry::RetryPolicy;
 use crate::route::Route;
 use crate::store::Store;
 use crate::store_argument::IntoStore;
@@ -37,22 +37,13 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts building a relay with the settings that `posthaste init` writes. `store` is a [`Store`], or an [`Arc`] of one.
+    /// Starts building a relay. `store` is a [`Store`], or an [`Arc`] of one.
     ///
     /// A failing message is retried for about a day, at least every five minutes. It then becomes a dead letter, and the
     /// later messages of its key wait for an operator. The builder's methods override these settings.
     pub fn recommended(store: impl IntoStore) -> RelayBuilder {
-        let backoff = RetryPolicy::exponential(DEFAULT_BASE, recommended::RETRY_CAP);
-        Self::builder(store.into_store())
-            .retry(backoff.retry_period(recommended::RETRY_PERIOD))
-            .on_dead(recommended::ON_DEAD)
-    }
-
-    /// Starts building a relay with the default settings. Prefer [`recommended`](Self::recommended), because by default a
-    /// message becomes a dead letter after it has failed for about ten seconds. Its key's later messages are then published.
-    pub fn builder(store: Arc<dyn Store>) -> RelayBuilder {
         RelayBuilder {
-            store,
+            store: store.into_store(),
             publisher: None,
             publisher_name: None,
             destinations: Vec::new(),
@@ -255,7 +246,7 @@ impl RelayBuilder {
     }
 
     /// Maximum number of concurrent publishes per destination. A batch counts as one. Default: 256, or 4 for
-    /// [`Handlers`](crate::Handlers).
+    /// [`Handlers`](crate::Handlers) and [closures](crate::publish_fn).
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.settings.max_in_flight = records;
         self.settings.explicit.max_in_flight = Some(records);
@@ -277,8 +268,9 @@ impl RelayBuilder {
     }
 
     /// How long a target may fail every record with an [unclear cause](crate::FailureScope::Unknown), such as HTTP 401,
-    /// 404 or 500, before those failures count as attempts. Zero counts all of them, as does an explicit
-    /// [`max_attempts`](RetryPolicy::max_attempts). The period starts again when the relay restarts. Default: 24 hours.
+    /// 404 or 500, before those failures count as attempts. The period starts again when the relay restarts. Default: 24 hours.
+    ///
+    /// Zero counts all of them. It also turns off the publishers' own grace periods, such as that for unroutable messages.
     pub fn grace_period(mut self, period: Duration) -> Self {
         self.settings.grace_period = period;
         self
@@ -319,7 +311,8 @@ impl RelayBuilder {
         self
     }
 
-    /// Timeout for one publish attempt. Default: 10 s, or 30 s for [`Handlers`](crate::Handlers).
+    /// Timeout for one publish attempt. Default: 10 s, or 30 s for [`Handlers`](crate::Handlers) and
+    /// [closures](crate::publish_fn).
     pub fn publish_timeout(mut self, timeout: Duration) -> Self {
         self.settings.publish_timeout = timeout;
         self.settings.explicit.publish_timeout = Some(timeout);
@@ -350,19 +343,21 @@ impl RelayBuilder {
         self
     }
 
-    /// Sets the backoff and attempt limit. Default: [`RetryPolicy::default`].
+    /// Sets the backoff and attempt limit. A policy without a limit retries for about a day. Default:
+    /// [`RetryPolicy::default`].
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.retries.default = policy;
         self
     }
 
-    /// Overrides the retry policy for matching event types. The first matching pattern wins.
+    /// Overrides the retry policy for matching event types. The first matching pattern wins. A policy without a limit
+    /// keeps the relay's.
     pub fn retry_for(mut self, event_type: Glob, policy: RetryPolicy) -> Self {
         self.settings.retries.by_event_type.push((event_type, policy));
         self
     }
 
-    /// Whether a dead letter blocks later messages of its key. Default: [`DeadPolicy::Skip`].
+    /// Whether a dead letter blocks later messages of its key. Default: [`DeadPolicy::Park`].
     pub fn on_dead(mut self, policy: DeadPolicy) -> Self {
         self.settings.on_dead = policy;
         self

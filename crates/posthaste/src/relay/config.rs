@@ -31,9 +31,8 @@ impl Config {
     #[cfg(test)]
     pub(super) fn with_window(window_rows: usize) -> Self {
         let settings = Settings { window_rows, ..Settings::default() };
-        let publisher = crate::publish_fn(async |_| Ok::<_, crate::BoxError>(()));
         let (destination, _) =
-            super::destination::Destination::new("tested", publisher).resolve(&settings).unwrap();
+            super::destination::Destination::new("tested", Broker).resolve(&settings).unwrap();
         Self {
             settings,
             destinations: vec![destination],
@@ -42,5 +41,17 @@ impl Config {
             outbox: None,
             member: Member::default(),
         }
+    }
+}
+
+/// A publisher without targets, and without limits of its own.
+#[cfg(test)]
+struct Broker;
+
+#[cfg(test)]
+#[async_trait::async_trait]
+impl crate::Publisher for Broker {
+    async fn publish(&self, _: Arc<Record>) -> Result<(), crate::PublishError> {
+        Ok(())
     }
 }

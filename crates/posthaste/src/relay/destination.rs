@@ -89,7 +89,7 @@ impl Destination {
         self
     }
 
-    /// The retry policy. Default: the relay's policies.
+    /// The retry policy. Without a limit, it keeps the relay's. Default: the relay's policies.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = Some(policy);
         self
@@ -204,7 +204,7 @@ impl fmt::Debug for Destination {
 pub(super) struct DestinationConfig {
     pub(super) name: String,
     pub(super) max_in_flight: usize,
-    /// Whether the publisher asks for a concurrency limit, as typed handlers do.
+    /// Whether the publisher asks for a concurrency limit, as handlers do.
     pub(super) has_own_limit: bool,
     /// Whether its targets share the capacity of one endpoint.
     pub(super) has_one_endpoint: bool,
@@ -222,7 +222,7 @@ pub(super) struct DestinationConfig {
 }
 
 impl DestinationConfig {
-    /// Whether each target is an event type, as for typed handlers and for a webhook that isolates event types.
+    /// Whether each target is an event type, as for handlers and for a webhook that isolates event types.
     pub(super) fn has_event_type_targets(&self) -> bool {
         self.has_own_limit || self.has_one_endpoint
     }

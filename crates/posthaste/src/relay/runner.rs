@@ -1,6 +1,6 @@
 //! Runs the parts of a relay, and builds them again when their premise no longer holds.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all};
@@ -14,10 +14,8 @@ use super::engine::protocol::Goal;
 use super::handle::RelayHandle;
 use super::layout::{self, Layout};
 use super::premise::Premise;
-use super::settings::DeadPolicy;
 use super::snapshot::{Summary, Wait};
 use super::stranded::StrandedWatch;
-use crate::dialect::checks::to_warning;
 use crate::error::Error;
 use crate::internal::backend;
 use crate::store::RelayId;
@@ -42,7 +40,6 @@ pub(super) fn run(
             let parts = handle.parts();
             let mut watch = StrandedWatch::new(&*blueprint.store, &parts, &handle);
             let span = parts[0].span();
-            warn_about_short_retries(&parts);
             log_warnings(&parts).instrument(span.clone()).await;
             let relay = parts[0].role.premise.relay_id();
             if let Some(name) = parts[0].role.premise.only_branch() {
@@ -118,17 +115,6 @@ async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goa
     }
     handle.replace(parts);
     Ok(true)
-}
-
-/// Warns if a key soon goes on without a failing message. It does so once per process, which may serve many outboxes.
-fn warn_about_short_retries(parts: &[Arc<Shared>]) {
-    static WARNING: Once = Once::new();
-
-    let skipping = parts.iter().filter(|part| part.config.settings.on_dead == DeadPolicy::Skip);
-    let mut destinations = skipping.flat_map(|part| &part.config.destinations);
-    if let Some(finding) = destinations.find_map(|it| it.retries.default.posthaste_check_period()) {
-        WARNING.call_once(|| tracing::warn!(parent: None, "{}", to_warning(finding)));
-    }
 }
 
 /// Lets the stores warn about their setup, unless the relay is stopped first.

@@ -12,9 +12,9 @@ use crate::validate::MAX_DELAY;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DeadPolicy {
     /// Later messages are published without it.
-    #[default]
     Skip,
     /// Later messages wait until it is redriven or discarded.
+    #[default]
     Park,
 }
 

@@ -287,7 +287,7 @@ async fn a_rate_limit_counts_messages_and_one_key_reaches_it() {
         let count = rate as usize * 2;
         let f = Fixture::new(RUNS.linger(millis(linger)), many(count, |n| keyed(n % keys)));
         let destination = Destination::new("limited", f.publisher.clone()).rate_limit(rate, secs(1));
-        let builder = Relay::builder(Arc::new(f.store.clone())).destination(destination);
+        let builder = Relay::recommended(Arc::new(f.store.clone())).destination(destination);
         let (began, running) = (Instant::now(), start(builder.route_by(Route::to("limited"))));
         within(millis(2_200), f.log().until_published(count)).await;
         let mut sent = 0;
@@ -330,7 +330,7 @@ async fn one_bad_message_is_found_and_dead_lettered_alone() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_times_out_delays_its_other_messages_only_once() {
     let f = Fixture::new(RUNS, with_odd(100, 100, "hangs", &[30]));
-    let running = start(f.relay().retry(RetryPolicy::default().max_attempts(1)));
+    let running = start(f.relay().retry(RetryPolicy::default().max_attempts(1)).grace_period(Duration::ZERO));
     within(secs(11), f.log().until_published(99)).await;
     pass(secs(11)).await;
     running.stop().await;
@@ -422,8 +422,12 @@ async fn a_handler_that_panics_or_reports_nothing_fails_only_the_bad_message() {
         });
         let store = database(4);
         enqueue(&store, &with_odd(50, 2, "bad", &[20]));
-        let summary =
-            drain(relay(&store, &Arc::new(handler)).retry(RetryPolicy::default().max_attempts(1))).await;
+        let summary = drain(
+            relay(&store, &Arc::new(handler))
+                .retry(RetryPolicy::default().max_attempts(1))
+                .grace_period(Duration::ZERO),
+        )
+        .await;
         assert_eq!((summary.published, summary.dead), (49, 1));
     }
 }

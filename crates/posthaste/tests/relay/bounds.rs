@@ -117,7 +117,7 @@ fn counted(store: &TestStore) -> (RelayBuilder, Alive) {
         pass(millis(20)).await;
         Ok::<_, BoxError>(())
     });
-    (Relay::builder(Arc::new(counting)).publisher(slow).seed(7), alive)
+    (Relay::recommended(Arc::new(counting)).publisher(slow).seed(7), alive)
 }
 
 #[tokio::test(start_paused = true)]

@@ -38,20 +38,20 @@ async fn every_kind_of_run_reports_what_it_could_not_settle() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backpressure_costs_no_attempt_and_a_grace_period_yields_to_an_explicit_limit() {
+async fn backpressure_costs_no_attempt_and_a_grace_period_can_be_turned_off() {
     let backpressure: fn(Duration, &'static str) -> PublishError = PublishError::backpressure;
-    let limited = RetryPolicy::default().max_attempts(2);
-    for (error, policy, expected) in [
-        (backpressure, limited, State::Processed),
-        (PublishError::within_grace_period, RetryPolicy::default(), State::Processed),
-        (PublishError::within_grace_period, limited, State::Dead),
+    let policy = RetryPolicy::default().max_attempts(2);
+    for (error, grace_period, expected) in [
+        (backpressure, secs(0), State::Processed),
+        (PublishError::within_grace_period, secs(1), State::Processed),
+        (PublishError::within_grace_period, secs(0), State::Dead),
     ] {
         let (store, until) = (outbox(1), Instant::now() + secs(60));
         let (refused, other) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));
         let publisher = publish_fn(move |record: Arc<Record>| async move {
             if record.id == refused && Instant::now() < until { Err(error(secs(2), "full")) } else { Ok(()) }
         });
-        let running = start(builder(&store).publisher(publisher).retry(policy));
+        let running = start(builder(&store).publisher(publisher).retry(policy).grace_period(grace_period));
         pass(secs(50)).await;
         assert_eq!(state(&store, other), State::Processed);
         assert_eq!(attempts(&store, refused), if expected == State::Dead { 2 } else { 0 });
@@ -70,7 +70,7 @@ async fn run_once_skips_blocked_rows() {
     enqueue(&store, &many(40, |n| keyed(n).delay(secs(2))));
     enqueue_key(&store, "free", 10);
     pass(secs(3)).await;
-    let relay = Relay::builder(Arc::new(store.memory().clone())).publisher(publisher);
+    let relay = Relay::recommended(Arc::new(store.memory().clone())).publisher(publisher);
     assert_eq!(within(secs(5), run_once(relay)).await.published, 50);
 }
 

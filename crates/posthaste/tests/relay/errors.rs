@@ -21,7 +21,7 @@ where
         let fail = fail.clone();
         async move { if record.attempts == 0 { Err(fail()) } else { Ok(()) } }
     });
-    let builder = Relay::builder(Arc::new(store.clone())).publisher(handler).seed(7);
+    let builder = Relay::recommended(Arc::new(store.clone())).publisher(handler).seed(7);
     builder.retry(RetryPolicy::fixed(secs(60)))
 }
 

@@ -78,7 +78,7 @@ async fn a_long_outage_uses_no_attempts_and_dead_letters_nothing() {
     let keys: Vec<_> = (0..20).map(|key| enqueue_key(&store, key, 10)).collect();
     publisher.otherwise(UNAVAILABLE);
     let retry = RetryPolicy::default().max_attempts(5);
-    let relay = start(relay(&store, &publisher).retry(retry).idle_poll(secs(5)));
+    let relay = start(relay(&store, &publisher).retry(retry).grace_period(secs(0)).idle_poll(secs(5)));
     pass(secs(3_600)).await;
     let calls_while_down = publisher.log().calls().len();
     for info in store.memory().messages().iter().map(|message| &message.info) {
@@ -307,7 +307,7 @@ async fn a_future_that_panics_when_it_is_dropped_counts_as_failed() {
         }
         Ok::<_, PublishError>(())
     });
-    let builder = posthaste::Relay::builder(std::sync::Arc::new(store.clone()))
+    let builder = posthaste::Relay::recommended(std::sync::Arc::new(store.clone()))
         .publisher(publish_fn(move |record| publisher(record)))
         .publish_timeout(secs(1))
         .retry(RetryPolicy::fixed(secs(1)));

@@ -19,7 +19,7 @@ use crate::support::*;
 fn relay_to(store: &TestStore, two: &Two, names: &[&str]) -> RelayBuilder {
     let publisher = |name| if name == "a" { two.a.clone() } else { two.b.clone() };
     let builder =
-        Relay::builder(Arc::new(store.memory().clone())).seed(7).route_by(Route::to_each(names.to_vec()));
+        Relay::recommended(Arc::new(store.memory().clone())).seed(7).route_by(Route::to_each(names.to_vec()));
     names.iter().fold(builder, |builder, name| builder.destination(Destination::new(*name, publisher(*name))))
 }
 
@@ -82,7 +82,7 @@ async fn attempts_dead_letters_redrives_and_replays_belong_to_one_destination() 
     let (store, two) = (outbox(4), Two::default());
     let id = enqueue_key(&store, "key", 3)[0];
     two.b.always(id, Step::Fail(FailureClass::Failed));
-    let relay = || both(&store, &two).retry(RetryPolicy::exponential(millis(1), millis(1)).max_attempts(3));
+    let relay = || both(&store, &two).retry(RetryPolicy::exponential(millis(1), millis(1)).max_attempts(3)).on_dead(posthaste::DeadPolicy::Skip);
     let running = start(relay());
     within(secs(10), two.b.log().until_published(2)).await;
     let summary = running.stop().await;
@@ -149,7 +149,7 @@ async fn a_search_pages_through_every_copy_once() {
 async fn a_running_relay_switches_to_a_branch_that_another_puts_into_use() {
     let (store, two) = (outbox(4), Two::default());
     let slow = Destination::new("a", two.a.clone()).rate_limit(100, secs(1));
-    let old = start(Relay::builder(Arc::new(store.memory().clone())).destination(slow).route("*", "a"));
+    let old = start(Relay::recommended(Arc::new(store.memory().clone())).destination(slow).route("*", "a"));
     let mut messages = send(&store, 1_000);
     pass(secs(1)).await;
     let new = start(both(&store, &two));
@@ -200,7 +200,7 @@ async fn a_destination_that_leaves_a_route_strands_nothing_silently() {
 }
 
 fn single(store: &TestStore, two: &Two) -> RelayBuilder {
-    Relay::builder(Arc::new(store.memory().clone())).publisher(two.a.clone())
+    Relay::recommended(Arc::new(store.memory().clone())).publisher(two.a.clone())
 }
 
 #[tokio::test(start_paused = true)]

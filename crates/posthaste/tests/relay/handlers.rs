@@ -51,9 +51,9 @@ impl Dependency {
             Ok::<_, BoxError>(BatchOutcome::Each(results))
         };
         let handlers: [Arc<dyn Publisher>; 3] = [
-            Arc::new(publish_fn(move |record| self.call(vec![record])).detect_outages()),
-            Arc::new(publish_batch_fn(BATCHING, move |records| self.call(records)).detect_outages()),
-            Arc::new(publish_batch_fn(BATCHING, each).detect_outages()),
+            Arc::new(publish_fn(move |record| self.call(vec![record]))),
+            Arc::new(publish_batch_fn(BATCHING, move |records| self.call(records))),
+            Arc::new(publish_batch_fn(BATCHING, each)),
         ];
         handlers.map(|handler| {
             let store = outbox(1);
@@ -64,24 +64,20 @@ impl Dependency {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_dead_letters_messages_unless_it_is_detected() {
+async fn an_outage_uses_no_attempts() {
     for symptom in SYMPTOMS {
         let dependency = Dependency { up_at: Instant::now() + secs(200), symptom };
-        let plain = outbox(1);
-        enqueue(&plain, &many(10, keyed));
-        let _plain = start(relay(&plain, &Arc::new(publish_fn(move |record| dependency.call(vec![record])))));
-        let detecting = dependency.start_relays();
-        for (store, _) in &detecting {
+        let relays = dependency.start_relays();
+        for (store, _) in &relays {
             enqueue(store, &many(10, keyed));
         }
 
         pass(secs(199)).await;
-        assert_eq!(count(&plain, State::Dead), 10, "{symptom:?}");
-        for (store, _) in &detecting {
+        for (store, _) in &relays {
             assert!(store.memory().messages().iter().all(|it| it.info.attempts == 0), "{symptom:?}");
         }
 
-        for (store, running) in detecting {
+        for (store, running) in relays {
             within(secs(120), store.until(|store| count(store, State::Processed) == 10)).await;
             running.stop().await;
         }
@@ -93,13 +89,13 @@ async fn a_poison_message_is_dead_lettered_while_others_succeed() {
     for symptom in SYMPTOMS {
         for (store, running) in (Dependency { up_at: Instant::now(), symptom }).start_relays() {
             let poison = enqueue_one(&store, keyed("poison"));
-            for key in 0..200 {
+            for key in 0..400 {
                 enqueue_one(&store, keyed(key));
                 pass(secs(1)).await;
             }
 
             assert_eq!(state(&store, poison), State::Dead, "{symptom:?}");
-            assert_eq!(running.stop().await.published, 200, "{symptom:?}");
+            assert_eq!(running.stop().await.published, 400, "{symptom:?}");
         }
     }
 }
@@ -145,12 +141,8 @@ async fn a_payload_that_does_not_parse_is_rejected_through_any_error_type() {
             records.iter().try_for_each(|record| record.json::<u32>().map(drop)).map_err(wrap)
         };
         let single = move |record| batch(vec![record]);
-        let handlers: [Arc<dyn Publisher>; 4] = [
-            Arc::new(publish_fn(single)),
-            Arc::new(publish_fn(single).detect_outages()),
-            Arc::new(publish_batch_fn(BATCHING, batch)),
-            Arc::new(publish_batch_fn(BATCHING, batch).detect_outages()),
-        ];
+        let handlers: [Arc<dyn Publisher>; 2] =
+            [Arc::new(publish_fn(single)), Arc::new(publish_batch_fn(BATCHING, batch))];
         for handler in handlers {
             let store = outbox(1);
             let id = drain_numbers(&store, handler).await;

@@ -41,8 +41,9 @@ fn relay(store: &TestStore, seen: &Seen, errors: Vec<PublishError>) -> RelayBuil
             }
         }
     });
-    Relay::builder(Arc::new(store.clone()))
+    Relay::recommended(Arc::new(store.clone()))
         .publisher(publisher)
+        .grace_period(secs(0))
         .publish_timeout(secs(3_600))
         .observer(seen.clone())
 }

@@ -155,7 +155,7 @@ fn warnings_of(relay: RelayBuilder) -> Vec<String> {
 #[test]
 fn a_setting_without_effect_causes_one_warning() {
     let publisher = || publish_fn(async |_| Ok::<_, BoxError>(()));
-    let new = || Relay::builder(Arc::new(outbox(1)));
+    let new = || Relay::recommended(Arc::new(outbox(1)));
     let single = || new().publisher(publisher());
     let routed = |first, second| {
         let [mail, invoice] = ["mail", "invoice"].map(|name| Destination::new(name, publisher()));
@@ -178,7 +178,7 @@ fn a_setting_without_effect_causes_one_warning() {
 }
 
 #[test]
-fn overriding_a_recommended_value_is_silent() {
+fn overriding_a_default_is_silent() {
     let relay = Relay::recommended(outbox(1)).publisher(publish_fn(async |_| Ok::<_, BoxError>(())));
     assert_eq!(
         warnings_of(relay.retry(RetryPolicy::default()).on_dead(posthaste::DeadPolicy::Skip)),

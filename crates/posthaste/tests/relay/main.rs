@@ -7,6 +7,7 @@ mod cleaner;
 mod concurrent_settles;
 mod crash_recovery;
 mod dead_letters;
+mod defaults;
 mod degraded;
 mod delays;
 mod destinations;

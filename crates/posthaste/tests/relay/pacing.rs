@@ -125,7 +125,9 @@ async fn an_outage_ends_when_its_messages_are_blamed_dead_or_gone() {
         report.outage.is_none() && report.failing_targets == 0
     };
     let (store, receiver) = (database(4), Receiver::failing(Reply::Status(500)).by_event_type());
-    let running = start(relay(&store, &receiver).retry(RetryPolicy::fixed(secs(1)).max_attempts(9)));
+    let running = start(
+        relay(&store, &receiver).retry(RetryPolicy::fixed(secs(1)).max_attempts(9)).grace_period(secs(0)),
+    );
     enqueue_one(&store, message("bad", 0));
     pass(secs(3)).await;
     enqueue_one(&store, message("good", 0));
@@ -134,7 +136,7 @@ async fn an_outage_ends_when_its_messages_are_blamed_dead_or_gone() {
     running.stop().await;
 
     let (store, receiver) = (database(4), Receiver::failing(Reply::Status(500)));
-    let running = start(relay(&store, &receiver).retry(RetryPolicy::default().max_attempts(5)));
+    let running = start(relay(&store, &receiver).grace_period(secs(0)));
     enqueue_one(&store, message("bad", 0));
     pass(secs(20)).await;
     assert!(count(&store, State::Dead) == 1 && is_clear(&running));

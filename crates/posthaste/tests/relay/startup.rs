@@ -86,7 +86,7 @@ async fn a_huge_retry_delay_does_not_break_the_relay() {
 
 #[tokio::test(start_paused = true)]
 async fn a_relay_without_a_publisher_is_refused() {
-    let error = Relay::builder(std::sync::Arc::new(outbox(1))).build().expect_err("it cannot publish");
+    let error = Relay::recommended(std::sync::Arc::new(outbox(1))).build().expect_err("it cannot publish");
     assert_eq!(
         (error.kind(), error.to_string().as_str()),
         (ErrorKind::InvalidInput, "the relay has no publisher")

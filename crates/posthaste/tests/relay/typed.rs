@@ -1,4 +1,4 @@
-//! Typed events and handlers, with the recommended settings.
+//! Typed events and handlers, with the default settings.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeMap;
@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use posthaste::fan_out::Branches;
 use posthaste::{
-    Admin, BoxError, DeadSelection, Delivery, Destination, ErrorKind, Handlers, MemoryStore, Message, Mode,
-    PublishError, Publisher, Relay, RelayBuilder, RelayGroup, Route, State, TypedEvent, publish_fn,
+    Admin, BatchKeys, Batching, BoxError, DeadSelection, Delivery, Destination, ErrorKind, Handlers,
+    MemoryStore, Message, Mode, PublishError, Publisher, Relay, RelayBuilder, RelayGroup, Route, State,
+    TypedEvent, publish_batch_fn, publish_fn,
 };
 use serde::{Deserialize, Serialize};
 
@@ -108,12 +109,21 @@ async fn four_handlers_run_at_once_unless_a_limit_is_set() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_publisher_keeps_its_concurrency() {
-    let configure = |relay: RelayBuilder, service: &Service| {
+async fn closures_have_the_limits_of_handlers() {
+    // A call that takes 29 s would never succeed with the timeout of other publishers.
+    let single = |relay: RelayBuilder, service: &Service| {
         let service = service.clone();
-        relay.publisher(publish_fn(move |_| work(service.clone(), 1)))
+        relay.publisher(publish_fn(move |_| work(service.clone(), 29)))
     };
-    assert_eq!(peak(configure).await, 256);
+    assert_eq!(peak(single).await, 4);
+    assert_eq!(peak(|relay, service| single(relay, service).max_in_flight(256)).await, 256);
+
+    let batch = |relay: RelayBuilder, service: &Service| {
+        let service = service.clone();
+        let batching = Batching::new(2, BatchKeys::Runs);
+        relay.publisher(publish_batch_fn(batching, move |_| work(service.clone(), 29)))
+    };
+    assert_eq!(peak(batch).await, 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,7 +134,7 @@ async fn the_outboxes_of_a_group_share_four_calls_that_a_broker_cannot_take() {
         enqueue(&store, &many(messages, paid));
         Relay::recommended(store).group(&group)
     };
-    let _broker = start(relay(100).publisher(publish_fn(|_| work(Service::default(), 9))));
+    let _broker = start(relay(100).publisher(Receiver::new(|_| Reply::Slow(9))));
     pass(secs(1)).await;
 
     let service = Service::default();

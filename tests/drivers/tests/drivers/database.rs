@@ -139,7 +139,7 @@ impl Database {
             published.lock().unwrap().push(record.event_type.clone());
             async { Ok::<_, BoxError>(()) }
         });
-        let relay = Relay::builder(self.store.clone()).publisher(publisher).build().unwrap();
+        let relay = Relay::recommended(self.store.clone()).publisher(publisher).build().unwrap();
         relay.drain().await.unwrap();
         let published = self.published.lock().unwrap().clone();
         (published, self.number(&format!("SELECT count(*) FROM {}", self.orders())).await)

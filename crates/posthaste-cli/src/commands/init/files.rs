@@ -6,9 +6,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use crate::config::FILE_NAME;
 use crate::failure::Failure;
 
-pub(super) const CONFIG: &str = "posthaste.toml";
 /// A directory of our own, so that its `.gitignore` affects none of the user's files.
 const SECRETS: &str = "posthaste-secrets";
 
@@ -49,9 +49,13 @@ impl Secrets {
 
 /// Writes the configuration and its secrets into the current directory.
 pub(super) fn write(config: &str, secrets: &Secrets) -> Result<(), Failure> {
-    create(&mut OpenOptions::new(), Path::new(CONFIG), config).map_err(|error| failure(CONFIG, &error))?;
+    // Commands ignore a file that other users can write, and a umask can allow that.
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    options.mode(0o644);
+    create(&mut options, Path::new(FILE_NAME), config).map_err(|error| failure(FILE_NAME, &error))?;
     secrets.write().map_err(|error| {
-        _ = fs::remove_file(CONFIG);
+        _ = fs::remove_file(FILE_NAME);
         failure(SECRETS, &error)
     })
 }

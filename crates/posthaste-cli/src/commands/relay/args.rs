@@ -29,7 +29,7 @@ pub(crate) struct Args {
     #[arg(long, help_heading = EXIT)]
     strict: bool,
 
-    /// Do not ask for confirmation before publishing to stdout or null. Without a terminal, the command never asks
+    /// Do not ask before stdout or null takes messages from another relay. Without a terminal, the command never asks
     #[arg(long, short, help_heading = STARTUP)]
     pub(super) yes: bool,
 
@@ -48,18 +48,9 @@ pub(crate) struct RelayArgs {
     /// A webhook or broker URL, `stdout` or `null`.
     ///
     /// `stdout` prints JSON lines, and `null` discards the messages. Both mark the messages as published. See
-    /// docs/destinations.md for the URLs.
-    ///
-    /// If no destination is set, the relay asks on a terminal before it uses stdout, and otherwise logs a warning. An
-    /// explicit `--to stdout` skips that question and warning.
-    #[arg(
-        long,
-        env = "POSTHASTE_TO",
-        hide_env_values = true,
-        default_value = "stdout",
-        value_name = "DESTINATION"
-    )]
-    pub(crate) to: String,
+    /// docs/destinations.md for the URLs. A relay needs this or a named destination.
+    #[arg(long, env = "POSTHASTE_TO", hide_env_values = true, value_name = "DESTINATION")]
+    pub(crate) to: Option<String>,
 
     /// Read --to from a file, for a URL that contains a secret
     #[arg(long, env = "POSTHASTE_TO_FILE", value_name = "FILE")]
@@ -238,34 +229,27 @@ pub(crate) struct Limits {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Retries and retention")]
 struct RetryArgs {
-    /// About how long a failing message is retried before it becomes a dead letter, such as 24h.
+    /// About how long a failing message is retried before it becomes a dead letter.
     ///
-    /// The relay derives the number of attempts from this time and the retry delays. Unlike --max-attempts, it leaves the
-    /// grace period on. An unreachable or throttling destination is retried without a limit.
+    /// The relay derives the number of attempts from this time and the retry delays. An unreachable or throttling
+    /// destination is retried without a limit.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETRY_PERIOD")]
-    #[arg(value_parser = durations::parse_delay, allow_hyphen_values = true)]
-    retry_period: Option<Duration>,
+    #[arg(default_value = "24h", value_parser = durations::parse_delay, allow_hyphen_values = true)]
+    retry_period: Duration,
 
-    /// Failed attempts after which a message becomes a dead letter.
+    /// Failed attempts after which a message becomes a dead letter, instead of --retry-period.
     ///
-    /// Outages and throttling do not count as attempts.
-    ///
-    /// Setting this, even to its default, turns the grace period off: neither --grace-period nor the grace period for
-    /// messages that a broker cannot route applies.
+    /// Outages, throttling and failures within the grace period do not count as attempts.
     #[arg(long, value_name = "N", env = "POSTHASTE_MAX_ATTEMPTS")]
-    #[arg(default_value = "5", value_parser = at_least_one_u32, allow_hyphen_values = true)]
-    #[arg(help = "Failed attempts after which a message becomes a dead letter. \
-     Setting this, even to its default, turns the grace period off")]
-    max_attempts: NonZeroU32,
-
-    #[arg(skip)]
-    max_attempts_is_set: bool,
+    #[arg(value_parser = at_least_one_u32, allow_hyphen_values = true)]
+    max_attempts: Option<NonZeroU32>,
 
     /// How long a destination may fail every message before failures count as attempts.
     ///
     /// This keeps an expired token or a bad deployment, which cause errors such as HTTP 401, 404 or 500, from turning
-    /// the backlog into dead letters. It also applies to a single URL, topic or queue of a destination. To turn it off,
-    /// give 0s or set --max-attempts.
+    /// the backlog into dead letters. It also applies to a single URL, topic or queue of a destination.
+    ///
+    /// 0s turns it off, and also the grace period for messages that a broker cannot route.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_GRACE_PERIOD")]
     #[arg(default_value = "24h", value_parser = durations::parse_delay_or_zero, allow_hyphen_values = true)]
     grace_period: Duration,
@@ -275,7 +259,7 @@ struct RetryArgs {
     #[arg(default_value = "exponential")]
     retry_backoff: Backoff,
 
-    /// Maximum delay before the first retry, or the exact delay with `--retry-backoff fixed`. May be 0s
+    /// Maximum delay before the first retry, or the exact delay with `--retry-backoff fixed`. 0s needs --max-attempts
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETRY_BASE")]
     #[arg(default_value = "1s", value_parser = durations::parse_wait, allow_hyphen_values = true)]
     retry_base: Duration,
@@ -286,7 +270,7 @@ struct RetryArgs {
     retry_cap: Duration,
 
     /// What happens to a key's later messages when one is dead-lettered
-    #[arg(long, value_enum, value_name = "POLICY", env = "POSTHASTE_ON_DEAD", default_value = "skip")]
+    #[arg(long, value_enum, value_name = "POLICY", env = "POSTHASTE_ON_DEAD", default_value = "park")]
     on_dead: OnDead,
 
     /// How long to keep published messages. Setting this, even to its default, makes --drain delete expired ones.
@@ -328,7 +312,7 @@ share an outbox. On SQLite, one of them works and the others stand by.
 to receive these notifications. Without them, the relay polls.
 
 Configuration (see docs/reference/settings.md):
-  Options override environment variables, which override the --config file. `posthaste config check` prints the \
+  Options override environment variables, which override the configuration file. `posthaste config check` prints the \
 result.
 
 Starting and stopping:
@@ -348,12 +332,13 @@ enqueued_at. The payload is in `payload`, or in `payload_base64` if it is not UT
 has neither field. With many outboxes, each line also has `outbox`.
 
 Examples:
-  posthaste relay --config posthaste.toml --http 127.0.0.1:9186
+  posthaste relay
+  posthaste relay --config /etc/posthaste/posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to http://localhost:8080/events
   posthaste relay --to 'amqp://rabbit.internal/shop?exchange=events'
   posthaste relay --to https://shop.example/hooks --set secret_file=/run/secrets/webhook
   posthaste relay --to stdout --drain > events.ndjson
-  posthaste relay --config posthaste.toml --drain --strict
+  posthaste relay --drain --strict
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
 impl Args {
@@ -385,12 +370,11 @@ impl RelayArgs {
         self.resolve_serve(sources);
         self.failures.retain_is_set = sources.is_set("retain");
         sources.check_retry_limits()?;
-        self.failures.max_attempts_is_set = sources.applies("max_attempts");
-        self.failures.retry_period.take_if(|_| !sources.applies("retry_period"));
+        self.failures.max_attempts.take_if(|_| !sources.applies("max_attempts"));
         self.limits.settle_linger_is_set = sources.is_set("settle_linger");
         self.limits.idle_poll_is_set = sources.is_set("idle_poll");
         if let Some(to) = sources.secret("to", "to_file")? {
-            self.to = to;
+            self.to = Some(to);
         }
         if let Some(url) = sources.secret("listen_url", "listen_url_file")? {
             self.listen.listen_url = Some(url);
@@ -449,17 +433,10 @@ impl RelayArgs {
             Backoff::Fixed => RetryPolicy::fixed(base),
         };
 
-        match (self.max_attempts(destination), destination.retry_period.or(defaults.retry_period)) {
-            (Some(limit), _) => policy.max_attempts(limit.get()),
-            (None, Some(period)) => policy.retry_period(period),
-            (None, None) => policy,
+        match (destination.max_attempts, destination.retry_period, defaults.max_attempts) {
+            (Some(limit), ..) | (None, None, Some(limit)) => policy.max_attempts(limit.get()),
+            (None, period, _) => policy.retry_period(period.unwrap_or(defaults.retry_period)),
         }
-    }
-
-    /// The explicit `max_attempts` that applies to a destination, and turns its grace period off.
-    pub(super) fn max_attempts(&self, destination: &DestinationArgs) -> Option<NonZeroU32> {
-        let inherits = self.failures.max_attempts_is_set && destination.retry_period.is_none();
-        destination.max_attempts.or(inherits.then_some(self.failures.max_attempts))
     }
 
     pub(super) fn on_dead(&self) -> DeadPolicy {
@@ -552,19 +529,18 @@ mod tests {
             Relay::parse_from([&["relay"], arguments].concat()).args.retry(destination)
         };
         let relay = DestinationArgs::default();
-        assert_eq!(policy(&[], &relay), RetryPolicy::default());
+        let day = Duration::from_hours(24);
+        assert_eq!(policy(&[], &relay), RetryPolicy::default().retry_period(day));
         let fixed = ["--retry-backoff", "fixed", "--retry-base", "10m"];
-        assert_eq!(policy(&fixed, &relay), RetryPolicy::fixed(Duration::from_mins(10)));
-        assert_eq!(
-            policy(&["--retry-backoff", "fixed", "--retry-base", "0s"], &relay).check().ok(),
-            Some(())
-        );
+        assert_eq!(policy(&fixed, &relay), RetryPolicy::fixed(Duration::from_mins(10)).retry_period(day));
+        assert!(policy(&["--retry-base", "0s"], &relay).check().is_err());
+        assert!(policy(&["--retry-base", "0s", "--max-attempts", "3"], &relay).check().is_ok());
         let growing = DestinationArgs {
             retry_backoff: Some(Backoff::Exponential),
             retry_cap: Some(Duration::from_hours(1)),
             ..DestinationArgs::default()
         };
         let expected = RetryPolicy::exponential(Duration::from_mins(10), Duration::from_hours(1));
-        assert_eq!(policy(&fixed, &growing), expected);
+        assert_eq!(policy(&fixed, &growing), expected.retry_period(day));
     }
 }

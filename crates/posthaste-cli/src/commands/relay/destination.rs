@@ -281,7 +281,7 @@ impl Plan {
 
     fn build_unused_relay(&self, settings: &RelayArgs, outbox: Option<&str>) -> Result<(), Failure> {
         let store = Arc::new(MemoryStore::new(1));
-        let builder = settings.configure(Relay::builder(store));
+        let builder = settings.configure(Relay::recommended(store));
         let publishers: Vec<_> =
             self.served().map(|planned| Running::new(self, planned, Arc::new(Null))).collect();
         self.attach(builder, &Running::by_name(publishers), &[], settings, outbox).build()?;
@@ -340,7 +340,8 @@ impl Planned {
     fn new(destination: &Destination, settings: &RelayArgs, recipe_of: RecipeOf) -> Result<Self, Failure> {
         let name = destination.name.clone();
         let args = destination.args.clone();
-        let to = args.to.as_ref().unwrap_or(&settings.to);
+        // Only the commands that check the settings get here without a destination. `relay` refuses that.
+        let to = args.to.as_deref().or(settings.to.as_deref()).unwrap_or("null");
         let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
         let is_served = settings.serves(&name);
 
@@ -481,7 +482,7 @@ impl Served<'_> {
             }
         }
 
-        let builder = settings.configure(Relay::builder(store));
+        let builder = settings.configure(Relay::recommended(store));
         let builder = if self.plan.has_outboxes { builder.one_of_several() } else { builder };
         #[cfg(feature = "failpoints")]
         let builder = with_test_maintenance_interval(builder);

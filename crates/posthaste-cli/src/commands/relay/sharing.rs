@@ -115,14 +115,10 @@ fn is_sink(reports: &[StoredReport], relay: &RelayInfo, destination: &str) -> Op
 }
 
 /// Asks for confirmation if a sink would take messages from a relay with a real destination. Fails if the user
-/// declines. Returns whether it has asked.
-pub(super) async fn confirm(
-    outboxes: &Outboxes,
-    plan: &Plan,
-    config: &Configuration,
-) -> Result<bool, Failure> {
+/// declines.
+pub(super) async fn confirm(outboxes: &Outboxes, plan: &Plan, config: &Configuration) -> Result<(), Failure> {
     if !plan.has_sink() {
-        return Ok(false);
+        return Ok(());
     }
     let is_shared = async |outbox: &Outbox| {
         let Some(sinks) = plan.sinks(&outbox.name) else { return Ok(false) };
@@ -131,14 +127,14 @@ pub(super) async fn confirm(
         Ok(warning.inspect(|text| warn(text)).is_some())
     };
     // The relay reports an outbox that cannot be opened, or waits for it.
-    let Ok(batch) = batch::run(outboxes, config, Missing::Report, is_shared).await else { return Ok(false) };
+    let Ok(batch) = batch::run(outboxes, config, Missing::Report, is_shared).await else { return Ok(()) };
 
     let must_ask = batch.into_results().iter().any(|(_, is_shared)| *is_shared);
     if must_ask && !ask("Take messages anyway?") {
         return Err(Failure::failed("cancelled; no message was published")
             .hint("watch messages with `posthaste tail`, or pass --yes to skip the question"));
     }
-    Ok(must_ask)
+    Ok(())
 }
 
 /// Warns about relays with a real destination, now and whenever one joins, until the outbox is closed. The interval

@@ -2,7 +2,6 @@
 
 use posthaste_test_support::reference::{code, manual_path, table};
 
-use super::from_init::FromInit;
 use crate::config::schema::destination_variable;
 use crate::destinations::{Kind, Setting, Type, kinds};
 
@@ -26,12 +25,12 @@ const PAGES: [(&str, &str, &str); 8] = [
     ("pubsub", "Google Cloud Pub/Sub", "pubsub.md"),
 ];
 
-pub(super) fn sections(init: &FromInit) -> Vec<String> {
+pub(super) fn sections() -> Vec<String> {
     let mut blocks = vec![INTRODUCTION.to_owned()];
     for (scheme, title, page) in PAGES {
         let heading = format!("### {title}\n\nSee [{title}](../{page}).");
         let keys = match kinds().find(|kind| kind.schemes.contains(&scheme)) {
-            Some(kind) => table_of_keys(kind, init),
+            Some(kind) => table_of_keys(kind),
             None => checked_in_table(&heading),
         };
         blocks.extend([heading, keys]);
@@ -39,11 +38,12 @@ pub(super) fn sections(init: &FromInit) -> Vec<String> {
     blocks
 }
 
-fn table_of_keys(kind: &Kind, init: &FromInit) -> String {
-    let rows = kind.keys().flat_map(spellings).map(|(key, value)| {
-        [code(&key), code(destination_variable("NAME", &key)), value.to_owned(), init.destination_value(&key)]
-    });
-    table(["Key", "Variable", "Value", "From `init`"], rows)
+fn table_of_keys(kind: &Kind) -> String {
+    let rows = kind
+        .keys()
+        .flat_map(spellings)
+        .map(|(key, value)| [code(&key), code(destination_variable("NAME", &key)), value.to_owned()]);
+    table(["Key", "Variable", "Value"], rows)
 }
 
 /// The table of a kind that this build lacks. `./test full features` has every kind, and checks or updates it.

@@ -125,7 +125,9 @@ mod emulator {
         let relay =
             |flag| command(&fixture, emulated, &[&["relay", flag, "--to", url][..], &PATIENT].concat());
         run(relay("--fail-fast"), b"").failed_with(1, &[reason]);
-        let mut running = Running::new(relay("--max-attempts=1").stderr(Stdio::piped()).spawn().unwrap());
+        let mut running = Running::new(
+            relay("--max-attempts=1").arg("--grace-period=0s").stderr(Stdio::piped()).spawn().unwrap(),
+        );
         running.wait_for_log(reason);
         fixture.file("credentials", credentials);
         eventually(|| async {

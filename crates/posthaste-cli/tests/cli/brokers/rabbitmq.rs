@@ -103,7 +103,7 @@ async fn a_returned_message_is_not_taken_for_one_of_another_outbox_with_its_id()
     let line = |key| format!(r#"{{"event_type":"e","idempotency_key":"{key}"}}"#);
     let fixture = tenants(&(0..300).map(line).collect::<Vec<_>>().join("\n"));
     let url = format!("{}?exchange={name}&channels=1", rabbitmq_url());
-    drain(&fixture, &url, &["--outboxes=*_outbox", "--max-attempts=1"]);
+    drain(&fixture, &url, &["--outboxes=*_outbox", "--max-attempts=1", "--grace-period=0s"]);
     let processed = |table| fixture.list(&["--state=processed", "--limit=1000", table]).len();
     assert_eq!(["--table=a_outbox", "--table=b_outbox"].map(processed), [300, 0]);
 }
@@ -113,7 +113,7 @@ fn an_unavailable_broker_counts_no_attempts_and_shows_no_password() {
     let fixture = Fixture::new();
     fixture.enqueue(&numbered_lines(5, 2));
     let to = fixture.file("to", "amqp://ann:s3cret@127.0.0.1:1/?exchange=x");
-    let mut relay = fixture.start(&["relay", "--max-attempts", "1", "--to-file", &to]);
+    let mut relay = fixture.start(&["relay", "--max-attempts", "1", "--grace-period=0s", "--to-file", &to]);
     let mut stderr = String::new();
     // Each pause follows a failed publish.
     while stderr.matches("pause=").count() < 2 {
@@ -147,23 +147,22 @@ fn url_errors_do_not_show_the_password() {
 
 #[needs(rabbitmq)]
 #[test]
-fn rabbitmq_unroutable_messages_cost_attempts_only_with_an_explicit_limit_or_no_grace() {
+fn rabbitmq_unroutable_messages_cost_attempts_only_without_a_grace_period() {
     let files = Fixture::bare();
     let to = format!("{}/?routing_key=nobody.{}", rabbitmq_url(), posthaste::MessageId::generate());
     let (named, no_grace) = (format!("destinations.r.to={to}"), format!("{to}&unroutable_grace=0"));
     let printed = files.file("printed.toml", files.ok(&["config", "check"]));
     let limited = files.file("limited.toml", "[relay]\nmax_attempts = 5\n");
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
-    let cases: [(&[&str], _, _); 11] = [
+    let cases: [(&[&str], _, _); 10] = [
         (&["--to", &to], None, false),
         (&["--to", &to, "--config", &printed], None, false),
         (&["--to", &to, "--config", sample], None, false),
         (&["--set", &named, "--set", "destinations.r.retry_base=2s"], None, false),
-        (&["--to", &to, "--max-attempts", "5"], None, true),
-        (&["--to", &to], Some(("POSTHASTE_MAX_ATTEMPTS", "5")), true),
-        (&["--to", &to, "--config", &limited], None, true),
-        (&["--set", &named, "--set", "destinations.r.max_attempts=5"], None, true),
-        (&["--set", &named, "--set", "destinations.r.retry_base=2s", "--config", &limited], None, true),
+        (&["--to", &to, "--max-attempts", "5"], None, false),
+        (&["--to", &to, "--config", &limited], None, false),
+        (&["--to", &to], Some(("POSTHASTE_GRACE_PERIOD", "0s")), true),
+        (&["--set", &named, "--set", "destinations.r.grace_period=0s"], None, true),
         (&["--set", &named, "--set", "destinations.r.unroutable_grace=0s"], None, true),
         (&["--to", &no_grace], None, true),
     ];

@@ -192,6 +192,7 @@ fn publish_with_bad_message(response: Response) -> Value {
         "30s",
         "--max-attempts",
         "2",
+        "--grace-period=0s",
         "--retry-base",
         "10ms",
         "--retry-cap",
@@ -251,8 +252,10 @@ fn a_message_that_is_never_confirmed_blocks_no_other() {
     let (broker, fixture) = (Broker::start(Response::Silence), Fixture::new());
     fixture.enqueue(&(good(0..30) + &line("bad", 1_000) + &good(30..60)));
     let url = broker.url();
-    let relay =
-        HttpRelay::start(&fixture, &["--to", &*url, "--publish-timeout", "500ms", "--max-attempts", "2"]);
+    let relay = HttpRelay::start(
+        &fixture,
+        &["--to", &*url, "--publish-timeout", "500ms", "--max-attempts", "2", "--grace-period=0s"],
+    );
     relay.until_unready("destination default");
     fixture.enqueue(&good(60..90));
     until_some("confirms of all good messages", || {

@@ -187,5 +187,5 @@ fn many_lines_are_enqueued_in_bounded_time(fixture: &Fixture) {
     assert_eq!(fixture.status()["ready"], 10_000, "counts are capped");
     let exact: Value = serde_json::from_str(&fixture.ok(&["status", "--json", "--exact"])).unwrap();
     assert_eq!(exact["ready"], 20_000);
-    assert_eq!(json_lines(&fixture.ok(&["relay", "--drain", "-q"])).len(), 20_000);
+    assert_eq!(json_lines(&fixture.ok(&["relay", "--to=stdout", "--drain", "-q"])).len(), 20_000);
 }

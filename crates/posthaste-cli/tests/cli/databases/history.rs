@@ -20,8 +20,15 @@ fn attempts_and_repairs_are_listed(db: &Fixture) {
     let receiver = Receiver::new();
     receiver.refuse("/a", 500, None);
     let url = receiver.url("/a");
-    let relay =
-        fixture.start(&["relay", "--to", &url, "--max-attempts=3", "--retry-base=1ms", "--name=é \"😀\""]);
+    let relay = fixture.start(&[
+        "relay",
+        "--to",
+        &url,
+        "--max-attempts=3",
+        "--grace-period=0s",
+        "--retry-base=1ms",
+        "--name=é \"😀\"",
+    ]);
     fixture.wait_for_status("the dead letter", |status| status["dead"] == 1);
     relay.signal("TERM");
     relay.end();

@@ -99,7 +99,9 @@ fn options_of_other_databases_are_refused() {
     fixture
         .run(&["migrate", "--wake-trigger"])
         .failed_with(2, &["--wake-trigger", "is for PostgreSQL", "hint: "]);
-    fixture.run(&["relay", "--no-listen"]).failed_with(2, &["--no-listen", "is for PostgreSQL"]);
+    fixture
+        .run(&["relay", "--to=stdout", "--no-listen"])
+        .failed_with(2, &["--no-listen", "is for PostgreSQL"]);
     let sqlite = Fixture::new();
     sqlite.run(&["migrate", "--payload", "binary"]).failed_with(2, &["--payload", "is for MySQL", "hint: "]);
     sqlite

@@ -91,7 +91,7 @@ fn the_wake_trigger_can_be_added_to_an_existing_outbox() {
     assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
     assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "up to date\n");
     assert_eq!(fixture.ok(&["migrate"]), "up to date\n", "the trigger is kept without the option");
-    let mut relay = fixture.start(&["relay", "--idle-poll", "1h"]);
+    let mut relay = fixture.start(&["relay", "--to=stdout", "--idle-poll", "1h"]);
     let awaiting = || fixture.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
     assert!((0..2_000).any(|_| awaiting()), "the relay never requested a wake-up");
     fixture.schema().sql("INSERT INTO {}.outbox (event_type) VALUES ('plain')");
@@ -134,10 +134,10 @@ fn sqlite_refuses_postgresql_options() {
         &["migrate", "--inbox-only"],
         &["migrate", "--check", "--inbox-only"],
         &["migrate", "--print", "--partition", "month"],
-        &["relay", "--listen-url", "postgres://host/db"],
-        &["relay", "--no-listen"],
+        &["relay", "--to=stdout", "--listen-url", "postgres://host/db"],
+        &["relay", "--to=stdout", "--no-listen"],
     ];
-    let mut command = fixture.command(&["relay", "--drain", "-q"]);
+    let mut command = fixture.command(&["relay", "--to=stdout", "--drain", "-q"]);
     command.env("POSTHASTE_LISTEN_URL", "");
     run(command, b"").succeeded();
     for arguments in options {
@@ -161,7 +161,7 @@ fn the_schema_is_named_in_the_url_or_with_the_table() {
     let odd = "Or\"der select";
     run_at(&other, &["migrate", "--table", odd]).succeeded();
     run_at(&other, &["enqueue", "--event-type", "odd", "--table", odd]).succeeded();
-    let lines = run_at(&other, &["relay", "--drain", "-q", "--table", odd]).succeeded();
+    let lines = run_at(&other, &["relay", "--to=stdout", "--drain", "-q", "--table", odd]).succeeded();
     assert!(lines.contains("\"event_type\":\"odd\"") && lines.lines().count() == 1, "{lines}");
     assert_eq!(fixture.status()["ready"], 1);
     // A schema in the table name overrides the one in the URL.
@@ -210,7 +210,7 @@ fn two_relays_share_the_work_and_publish_each_message_once() {
     let names = ["first", "second"];
     let relays = names.map(|name| {
         let stdout = File::create(fixture.path(name)).unwrap();
-        fixture.start_into(&["relay", "--idle-poll", "20ms", "--name", name], stdout)
+        fixture.start_into(&["relay", "--to=stdout", "--idle-poll", "20ms", "--name", name], stdout)
     });
     fixture.wait_for_status("shared by two relays", |status| {
         let relays = status["relays"].as_array().unwrap();
@@ -236,7 +236,7 @@ fn two_relays_share_the_work_and_publish_each_message_once() {
 #[test]
 fn a_waiting_relay_is_woken_by_enqueue_without_polling() {
     let fixture = Fixture::on(Engine::Postgres);
-    let mut relay = fixture.start(&["relay", "--idle-poll", "1h"]);
+    let mut relay = fixture.start(&["relay", "--to=stdout", "--idle-poll", "1h"]);
     let first = fixture.enqueue_one(&["--event-type", "first"]);
     assert!(relay.line().contains(&first));
     let awaiting = || fixture.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
@@ -252,19 +252,19 @@ fn a_waiting_relay_is_woken_by_enqueue_without_polling() {
 fn a_relay_can_listen_on_another_url_or_not_at_all() {
     let fixture = Fixture::on(Engine::Postgres);
     fixture.enqueue_one(&["--event-type", "e"]);
-    let mut command = fixture.command(&["relay", "--drain", "-q"]);
+    let mut command = fixture.command(&["relay", "--to=stdout", "--drain", "-q"]);
     command.env("POSTHASTE_LISTEN_URL", fixture.schema().database_url());
     assert_eq!(json_lines(&run(command, b"").succeeded()).len(), 1);
     let listening = HttpRelay::start(&fixture, &[]);
     listening.until_metric("posthaste_listening", 1.0);
     listening.process.signal("TERM");
     assert_eq!(listening.process.end().0, Some(0));
-    let mut relay = fixture.start(&["relay", "--no-listen", "--idle-poll", "20ms"]);
+    let mut relay = fixture.start(&["relay", "--to=stdout", "--no-listen", "--idle-poll", "20ms"]);
     let id = fixture.enqueue_one(&["--event-type", "polled"]);
     assert!(relay.line().contains(&id));
     assert_eq!(fixture.schema().sql("SELECT idle FROM {}.outbox_wake"), "f");
     let url = "postgres://ann:s3cret@127.0.0.1:1/db";
-    let result = fixture.run(&["relay", "--drain", "--listen-url", url]);
+    let result = fixture.run(&["relay", "--to=stdout", "--drain", "--listen-url", url]);
     assert!(result.stderr.starts_with("warning: the password in --listen-url"), "{result:?}");
     assert!(!result.stderr.contains("s3cret"), "{result:?}");
 }
@@ -331,7 +331,7 @@ fn missing_privileges_are_reported() {
     fixture.schema().sql("GRANT SELECT ON ALL TABLES IN SCHEMA {} TO {}");
     run_at(&url, &["status"]).succeeded();
     // The relay fails at once instead of retrying.
-    run_at(&url, &["relay"]).failed_with(1, &["permission denied"]);
+    run_at(&url, &["relay", "--to=stdout"]).failed_with(1, &["permission denied"]);
     run_at(&url, &["migrate", "--table", "other"]).failed_with(1, &["CREATE on the schema"]);
 }
 

@@ -13,7 +13,7 @@ fn branches_and_outboxes_are_named_in_json_logs_on_postgres() {
     db.run_line("migrate --add-branch a,b").succeeded();
     enqueue(&db, &["bad", "lost", "lost"]);
     let result = db.run_line(&format!(
-        "relay --drain --strict --max-attempts 1 --log-format json --outboxes out* --route=bad=a,b \
+        "relay --drain --strict --max-attempts 1 --grace-period 0s --log-format json --outboxes out* --route=bad=a,b \
          --set=destinations.a.to=null --set=destinations.b.to={url}"
     ));
 

@@ -10,7 +10,7 @@ fn kill_9_and_restart_loses_nothing(fixture: &Fixture) {
     const KILLS: usize = 6;
     fixture.enqueue(&numbered_lines(MESSAGES, 30));
     let mut published = Vec::new();
-    let options = ["relay", "--lease", "1s", "--max-in-flight", "16", "--window-rows", "64"];
+    let options = ["relay", "--to=stdout", "--lease", "1s", "--max-in-flight", "16", "--window-rows", "64"];
     for kill in 0..KILLS {
         let mut relay = fixture.start(&options);
         let mut text = String::new();

@@ -32,7 +32,7 @@ impl<'a> Relay<'a> {
         arguments: &[&str],
         prepare: impl FnOnce(&mut Command),
     ) -> Self {
-        let mut command = fixture.command(&["relay", "--max-attempts=1", "--lease=5m"]);
+        let mut command = fixture.command(&["relay", "--max-attempts=1", "--grace-period=0s", "--lease=5m"]);
         command.args(arguments).stderr(fs::File::create(fixture.path("log")).unwrap());
         prepare(&mut command);
         let child = command.spawn().unwrap();

@@ -47,7 +47,7 @@ fn kept_dead_letters_can_be_redriven_with_the_printed_commands() {
     assert!(text.contains(&format!("posthaste --database-url '{url}' redrive --all")), "{text}");
     let other = |arguments: &[&str]| run(bare_command(&[&["--database-url", &url], arguments].concat()), b"");
     assert_eq!(other(&["redrive", "--all"]).succeeded(), format!("redriven {dead} messages\n"));
-    assert_eq!(json_lines(&other(&["relay", "--drain", "-q"]).succeeded()).len() as u64, dead);
+    assert_eq!(json_lines(&other(&["relay", "--to=stdout", "--drain", "-q"]).succeeded()).len() as u64, dead);
 }
 
 #[test]

@@ -67,9 +67,7 @@ fn every_short_help_fits_the_limit_and_refers_to_the_long_help() {
 #[test]
 fn the_help_says_where_setting_the_default_changes_behaviour() {
     for (form, option, effect) in [
-        ("-h", "--max-attempts", "turns the grace period off"),
         ("-h", "--retain", "makes --drain delete"),
-        ("--help", "--max-attempts", "turns the grace period off"),
         ("--help", "--retain", "makes --drain delete"),
         ("--help", "--idle-poll", "fixes the interval"),
         ("--help", "--settle-linger", "applies it to every result"),

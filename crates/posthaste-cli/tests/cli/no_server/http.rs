@@ -80,8 +80,10 @@ fn invalid_requests_and_addresses_are_refused() {
     assert_eq!(relay.request("HEAD /livez"), (200, String::new()));
     assert_eq!(relay.request("nonsense").0, 400);
     let port = relay.http.0.clone();
-    fixture.run(&["relay", "--drain", "--http", &port]).failed_with(1, &["cannot listen on"]);
-    fixture.run(&["relay", "--drain", "--http", "9186"]).failed_with(2, &["not an address with a port"]);
+    fixture.run(&["relay", "--to=stdout", "--drain", "--http", &port]).failed_with(1, &["cannot listen on"]);
+    fixture
+        .run(&["relay", "--to=stdout", "--drain", "--http", "9186"])
+        .failed_with(2, &["not an address with a port"]);
 }
 
 #[tier(slow)]

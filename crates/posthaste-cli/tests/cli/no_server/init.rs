@@ -32,7 +32,7 @@ fn read(fixture: &Fixture, name: &str) -> String {
 fn secrets_are_private_and_ignored_by_git() {
     let fixture = Fixture::bare();
     let printed = init(&fixture, DATABASE, &format!("{WEBHOOK}?code=s3cret")).succeeded();
-    assert!(printed.contains("posthaste migrate --config posthaste.toml"), "{printed}");
+    assert!(printed.contains("  posthaste migrate\n"), "{printed}");
 
     let secret = read(&fixture, "posthaste-secrets/webhook-secret");
     let checked = with_file(&fixture, "config check").succeeded();
@@ -110,17 +110,25 @@ fn a_mistyped_second_destination_can_be_rolled_back() {
 }
 
 #[test]
-fn the_manual_s_lines_give_the_packaged_file_the_recommended_retries() {
-    let read = |name| fs::read_to_string(format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let page = read("docs/installing.md");
-    let blocks: Vec<_> = page.split("```").filter_map(|block| block.strip_prefix("toml")).collect();
-    let edited = read("posthaste.toml").replace("\non_dead = \"skip\"", blocks[0]) + blocks[1];
-
+fn the_file_has_only_the_database_the_destination_and_its_secret() {
     let fixture = Fixture::bare();
-    let file = fixture.file("packaged.toml", edited);
-    assert!(fixture.ok(&["migrate", "--config", &file]).contains("added history"));
-    let checked = fixture.ok(&["config", "check", "--config", &file, "--to", "null"]);
-    assert!(checked.contains("retry_period = \"24h\"") && checked.contains("Its key is parked"), "{checked}");
+    init(&fixture, "mysql://app@127.0.0.1:1/shop", WEBHOOK).succeeded();
+
+    let text = read(&fixture, "posthaste.toml");
+    let settings = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let names: Vec<_> = settings.map(|line| line.split(' ').next().unwrap()).collect();
+    assert_eq!(names, ["[database]", "url", "[destinations.main]", "to", "secret_file"]);
+}
+
+#[test]
+fn the_packaged_file_has_the_defaults() {
+    let fixture = Fixture::bare();
+    let effective = |options: &[&str]| {
+        let printed = fixture.ok(&[&["config", "check", "--to", "null"], options].concat());
+        printed.replace("# file", "# default")
+    };
+    let packaged = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
+    assert_eq!(effective(&["--config", packaged]), effective(&[]));
 }
 
 #[test]

@@ -13,9 +13,9 @@ pub(crate) const COMMANDS: &[&[&str]] = &[
     &["list"],
     &["show", "01890a5d-ac96-774b-bcce-b302099a8057"],
     &["enqueue", "--event-type", "e"],
-    &["relay", "--drain"],
+    &["relay", "--to=stdout", "--drain"],
     // Without the flag, the relay would wait for an unavailable server.
-    &["relay", "--fail-fast"],
+    &["relay", "--to=stdout", "--fail-fast"],
     &["redrive", "--all"],
     &["discard", "--all-dead"],
     &["purge", "--older-than", "1d"],
@@ -62,7 +62,7 @@ fn two_tables_in_one_database_are_independent() {
     fixture.ok(&["migrate", "--table", "other"]);
     fixture.ok(&["enqueue", "--event-type", "a"]);
     fixture.ok(&["enqueue", "--event-type", "b", "--table", "other"]);
-    let lines = fixture.ok(&["--table", "other", "relay", "--drain", "-q"]);
+    let lines = fixture.ok(&["--table", "other", "relay", "--to=stdout", "--drain", "-q"]);
     assert!(lines.contains("\"event_type\":\"b\"") && lines.lines().count() == 1, "{lines}");
     assert_eq!(fixture.status()["ready"], 1);
 }
@@ -149,7 +149,7 @@ fn a_read_only_database_file_is_reported() {
     mode(&fixture.path(""), 0o555);
     // Root ignores file permissions, so the command runs as another user.
     let is_root = fs::OpenOptions::new().append(true).open(fixture.database()).is_ok();
-    for arguments in [&["enqueue", "--event-type", "e"][..], &["relay", "--drain"]] {
+    for arguments in [&["enqueue", "--event-type", "e"][..], &["relay", "--to=stdout", "--drain"]] {
         let mut command = crate::support::isolated_command(&binary, arguments);
         command.env("POSTHASTE_DATABASE_URL", fixture.url()).current_dir(fixture.path(""));
         if is_root {

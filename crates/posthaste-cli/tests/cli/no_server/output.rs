@@ -46,9 +46,11 @@ fn a_full_disk_is_an_error() {
 fn a_closed_stderr_does_not_cause_a_panic() {
     let fixture = Fixture::new();
     fixture.enqueue_one(&["--event-type", "e"]);
-    for (arguments, code) in
-        [(&["relay", "--drain", "-v"][..], 0), (&["status", "--nonsense"], 2), (&["list", "7"], 2)]
-    {
+    for (arguments, code) in [
+        (&["relay", "--to=stdout", "--drain", "-v"][..], 0),
+        (&["status", "--nonsense"], 2),
+        (&["list", "7"], 2),
+    ] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let child = fixture.command(arguments).stdout(Stdio::piped()).stderr(writer).spawn().unwrap();
@@ -61,7 +63,7 @@ fn there_are_no_colours_without_a_terminal() {
     let fixture = Fixture::new();
     fixture.enqueue_one(&["--event-type", "bad"]);
     fixture.dead_letter_bad_messages();
-    for arguments in READING.iter().chain([&["relay", "--drain", "-v"][..]].iter()) {
+    for arguments in READING.iter().chain([&["relay", "--to=stdout", "--drain", "-v"][..]].iter()) {
         let result = fixture.run(arguments);
         assert!(!result.stdout.contains('\x1b') && !result.stderr.contains('\x1b'), "{result:?}");
     }
@@ -96,7 +98,12 @@ fn a_stdout_that_cannot_be_written_publishes_nothing() {
     let fixture = Fixture::new();
     fixture.enqueue_one(&["--event-type", "e"]);
     let null = OpenOptions::new().read(true).open("/dev/null").unwrap();
-    let child = fixture.command(&["relay", "--drain"]).stdout(null).stderr(Stdio::piped()).spawn().unwrap();
+    let child = fixture
+        .command(&["relay", "--to=stdout", "--drain"])
+        .stdout(null)
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     RunResult::new(child.wait_with_output().unwrap()).failed_with(1, &["stdout is open for reading only"]);
     assert_eq!(fixture.status()["ready"], 1);
 }
@@ -106,7 +113,12 @@ fn a_closed_stdout_causes_a_warning() {
     let fixture = Fixture::new();
     fixture.enqueue_one(&["--event-type", "e"]);
     let null = OpenOptions::new().read(true).write(true).open("/dev/null").unwrap();
-    let child = fixture.command(&["relay", "--once"]).stdout(null).stderr(Stdio::piped()).spawn().unwrap();
+    let child = fixture
+        .command(&["relay", "--to=stdout", "--once"])
+        .stdout(null)
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let result = RunResult::new(child.wait_with_output().unwrap());
     assert!(result.stderr.contains("stdout is closed or the null device"), "{}", result.stderr);
 }

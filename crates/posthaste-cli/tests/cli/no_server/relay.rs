@@ -8,7 +8,7 @@ use crate::support::{Fixture, check_numbered, json_lines, numbered_lines};
 fn a_running_relay_publishes_new_messages_and_drains_on_sigterm_and_ctrl_c() {
     for signal in ["TERM", "INT"] {
         let fixture = Fixture::new();
-        let mut relay = fixture.start(&["relay", "--idle-poll", "10ms", "--lease", "5m"]);
+        let mut relay = fixture.start(&["relay", "--to=stdout", "--idle-poll", "10ms", "--lease", "5m"]);
         let id = fixture.enqueue_one(&["--event-type", "first"]);
         assert!(relay.line().contains(&id));
         fixture.enqueue(&numbered_lines(2_000, 20));
@@ -29,7 +29,8 @@ fn a_running_relay_publishes_new_messages_and_drains_on_sigterm_and_ctrl_c() {
 fn a_second_signal_abandons_the_drain() {
     let fixture = Fixture::new();
     fixture.enqueue(&big_lines(300));
-    let mut relay = fixture.start(&["relay", "--publish-timeout", "10m", "--drain-timeout", "10m"]);
+    let mut relay =
+        fixture.start(&["relay", "--to=stdout", "--publish-timeout", "10m", "--drain-timeout", "10m"]);
     relay.line();
     relay.signal("TERM");
     relay.wait_for_log("stopping");
@@ -47,7 +48,7 @@ fn a_second_signal_abandons_the_drain() {
 #[test]
 fn a_standby_relay_takes_over() {
     let fixture = Fixture::new();
-    let options = ["relay", "--idle-poll", "10ms", "--lease", "5m"];
+    let options = ["relay", "--to=stdout", "--idle-poll", "10ms", "--lease", "5m"];
     let mut first = fixture.start(&[&options[..], &["--name", "first"]].concat());
     fixture.wait_for_status("led by the first", |status| status["lanes"]["leased"] == 1);
     let mut second = fixture.start(&[&options[..], &["--name", "second"]].concat());

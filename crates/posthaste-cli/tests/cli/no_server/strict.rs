@@ -22,7 +22,7 @@ pub(crate) fn refusing() -> (Receiver, String) {
 fn only_a_strict_drain_fails_and_only_for_new_dead_letters() {
     let db = Fixture::new();
     let (_receiver, url) = refusing();
-    let drain = format!("relay --drain --max-attempts 1 --on-dead park --to {url}");
+    let drain = format!("relay --drain --max-attempts 1 --grace-period 0s --on-dead park --to {url}");
     for (options, code) in [("--http 127.0.0.1:0", 0), ("--strict --quiet", 1)] {
         enqueue(&db, &["good", "bad", &format!("bad --aggregate order/{code}")]);
         let result = db.run_line(&format!("{drain} {options}"));

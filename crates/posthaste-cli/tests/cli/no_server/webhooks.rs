@@ -9,8 +9,15 @@ mod network;
 mod outages;
 
 const SECRET: &str = "whsec_s3crets3crets3crets3crets3cretAA";
-const DRAIN: [&str; 6] =
-    ["relay", "--drain", "--lease=5m", "--publish-timeout=2m", "--max-attempts=1", "--to"];
+const DRAIN: [&str; 7] = [
+    "relay",
+    "--drain",
+    "--lease=5m",
+    "--publish-timeout=2m",
+    "--max-attempts=1",
+    "--grace-period=0s",
+    "--to",
+];
 
 #[test]
 fn a_relay_signs_requests_and_dead_letters_only_what_is_refused() {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use posthaste::{PublishError, Relay, Store, publish_fn};
+use posthaste::{DeadPolicy, PublishError, Relay, Store, publish_fn};
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
@@ -187,7 +187,14 @@ impl Fixture {
     /// checks that the first got as many.
     pub(crate) fn drain_at(&self, url: &str) -> Vec<Value> {
         if !FANS_OUT.get() {
-            return json_lines(&self.ok(&["relay", "--drain", "--quiet", "--database-url", url]));
+            return json_lines(&self.ok(&[
+                "relay",
+                "--to=stdout",
+                "--drain",
+                "--quiet",
+                "--database-url",
+                url,
+            ]));
         }
         self.ok(&["migrate", "--add-branch=a,b", "--database-url", url]);
         let route = ["--route=*=a,b", "--set=destinations.a.to=null", "--set=destinations.b.to=stdout"];
@@ -246,7 +253,7 @@ impl Fixture {
                 Ok(())
             }
         });
-        let relay = Relay::builder(store).publisher(publisher).build().unwrap();
+        let relay = Relay::recommended(store).publisher(publisher).on_dead(DeadPolicy::Skip).build().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(relay.drain()).unwrap();
     }

@@ -49,7 +49,7 @@ async fn drain(fixture: &Fixture, open: Conn) -> Vec<Arc<Record>> {
                 Ok::<_, BoxError>(())
             }
         });
-        let relay = Relay::builder(Arc::new(fixture.store.clone())).publisher(publisher);
+        let relay = Relay::recommended(Arc::new(fixture.store.clone())).publisher(publisher);
         let relay = relay.lease(Duration::from_mins(2)).build().unwrap();
         drains.spawn(async move { relay.drain().await.unwrap() });
     }

@@ -295,7 +295,7 @@ async fn no_transaction_is_open_and_nothing_is_locked_while_messages_are_publish
                 }
             })
         };
-        let relay = Relay::builder(Arc::new(store)).publisher(publisher).build().unwrap();
+        let relay = Relay::recommended(Arc::new(store)).publisher(publisher).build().unwrap();
         let handle = relay.handle();
         let task = tokio::spawn(relay.run_until(std::future::pending()));
         until("all messages are in flight", async || started.load(Ordering::SeqCst) == 3).await;

@@ -20,7 +20,7 @@ impl Recording {
             log.lock().unwrap().push(record);
             async { Ok::<_, BoxError>(()) }
         });
-        let relay = Relay::builder(store).publisher(publisher).lease(Duration::from_mins(2));
+        let relay = Relay::recommended(store).publisher(publisher).lease(Duration::from_mins(2));
         Self { records, relay: relay.idle_poll(Duration::from_millis(20)).build().unwrap() }
     }
 

@@ -47,7 +47,7 @@ impl RunningRelay {
     /// Starts a relay whose lease outlasts any restart.
     fn start(store: &PostgresStore, checker: &Checker) -> Self {
         let (checker, errors) = (checker.clone(), Errors::default());
-        let relay = Relay::builder(Arc::new(store.clone()))
+        let relay = Relay::recommended(Arc::new(store.clone()))
             .publisher(publish_fn(move |record: Arc<Record>| {
                 checker.lock().unwrap().published(record.id);
                 async { Ok::<_, BoxError>(()) }

@@ -25,7 +25,7 @@ fn enqueue(store: &MemoryStore, event_type: &str, count: usize) {
 
 fn start(store: &MemoryStore, publisher: RabbitPublisher, retry: RetryPolicy) -> RelayHandle {
     let long = std::time::Duration::from_mins(5);
-    let builder = Relay::builder(Arc::new(store.clone())).lease(long).publish_timeout(long);
+    let builder = Relay::recommended(Arc::new(store.clone())).lease(long).publish_timeout(long);
     let relay = builder.publisher(publisher).max_in_flight(IN_FLIGHT).retry(retry).build().unwrap();
     let handle = relay.handle();
     tokio::spawn(relay.run_until(std::future::pending()));

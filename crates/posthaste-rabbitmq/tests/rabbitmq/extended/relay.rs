@@ -131,7 +131,7 @@ async fn broker_faults_lose_and_reorder_nothing() {
         RetryPolicy::exponential(Duration::from_millis(50), Duration::from_millis(200)).max_attempts(5);
     let reasons = Arc::new(Mutex::new(BTreeSet::new()));
     let seen = reasons.clone();
-    let relay = Relay::builder(Arc::new(store.clone()))
+    let relay = Relay::recommended(Arc::new(store.clone()))
         .publisher(publisher.clone())
         .publish_timeout(Duration::from_secs(4))
         .retry(retry)

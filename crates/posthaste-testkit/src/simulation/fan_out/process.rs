@@ -172,7 +172,7 @@ impl Run {
             let mut store = Connection::new(Shared::new(Some(outbox.clone())), process.has_crashed.clone());
             store.storm = plan.crashes.map(|_| Shared::new(self.rng.fork()));
             store.freezes_at = plan.crashes.map(|_| self.oracle.lock().start + plan.freezes[index]);
-            let builder = add_routing(Relay::builder(Arc::new(store)))
+            let builder = add_routing(Relay::recommended(Arc::new(store)))
                 .group(&group)
                 .send_position(true)
                 .lease(LEASE)

@@ -118,7 +118,7 @@ impl Run {
         let settings = &self.traffic.settings;
         let is_locked = settings.tenants[tenant].trouble == Some(Trouble::Locked);
         let store = Connection { is_locked, ..Connection::new(table, process.receiver.has_crashed.clone()) };
-        let mut builder = Relay::builder(Arc::new(store))
+        let mut builder = Relay::recommended(Arc::new(store))
             .group(&process.group)
             .lease(LEASE)
             .window_rows(settings.window_rows)

@@ -52,10 +52,8 @@ async fn healthy_wait(store: &TestStore, receiver: &Receiver) -> Duration {
 async fn healthy_messages_stay_prompt_beside_failing_types() {
     for (reply, types, limit) in [
         (Reply::Late(500, 300), 1, millis(250)),
-        (Reply::Late(422, 300), 1, millis(250)),
         (Reply::Late(503, 300), 1, millis(250)),
         (Reply::Late(500, 300), 5, millis(500)),
-        (Reply::Late(422, 300), 5, millis(500)),
         (Reply::Late(503, 300), 5, secs(4)),
         (Reply::Late(500, 300), 100, secs(5)),
         (Reply::Slow(60), 1, secs(2)),

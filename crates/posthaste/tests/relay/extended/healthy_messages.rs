@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{FailureHint, FailureScope, Message, PublishError, RetryPolicy, State, publish_fn};
+use posthaste::{FailureHint, FailureScope, Message, PublishError, RetryPolicy, State, Publisher, Record, async_trait};
 use tokio::time::Instant;
 
 use crate::support::*;
@@ -75,12 +75,19 @@ async fn it_is_an_outage_if_every_target_of_the_process_fails() {
 }
 
 /// A relay whose publisher refuses messages of the event type `bad`.
+/// A publisher without targets that fails the event type `bad`.
+#[derive(Clone)]
+struct Refusing(fn() -> PublishError);
+
+#[async_trait]
+impl Publisher for Refusing {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        if record.event_type == "bad" { Err(self.0()) } else { Ok(()) }
+    }
+}
+
 fn refusing(store: &TestStore, error: fn() -> PublishError, retry: RetryPolicy) -> Running {
-    let publisher =
-        publish_fn(
-            move |record| async move { if record.event_type == "bad" { Err(error()) } else { Ok(()) } },
-        );
-    start(relay(store, &Arc::new(publisher)).retry(retry))
+    start(relay(store, &Refusing(error)).retry(retry))
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,7 +98,7 @@ async fn a_grace_period_of_the_publisher_applies_once_to_a_backlog() {
             .with_hint(FailureHint::GracePeriod(secs(60)))
     };
     let store = database(4);
-    let _relay = refusing(&store, error, RetryPolicy::immediate());
+    let _relay = refusing(&store, error, RetryPolicy::immediate().max_attempts(5));
     let ids = enqueue_many(&store, 3, |_| message("bad", 0));
     for key in 0..58 {
         enqueue_one(&store, message("good", key));
@@ -111,7 +118,7 @@ async fn a_rotation_counts_no_attempts_until_it_is_overdue_or_disproved() {
     };
     for (has_other_traffic, expected) in [(false, 300..320), (true, 5..30)] {
         let (store, began) = (database(4), Instant::now());
-        let _relay = refusing(&store, error, RetryPolicy::default().max_attempts(2));
+        let _relay = start(relay(&store, &Refusing(error)).retry(RetryPolicy::default().max_attempts(2)).grace_period(secs(0)));
         enqueue_one(&store, message("bad", 0));
         pass(secs(5)).await;
         if has_other_traffic {
@@ -129,7 +136,7 @@ fn unclear() -> PublishError {
 #[tokio::test(start_paused = true)]
 async fn a_lone_refused_message_holds_its_key_until_another_message_succeeds() {
     let store = database(4);
-    let _relay = refusing(&store, unclear, RetryPolicy::default());
+    let _relay = refusing(&store, unclear, RetryPolicy::default().max_attempts(5));
     let bad = enqueue_one(&store, message("bad", 0));
     enqueue_one(&store, Message::new("good").aggregate("key", "bad 0"));
     pass(Duration::from_hours(1)).await;

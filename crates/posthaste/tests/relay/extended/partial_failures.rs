@@ -211,12 +211,14 @@ async fn many_targets_recover_together_while_others_are_healthy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_explicit_limit_ends_a_slow_message_but_not_a_hanging_receiver() {
+async fn without_a_grace_period_a_slow_message_ends_but_a_hanging_receiver_costs_nothing() {
     for receiver in Receiver::layouts(|| Receiver::failing(Reply::Slow(12))) {
         let store = database(4);
         let slow = enqueue_keys(&store, "bad", 1)[0];
         enqueue_keys(&store, "good", 20);
-        let running = start(relay(&store, &receiver).retry(RetryPolicy::default().max_attempts(3)));
+        let running = start(
+            relay(&store, &receiver).retry(RetryPolicy::default().max_attempts(3)).grace_period(secs(0)),
+        );
         pass(secs(60)).await;
         assert_eq!((state(&store, slow), receiver.requests_for(slow).len()), (State::Dead, 3));
         receiver.answer(Reply::Slow(12));
@@ -276,7 +278,7 @@ async fn many_messages_that_fail_at_one_url_delay_no_others_and_are_dead_lettere
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_count_after_the_grace_period_or_with_an_explicit_limit() {
+async fn failures_count_only_after_the_grace_period() {
     for receiver in Receiver::layouts(|| Receiver::new(|_| Reply::Status(404))) {
         let store = database(4);
         enqueue_keys(&store, "bad", 20);
@@ -287,7 +289,7 @@ async fn failures_count_after_the_grace_period_or_with_an_explicit_limit() {
         assert_eq!(running.stop().await.dead, 20);
 
         enqueue_keys(&store, "bad", 20);
-        let running = start(relay(&store, &receiver).retry(RetryPolicy::default().max_attempts(5)));
+        let running = start(relay(&store, &receiver).grace_period(secs(0)));
         pass(secs(20)).await;
         assert_eq!(running.stop().await.dead, 20);
     }

@@ -14,7 +14,7 @@ async fn a_relay_with_a_wrong_token_counts_no_attempts_beside_one_that_can_deliv
         {
             let outboxes = Outboxes { stores: (0..count).map(|_| database(lanes)).collect() };
             let limited = |relay: posthaste::RelayBuilder| {
-                relay.retry(RetryPolicy::default().max_attempts(max_attempts))
+                relay.retry(RetryPolicy::default().max_attempts(max_attempts)).grace_period(secs(0))
             };
             let _first = outboxes.start(&broken, limited);
             pass(millis(100)).await;
@@ -38,10 +38,9 @@ async fn failures_count_on_time_if_no_relay_can_deliver() {
         for is_limited in [false, true] {
             let (outboxes, receiver) =
                 (Outboxes { stores: vec![database(lanes)] }, Receiver::new(|_| Reply::Status(500)));
-            let retry =
-                if is_limited { RetryPolicy::default().max_attempts(5) } else { RetryPolicy::default() };
+            let grace_period = secs(if is_limited { 0 } else { 150 });
             let _relays: Vec<_> = (0..processes)
-                .map(|_| outboxes.start(&receiver, |relay| relay.grace_period(secs(150)).retry(retry)))
+                .map(|_| outboxes.start(&receiver, |relay| relay.grace_period(grace_period)))
                 .collect();
             pass(secs(10)).await;
             let began = Instant::now();

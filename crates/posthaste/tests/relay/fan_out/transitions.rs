@@ -99,7 +99,7 @@ async fn it_obeys_a_pause_under_either_name() {
 async fn it_stands_by_and_takes_over_if_its_destination_has_no_branch() {
     let (store, two) = (outbox(4), Two::default());
     two.b.otherwise(Step::Fail(FailureClass::Unavailable));
-    let routed = Relay::builder(Arc::new(store.memory().clone()))
+    let routed = Relay::recommended(Arc::new(store.memory().clone()))
         .destination(Destination::new("a", two.a.clone()))
         .destination(Destination::new("b", two.b.clone()).branch(true))
         .route("audit", "b")

@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    DeadSelection, Error, Event, MemoryStore, Observer, Publisher, Relay, RelayBuilder, RelayHandle, Summary,
+    DeadPolicy, DeadSelection, Error, Event, MemoryStore, Observer, Publisher, Relay, RelayBuilder,
+    RelayHandle, RetryPolicy, Summary,
 };
 use posthaste_testkit::VirtualClock;
 use tokio::sync::watch;
@@ -37,9 +38,14 @@ pub(crate) fn database(lanes: u16) -> TestStore {
     outbox(lanes).like_a_server()
 }
 
-/// A relay with a fixed name and seed.
+/// A relay with a fixed name and seed. A failing message ends after five attempts, and its key continues.
 pub(crate) fn relay(store: &TestStore, publisher: &(impl Publisher + Clone)) -> RelayBuilder {
-    Relay::builder(Arc::new(store.clone())).publisher(publisher.clone()).name("tested").seed(7)
+    Relay::recommended(Arc::new(store.clone()))
+        .publisher(publisher.clone())
+        .name("tested")
+        .seed(7)
+        .retry(RetryPolicy::default().max_attempts(5))
+        .on_dead(DeadPolicy::Skip)
 }
 
 /// A relay that runs until it is stopped.

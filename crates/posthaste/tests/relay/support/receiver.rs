@@ -183,7 +183,6 @@ impl Receiver {
         let failure = |status| match status {
             429 => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
             503 => PublishError::throttled(None, "HTTP 503").with_scope(FailureScope::Unknown),
-            422 => PublishError::failed("HTTP 422"),
             401 | 404 => PublishError::failed(format!("HTTP {status}"))
                 .with_scope(FailureScope::Unknown)
                 .with_hint(FailureHint::Denied),

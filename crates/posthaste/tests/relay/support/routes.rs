@@ -37,7 +37,7 @@ impl Two {
 
 /// A relay with a fixed name and seed, and no destinations.
 pub(crate) fn builder(store: &TestStore) -> RelayBuilder {
-    Relay::builder(Arc::new(store.clone())).name("tested").seed(7)
+    Relay::recommended(Arc::new(store.clone())).name("tested").seed(7)
 }
 
 /// A message for `a`.

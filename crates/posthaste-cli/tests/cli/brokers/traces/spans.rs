@@ -170,7 +170,7 @@ fn each_failed_attempt_is_a_span_in_the_same_trace() {
     let (fixture, collector, receiver) = (Fixture::new(), Collector::new(), Receiver::new());
     let headers = json!({ "traceparent": traceparent("01"), "reply-status": "422" });
     fixture.enqueue(&json!({ "event_type": "e", "headers": headers }).to_string());
-    let arguments = ["--to", &receiver.url("/"), "--max-attempts=3", "--retry-base=1ms"];
+    let arguments = ["--to", &receiver.url("/"), "--max-attempts=3", "--grace-period=0s", "--retry-base=1ms"];
     let mut command = fixture.command(&["relay"]);
     command.args(arguments).env(ENDPOINT, collector.url()).stderr(Stdio::piped());
     let relay = Running::new(command.spawn().unwrap());

@@ -63,7 +63,7 @@ fn a_killed_import_under_load_loses_and_reorders_nothing(db: &Fixture) {
     let rows: Vec<_> = (0..3_000).map(|n| format!("('e', 'k{}')", n % 30)).collect();
     db.execute(&format!("INSERT INTO events (topic, account) VALUES {}", rows.join(", ")));
     let output = db.path("published");
-    let relay = db.start_into(&["relay", "--quiet"], std::fs::File::create(&output).unwrap());
+    let relay = db.start_into(&["relay", "--to=stdout", "--quiet"], std::fs::File::create(&output).unwrap());
     let (stop, mut observer) = (AtomicBool::new(false), db.connect());
     let mut count =
         |table: &str| observer.value(&format!("SELECT count(*) FROM {table}")).parse::<usize>().unwrap();

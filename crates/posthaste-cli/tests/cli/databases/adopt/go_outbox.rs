@@ -89,7 +89,7 @@ fn a_postgres_producer_that_moves_to_the_function_keeps_its_key() {
     for (event_type, aggregate_type) in [("waits", "outbox"), ("overtakes", "order")] {
         db.value(&format!("SELECT events_enqueue('{event_type}', NULL, '{aggregate_type}', 'order-7')"));
     }
-    let published = db.run_line("relay --table events --drain --quiet").succeeded();
+    let published = db.run_line("relay --to stdout --table events --drain --quiet").succeeded();
     assert_eq!(serde_json::from_str::<Value>(&published).unwrap()["event_type"], "overtakes");
 }
 
@@ -99,7 +99,7 @@ fn a_postgres_producer_that_moves_to_the_function_keeps_its_key() {
 fn an_idle_postgres_relay_is_woken() {
     let db = database();
     db.adopt(ADOPT);
-    let mut relay = db.start(&["relay", "--table", "events", "--idle-poll", "1h"]);
+    let mut relay = db.start(&["relay", "--to=stdout", "--table", "events", "--idle-poll", "1h"]);
     until("the relay is idle", || db.value("SELECT idle FROM events_wake") == "t");
     enqueue(&db, "k", "woken", "", "{}");
     assert_eq!(serde_json::from_str::<Value>(&relay.line()).unwrap()["event_type"], "woken");

@@ -135,7 +135,8 @@ fn rows_are_deleted_with_their_receipts(db: &Fixture) {
     db.execute(&format!("INSERT INTO \"Outbox'Event\" VALUES ({}, 'a', 'b', 'c', NULL)", db.uuid(1).0));
     let rows = "SELECT (SELECT count(*) FROM events) + (SELECT count(*) FROM named) + (SELECT count(*) FROM \"Outbox'Event\")";
     assert_eq!((db.drain().len(), db.value(rows).as_str()), (4, "5"));
-    let _relay = db.start(&["relay", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
+    let _relay =
+        db.start(&["relay", "--to=stdout", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
     until("the keys have expired", || db.value("SELECT count(*) FROM outbox_key") == "0");
     // SQLite keeps the row with the highest id.
     assert_eq!(

@@ -178,7 +178,8 @@ fn a_postgres_relay_names_the_published_table_that_a_trigger_cannot_change() {
          CREATE TRIGGER own AFTER DELETE ON {}.outbox_key FOR EACH ROW EXECUTE FUNCTION {}.own(); \
          INSERT INTO {}.outbox_key VALUES ('old', '2000-01-01')",
     );
-    let line = db.start(&["relay", "--upkeep-every", "100ms"]).wait_for_log("replica identity");
+    let line =
+        db.start(&["relay", "--to=stdout", "--upkeep-every", "100ms"]).wait_for_log("replica identity");
     schema.sql("DROP PUBLICATION {}");
     assert!(
         line.contains("unkeyed") && line.contains("drop the publication") && !line.contains("ALTER"),

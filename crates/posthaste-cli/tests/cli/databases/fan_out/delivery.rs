@@ -59,7 +59,7 @@ fn every_field_and_the_position_reach_both_destinations(pair: &Pair) {
         {"event_type":"tombstone","aggregate_type":"t","aggregate_id":"1"}
         {"event_type":"empty","payload":""}"#;
     pair.fixture.enqueue(lines);
-    let direct = json_lines(&pair.fixture.ok(&["relay", "--drain", "--send-position"]));
+    let direct = json_lines(&pair.fixture.ok(&["relay", "--to=stdout", "--drain", "--send-position"]));
     for line in &direct {
         pair.fixture.ok(&["replay", line["id"].as_str().unwrap()]);
     }
@@ -157,7 +157,7 @@ fn adopted_rows_fan_out(engine: Engine) {
     let long = "k".repeat(255);
     db.execute(&format!("INSERT INTO outboxevent VALUES ('first', 'order', '{long}', '{long}', '1')"));
     db.run_line("migrate --add-branch out,none").succeeded();
-    let direct = db.run_line("relay --drain --quiet").succeeded();
+    let direct = db.run_line("relay --to stdout --drain --quiet").succeeded();
     db.run_line("replay --all --yes").succeeded();
     let flags = "--route *=out,none --set destinations.out.to=stdout --set destinations.none.to=null";
     assert!(direct.contains(&long), "{direct}");

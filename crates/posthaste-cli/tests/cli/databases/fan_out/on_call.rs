@@ -12,7 +12,7 @@ fn each_destination_has_its_own_history(pair: &Pair) {
     let id = pair.fixture.enqueue_one(&["--event-type", "a", "--payload", "1", "--delay", "1h"]);
     pair.ok(&format!("retry {id}"));
     pair.receiver.refuse("/b", 422, None);
-    pair.ok("relay --drain --max-attempts 1");
+    pair.ok("relay --drain --max-attempts 1 --grace-period 0s");
     pair.ok(&format!("redrive {id}"));
 
     let message = pair.fixture.show(&id);

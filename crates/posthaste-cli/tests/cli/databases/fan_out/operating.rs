@@ -17,7 +17,7 @@ fn dead_letters_and_replays_belong_to_one_destination(pair: &Pair) {
     pair.ok("migrate");
     let id = pair.fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/7", "--payload", "1"]);
     pair.receiver.refuse("/b", 400, None);
-    pair.fixture.run(&pair.arguments("relay --drain --max-attempts 1"));
+    pair.fixture.run(&pair.arguments("relay --drain --max-attempts 1 --grace-period 0s"));
     let shown = pair.fixture.show(&id);
     assert_eq!((&shown["state"], &shown["payload"]), (&"dead".into(), &"1".into()), "{shown}");
     assert_eq!(states(&shown), ["a processed 0", "b dead 1"]);

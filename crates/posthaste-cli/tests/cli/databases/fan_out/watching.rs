@@ -149,7 +149,7 @@ fn the_only_destination_without_a_branch_has_the_dead_letters_of_the_outbox() {
     pair.ok("migrate");
     pair.receiver.refuse("/c", 400, None);
     pair.fixture.enqueue_one(&["--event-type", "e"]);
-    let relay = start(&pair, "--max-attempts 1");
+    let relay = start(&pair, "--max-attempts 1 --grace-period 0s");
     for (name, dead) in [("c", 1.0), ("a", 0.0), ("(shared)", 0.0)] {
         relay.until_metric(&series(DEAD, name), dead);
     }

@@ -29,7 +29,7 @@ fn check(store: impl Store + Admin, url: &str, stored: &str, max_chars: usize) {
             Err(PublishError::rejected(TEXT.repeat(500)))
         }
     });
-    let relay = Relay::builder(store).name(TEXT).publisher(publisher).build().unwrap();
+    let relay = Relay::recommended(store).name(TEXT).publisher(publisher).build().unwrap();
     block_on(async { tokio::time::timeout(Duration::from_mins(1), relay.drain()).await.unwrap().unwrap() });
 
     assert_eq!(names.try_recv().unwrap(), stored, "{url}");
@@ -39,7 +39,7 @@ fn check(store: impl Store + Admin, url: &str, stored: &str, max_chars: usize) {
     assert_eq!(error.chars().count(), max_chars, "{url}");
 
     ok(&format!("redrive {}", id.trim()));
-    assert_eq!(json_lines(&ok("relay --drain --quiet")).len(), 1);
+    assert_eq!(json_lines(&ok("relay --to stdout --drain --quiet")).len(), 1);
 }
 
 #[needs(own_postgres)]

@@ -147,7 +147,7 @@ fn an_embedded_relay_warns_about_a_cached_sequence_on_postgres() {
     fixture.schema().sql("ALTER SEQUENCE {}.outbox_seq_seq CACHE 100");
     let store = Arc::new(PostgresStore::new(PostgresOptions::new(fixture.url())).unwrap());
     let relay =
-        Relay::builder(store).publisher(publish_fn(|_| async { Ok::<_, BoxError>(()) })).build().unwrap();
+        Relay::recommended(store).publisher(publish_fn(|_| async { Ok::<_, BoxError>(()) })).build().unwrap();
 
     let log = std::fs::File::create(fixture.path("log")).unwrap();
     let subscriber = tracing_subscriber::fmt().with_writer(log).finish();

@@ -11,7 +11,7 @@ fn assert_warns(fixture: &Fixture, url: &str, sign: &str) {
     assert!(
         doctor(fixture, &format!("--database-url {url}")).expect("single_writer", "warning").contains(sign)
     );
-    let relay = fixture.run(&["relay", "--drain", "--database-url", url]);
+    let relay = fixture.run(&["relay", "--to=stdout", "--drain", "--database-url", url]);
     assert!(relay.code == 0 && relay.stderr.matches(sign).count() == 1, "{relay:?}");
 }
 

@@ -46,7 +46,7 @@ fn a_key_moves_in_order_from_a_postgres_shard_to_a_mysql_shard() {
     enqueue("--outbox shard_a --aggregate order/7 --payload 1");
     assert!(!may_move(), "the message is ready");
     receiver.refuse("/events", 400, None);
-    posthaste("relay --drain --max-attempts 1");
+    posthaste("relay --drain --max-attempts 1 --grace-period 0s");
     assert!(!may_move(), "the message is dead");
 
     receiver.accept("/events");

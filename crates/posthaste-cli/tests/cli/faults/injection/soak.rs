@@ -27,7 +27,7 @@ const PAYLOAD: usize = 16 * 1024;
 const CONNECTIONS: usize = 5;
 /// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;
-const RELAY: [&str; 12] = [
+const RELAY: [&str; 13] = [
     "--lease",
     "2s",
     "--idle-poll",
@@ -41,6 +41,7 @@ const RELAY: [&str; 12] = [
     // A record may be in flight during several crashes.
     "--max-attempts",
     "1000",
+    "--grace-period=0s",
 ];
 
 fn soak_duration() -> Duration {

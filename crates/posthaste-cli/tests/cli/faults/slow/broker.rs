@@ -40,6 +40,7 @@ impl Daemon {
         let mut command = fixture.command(&["relay", "--http", "127.0.0.1:0", "--name", name]);
         for (option, value) in [
             ("--max-attempts", "5"),
+            ("--grace-period", "0s"),
             ("--max-in-flight", &*IN_FLIGHT.to_string()),
             ("--window-rows", &*WINDOW.to_string()),
             ("--publish-timeout", "2s"),

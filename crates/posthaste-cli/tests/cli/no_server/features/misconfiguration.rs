@@ -2,40 +2,44 @@
 
 use crate::support::{Fixture, bare_command, on_terminal, run};
 
-const WARNING: &str = "no destination is set";
+const NO_DESTINATION: &str = "no destination is set";
 const DESTINATIONS: &str = "[destinations.a]\nto = 'null'\n[destinations.b]\nto = 'null'\n";
 
 #[test]
-fn a_relay_without_a_destination_asks_on_a_terminal() {
+fn a_relay_without_a_destination_takes_no_message() {
     let fixture = Fixture::new();
-    fixture.enqueue_one(&["--event-type", "e"]);
-    for (answer, code, published) in [("\n", 1, 0), ("no\n", 1, 0), ("\x04", 1, 0), ("Y\n", 0, 1)] {
-        let result = on_terminal(&fixture, &["relay", "--drain", "--quiet"], answer);
-        assert!(result.stderr.contains(WARNING), "{result:?}");
-        assert_eq!((result.code, result.stdout.lines().count()), (code, published), "{result:?}");
-        assert_eq!(fixture.status()["ready"], 1 - published);
+    fixture.enqueue_one(&["--event-type", "e", "--payload", "s3cret"]);
+    let checked = fixture.run(&["config", "check"]);
+    assert!(checked.stderr.contains(NO_DESTINATION), "{checked:?}");
+    let printed = fixture.file("printed.toml", checked.succeeded());
+    let packaged = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
+
+    for options in [&[][..], &["--yes"], &["--to", ""], &["--config", &printed], &["--config", packaged]] {
+        let arguments = [&["relay", "--drain"], options].concat();
+        fixture.run(&arguments).failed_with(2, &[NO_DESTINATION, "POSTHASTE_TO"]);
     }
-    let explicit = on_terminal(&fixture, &["relay", "--drain", "--quiet", "--to", "stdout"], "no\n");
-    assert_eq!((explicit.code, explicit.stderr.as_str()), (0, ""));
+
+    let mut container = fixture.command(&["relay", "--drain"]);
+    container.env("POSTHASTE_TO", "").env("POSTHASTE_LOG_FORMAT", "json");
+    let logged = run(container, b"");
+    assert_eq!((logged.code, logged.stdout.as_str()), (2, ""));
+    assert!(logged.stderr.contains(NO_DESTINATION) && logged.stderr.contains("POSTHASTE_TO"), "{logged:?}");
+
+    assert_eq!(on_terminal(&fixture, &["relay", "--drain"], "y\n").code, 2);
+    assert_eq!(fixture.status()["ready"], 1);
 }
 
 #[test]
-fn a_relay_without_a_destination_warns_in_a_script() {
+fn stdout_can_be_chosen_in_any_source() {
     let fixture = Fixture::new();
-    let printed = fixture.file("printed.toml", fixture.ok(&["config", "check"]));
-    let explicit = fixture.file("explicit.toml", "[relay]\nto = 'stdout'\n");
-    for (arguments, warns) in [
-        (["--log-format", "text"], true),
-        (["--config", &printed], true),
-        (["--config", &explicit], false),
-        (["--to", "stdout"], false),
-        (["--to-file", &fixture.file("to", "stdout")], false),
-        (["--set", "destinations.a.to=stdout"], false),
+    for arguments in [
+        ["--config", &fixture.file("explicit.toml", "[relay]\nto = 'stdout'\n")],
+        ["--to", "stdout"],
+        ["--to-file", &fixture.file("to", "stdout")],
+        ["--set", "destinations.a.to=stdout"],
     ] {
         fixture.enqueue_one(&["--event-type", "e"]);
-        let result = fixture.run(&[["relay", "--drain"], arguments].concat());
-        assert_eq!(result.stderr.contains(WARNING), warns, "{arguments:?}: {result:?}");
-        assert_eq!(result.succeeded().lines().count(), 1);
+        assert_eq!(fixture.ok(&[["relay", "--drain"], arguments].concat()).lines().count(), 1);
     }
 }
 
@@ -46,7 +50,9 @@ fn unknown_served_destinations_and_named_routes_are_refused() {
     let routes = format!("{DESTINATIONS}[routes.a]\nevent_type = 'e'\nto = 'a'\n[routes.b]\nto = 'b'\n");
     let routes = fixture.file("routes.toml", routes);
     for command in [["relay", "--drain"], ["config", "check"]] {
-        fixture.run(&[command, ["--serve", "x"]].concat()).failed_with(2, &["relay.serve names x"]);
+        fixture
+            .run(&[command, ["--to", "null"], ["--serve", "x"]].concat())
+            .failed_with(2, &["relay.serve names x"]);
         fixture.run(&[command, ["--config", &routes]].concat()).failed_with(2, &["line 5", "[[routes]]"]);
     }
     assert_eq!(fixture.status()["ready"], 1);

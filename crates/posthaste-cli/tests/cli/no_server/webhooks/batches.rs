@@ -7,7 +7,8 @@ use crate::support::{Fixture, check_numbered, numbered_lines};
 
 /// Drains the outbox, and returns the log and the accepted events in the form of `stdout`.
 fn drain(fixture: &Fixture, receiver: &Receiver) -> (String, Vec<Value>) {
-    let relay = ["relay", "--drain", "--lease=5m", "--publish-timeout=2m", "--max-attempts=1"];
+    let relay =
+        ["relay", "--drain", "--lease=5m", "--publish-timeout=2m", "--max-attempts=1", "--grace-period=0s"];
     let result = fixture.run(&[&relay[..], &["--to", &receiver.url("/"), "--set=batch_size=100"]].concat());
     assert_eq!(result.code, 0, "{result:?}");
     let events = receiver.requests().into_iter().flat_map(|request| request.events()).map(|event| {

@@ -10,8 +10,15 @@ use posthaste_testkit::broker::{ForwardProxy, HttpStub};
 use super::DRAIN;
 use crate::support::{Fixture, HttpRelay, Running, numbered_lines, run};
 
-const RELAY: [&str; 6] =
-    ["relay", "--lease=5m", "--publish-timeout=2m", "--max-attempts=1", "--http=127.0.0.1:0", "-vv"];
+const RELAY: [&str; 7] = [
+    "relay",
+    "--lease=5m",
+    "--publish-timeout=2m",
+    "--max-attempts=1",
+    "--grace-period=0s",
+    "--http=127.0.0.1:0",
+    "-vv",
+];
 
 /// Checks that a failure is reported everywhere and costs no attempt, and that all is delivered after `repair`.
 fn assert_outage(fixture: &Fixture, config: &str, receiver: &Receiver, reason: &str, repair: impl FnOnce()) {

@@ -7,7 +7,9 @@ use serde_json::json;
 use crate::support::{Fixture, Running, numbered_lines};
 
 fn start(fixture: &Fixture, url: &str) -> Running {
-    fixture.start(&["relay", "--lease=5m", "--publish-timeout=2m", "--retry-base=1ms", "--to", url])
+    let five_quick_attempts = ["--retry-base=1ms", "--max-attempts=5"];
+    let relay = ["relay", "--lease=5m", "--publish-timeout=2m", "--to", url];
+    fixture.start(&[&relay[..], &five_quick_attempts].concat())
 }
 
 /// Stops the relay and returns its log.
@@ -37,12 +39,12 @@ fn a_failing_path_delays_no_other() {
 #[tier(extended)]
 #[test]
 fn an_error_for_every_request_dead_letters_nothing_and_keeps_the_order() {
-    for status in [401, 404, 500] {
+    for status in [400, 401, 404, 409, 412, 422, 500] {
         let (fixture, receiver) = (Fixture::new(), Receiver::new());
         receiver.refuse("/", status, None);
         fixture.enqueue(&numbered_lines(100, 1));
         let relay = start(&fixture, &receiver.url("/"));
-        fixture.wait_for_status("past the default attempt limit", |_| receiver.refused("/") > 5);
+        fixture.wait_for_status("past the attempt limit", |_| receiver.refused("/") > 5);
         receiver.accept("/");
         fixture.wait_for_status("drained", |status| receiver.requests().len() == 100 || status["dead"] != 0);
         let log = stop(relay);

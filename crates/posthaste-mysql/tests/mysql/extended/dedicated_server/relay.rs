@@ -34,7 +34,7 @@ impl Published {
         let publisher = publish_fn(move |record: Arc<Record>| {
             std::future::ready(sender.send(record).map_err(BoxError::from))
         });
-        let relay = Relay::builder(Arc::new(store.clone())).idle_poll(Duration::from_millis(50));
+        let relay = Relay::recommended(Arc::new(store.clone())).idle_poll(Duration::from_millis(50));
         let relay = if fans_out {
             relay
                 .destination(Destination::new("a", publish_fn(|_| async { Ok::<_, BoxError>(()) })))

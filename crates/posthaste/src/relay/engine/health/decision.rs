@@ -28,6 +28,13 @@ pub(super) struct Policy<'a> {
     pub(super) is_adaptive: bool,
 }
 
+impl Policy<'_> {
+    /// Whether grace periods apply, including those of the publisher.
+    fn has_grace(self) -> bool {
+        !self.grace_period.is_zero()
+    }
+}
+
 /// What is known about a message that has failed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MessageFacts {
@@ -134,10 +141,10 @@ struct Symptom {
 }
 
 impl Symptom {
-    fn of(error: &PublishError, message: MessageFacts, target: TargetFacts, retry: &RetryPolicy) -> Self {
+    fn of(error: &PublishError, message: MessageFacts, target: TargetFacts, policy: Policy<'_>) -> Self {
         let class = error.class();
         let scope = error.scope().filter(|_| class != FailureClass::Rejected);
-        let exempt = error.uncounted_retry(retry).map(RetryDelay::Fixed);
+        let exempt = error.uncounted_retry(policy.grace_period).map(RetryDelay::Fixed);
         let plain = Self { class, scope, is_denied: false, exempt };
 
         let is_blamed_again = message.blame > Blame::None && message.previous == Charge::Message;
@@ -150,15 +157,13 @@ impl Symptom {
                 is_denied: true,
                 ..plain
             },
-            Some(FailureHint::GracePeriod(period)) if !retry.has_explicit_limit() => {
+            Some(FailureHint::GracePeriod(period)) if policy.has_grace() => {
                 let applies = plain.exempt.is_some() || target.refused < period;
                 let delay = (target.refused / 4).clamp(GRACE_DELAYS.0, GRACE_DELAYS.1);
                 let exempt = applies.then_some(RetryDelay::Fixed(delay));
                 Self { scope: scope.filter(|_| applies), exempt, ..plain }
             }
-            Some(FailureHint::Quota(period))
-                if !retry.has_explicit_limit() && message.over_quota < period =>
-            {
+            Some(FailureHint::Quota(period)) if policy.has_grace() && message.over_quota < period => {
                 let delay = exponential(GRACE_DELAYS.0, message.failures, GRACE_DELAYS.1);
                 Self { exempt: Some(RetryDelay::Awaited(delay)), ..plain }
             }
@@ -183,10 +188,10 @@ impl Symptom {
         policy.is_adaptive && self.is_outage() && !self.is_denied
     }
 
-    fn counts_if_blamed(&self, retry: &RetryPolicy) -> bool {
+    fn counts_if_blamed(&self, policy: Policy<'_>) -> bool {
         match self.class {
             FailureClass::Failed | FailureClass::Rejected => self.exempt.is_none(),
-            FailureClass::Unavailable => self.is_denied || retry.has_explicit_limit(),
+            FailureClass::Unavailable => self.is_denied || !policy.has_grace(),
             FailureClass::Throttled { .. } => false,
         }
     }
@@ -216,7 +221,7 @@ pub(super) fn decide(
     target: TargetFacts,
     policy: Policy<'_>,
 ) -> Decision {
-    let symptom = Symptom::of(error, message, target, policy.retry);
+    let symptom = Symptom::of(error, message, target, policy);
     let may_be_load = symptom.may_be_load(policy);
     let congestion =
         (may_be_load && congestion_of(error) == Congestion::Failure).then_some(Congestion::BlamedFailure);
@@ -230,7 +235,7 @@ pub(super) fn decide(
     };
 
     if symptom.is_blamed(message, target) {
-        return charge_message(&symptom, message, target, policy.retry, free);
+        return charge_message(&symptom, message, target, policy, free);
     }
     if symptom.scope.is_some() {
         return charge_target(error, &symptom, message, target, policy, free);
@@ -243,13 +248,13 @@ fn charge_message(
     symptom: &Symptom,
     message: MessageFacts,
     target: TargetFacts,
-    retry: &RetryPolicy,
+    policy: Policy<'_>,
     free: Decision,
 ) -> Decision {
     let backoff = RetryDelay::Backoff { is_awaited: message.failures + 1 < AWAITED_FAILURES };
     let is_owed = message.previous == Charge::Deferred
         && symptom.scope.is_some()
-        && !retry.is_exhausted(message.attempts.saturating_add(1));
+        && !policy.retry.is_exhausted(message.attempts.saturating_add(1));
 
     // A restart of the server also loses requests that later ones overtake, so one such failure is not enough. Behind a
     // proxy, the retry fails in the same way during the restart, but other messages then fail too.
@@ -260,7 +265,7 @@ fn charge_message(
     let may_be_shutdown = message.blame == Blame::Sole && message.failures == 1 && !symptom.is_denied;
     let is_new = message.failures == 0 || may_be_shutdown;
 
-    match (symptom.counts_if_blamed(retry), symptom.is_outage()) {
+    match (symptom.counts_if_blamed(policy), symptom.is_outage()) {
         (true, true) if is_new || is_shared => Decision { delay: backoff, charge: Charge::Deferred, ..free },
         (true, _) => Decision { cost: 1 + u32::from(is_owed), ..free },
         (false, true) => Decision { delay: backoff, ..free },
@@ -279,8 +284,8 @@ fn charge_target(
 ) -> Decision {
     let is_outage = symptom.is_outage();
     let is_scope_unknown = symptom.scope == Some(FailureScope::Unknown);
-    let could_count = symptom.counts_if_blamed(policy.retry);
-    let is_overdue = policy.retry.has_explicit_limit() || target.outage >= policy.grace_period;
+    let could_count = symptom.counts_if_blamed(policy);
+    let is_overdue = target.outage >= policy.grace_period;
     let counts = could_count && !is_outage && is_overdue && !target.awaits_peer;
     let is_deferred = message.failures == 0 && is_scope_unknown && could_count && !counts;
 

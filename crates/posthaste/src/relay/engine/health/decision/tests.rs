@@ -30,7 +30,7 @@ fn throttled(scope: FailureScope) -> PublishError {
 struct Case {
     message: MessageFacts,
     target: TargetFacts,
-    retry: RetryPolicy,
+    is_without_grace: bool,
 }
 
 impl Case {
@@ -51,8 +51,8 @@ impl Case {
         Self { message: MessageFacts { failures: 1, previous, ..self.message }, ..self }
     }
 
-    fn limited(self) -> Self {
-        Self { retry: self.retry.max_attempts(5), ..self }
+    fn without_grace(self) -> Self {
+        Self { is_without_grace: true, ..self }
     }
 
     fn with(mut self, change: impl FnOnce(&mut MessageFacts, &mut TargetFacts)) -> Self {
@@ -61,12 +61,9 @@ impl Case {
     }
 
     fn decide(self, error: &PublishError) -> Decision {
-        decide(
-            error,
-            self.message,
-            self.target,
-            Policy { retry: &self.retry, grace_period: DAY, is_adaptive: true },
-        )
+        let retry = RetryPolicy::default().max_attempts(5);
+        let grace_period = if self.is_without_grace { Duration::ZERO } else { DAY };
+        decide(error, self.message, self.target, Policy { retry: &retry, grace_period, is_adaptive: true })
     }
 }
 
@@ -85,28 +82,32 @@ fn the_documented_table_holds() {
     let full = PublishError::backpressure(MINUTES, "full");
     let missing = || PublishError::failed("missing");
     check([
-        (PublishError::failed("400"), new, (Key, 1, RetryDelay::Policy)),
+        (PublishError::failed("refused"), new, (Key, 1, RetryDelay::Policy)),
         (unclear(), Case::overtaken(), (Key, 1, RetryDelay::Policy)),
         (timeout(), Case::overtaken().after(Charge::Message), (Key, 0, BACKOFF)),
-        (timeout(), Case::overtaken().limited(), (Key, 0, BACKOFF)),
-        (timeout(), Case::overtaken().limited().after(Charge::Deferred), (Key, 2, RetryDelay::Policy)),
-        (throttled(Unknown), Case::overtaken().limited(), (Key, 0, BACKOFF)),
+        (timeout(), Case::overtaken().without_grace(), (Key, 0, BACKOFF)),
+        (timeout(), Case::overtaken().without_grace().after(Charge::Deferred), (Key, 2, RetryDelay::Policy)),
+        (throttled(Unknown), Case::overtaken().without_grace(), (Key, 0, BACKOFF)),
         (unclear(), new, (inferred(Repeats), 0, RetryDelay::Policy)),
         (unclear(), Case::outage(DAY), (inferred(Nothing), 1, RetryDelay::Policy)),
-        (timeout(), Case::outage(DAY).limited(), (inferred(All), 0, RetryDelay::Outage)),
-        (throttled(Unknown), Case::outage(DAY).limited(), (inferred(All), 0, RetryDelay::Outage)),
+        (timeout(), Case::outage(DAY).without_grace(), (inferred(All), 0, RetryDelay::Outage)),
+        (throttled(Unknown), Case::outage(DAY).without_grace(), (inferred(All), 0, RetryDelay::Outage)),
         (
             throttled(Target),
             none.with(|_, it| it.can_shed = true),
             (inferred(Repeats), 0, RetryDelay::Outage),
         ),
         (throttled(Target), none, (REFUSED, 0, RetryDelay::Outage)),
-        (full.with_scope(Target), Case::outage(DAY).limited(), (REFUSED, 0, RetryDelay::Fixed(MINUTES))),
+        (
+            full.with_scope(Target),
+            Case::outage(DAY).without_grace(),
+            (REFUSED, 0, RetryDelay::Fixed(MINUTES)),
+        ),
         (missing().with_scope(Target), Case::overtaken(), (REFUSED, 0, RetryDelay::Policy)),
         (missing().with_scope(Target), Case::outage(DAY), (inferred(Nothing), 1, RetryDelay::Policy)),
         (
             PublishError::unavailable("refused"),
-            Case::overtaken().limited(),
+            Case::overtaken().without_grace(),
             (Destination, 0, RetryDelay::Outage),
         ),
     ]);
@@ -114,7 +115,7 @@ fn the_documented_table_holds() {
 
 #[test]
 fn a_request_that_was_overtaken_before_an_outage_is_not_charged_for_that_outage() {
-    let again = Case::overtaken().limited().after(Charge::Deferred).with(|_, it| it.unexplained = 1);
+    let again = Case::overtaken().without_grace().after(Charge::Deferred).with(|_, it| it.unexplained = 1);
     check([
         (timeout(), again, (Key, 0, BACKOFF)),
         (timeout(), again.with(|it, _| it.blame = Blame::Sole), (Key, 0, BACKOFF)),
@@ -142,11 +143,11 @@ fn overload_is_congestion_and_so_is_a_blamed_failure() {
 }
 
 #[test]
-fn an_explicit_limit_counts_at_once_unless_another_relay_may_succeed() {
-    let limited = Case::outage(Duration::ZERO).limited();
+fn without_a_grace_period_a_failure_counts_at_once_unless_another_relay_may_succeed() {
+    let outage = Case::outage(Duration::ZERO).without_grace();
     check([
-        (unclear(), limited, (inferred(Nothing), 1, RetryDelay::Policy)),
-        (unclear(), limited.with(|_, it| it.awaits_peer = true), (inferred(Repeats), 0, RetryDelay::Policy)),
+        (unclear(), outage, (inferred(Nothing), 1, RetryDelay::Policy)),
+        (unclear(), outage.with(|_, it| it.awaits_peer = true), (inferred(Repeats), 0, RetryDelay::Policy)),
     ]);
 }
 
@@ -158,7 +159,7 @@ fn a_denial_is_charged_only_if_its_own_target_accepts_others() {
         (unclear(), lone, (Key, 1, RetryDelay::Policy)),
         (denied(unclear()), lone, (inferred(Repeats), 0, RetryDelay::Policy)),
         (denied(timeout()), Case::overtaken().after(Charge::Message), (Key, 1, RetryDelay::Policy)),
-        (denied(timeout()), Case::outage(DAY).limited(), (inferred(All), 0, RetryDelay::Outage)),
+        (denied(timeout()), Case::outage(DAY).without_grace(), (inferred(All), 0, RetryDelay::Outage)),
     ]);
 }
 
@@ -166,11 +167,11 @@ fn a_denial_is_charged_only_if_its_own_target_accepts_others() {
 fn refused_credentials_are_an_outage_until_the_rotation_is_overdue_or_disproved() {
     let error =
         || PublishError::unavailable("401").with_scope(Target).with_hint(FailureHint::Rotating(MINUTES));
-    let again = Case::overtaken().limited().after(Charge::Target);
+    let again = Case::overtaken().without_grace().after(Charge::Target);
     check([
         (error(), again, (REFUSED, 0, RetryDelay::Outage)),
         (error(), again.with(|it, _| it.blame = Blame::Proven), (Key, 1, RetryDelay::Policy)),
-        (error(), Case::outage(MINUTES).limited(), (inferred(Nothing), 1, RetryDelay::Policy)),
+        (error(), Case::outage(MINUTES).without_grace(), (inferred(Nothing), 1, RetryDelay::Policy)),
         (error(), Case::outage(MINUTES), (inferred(Repeats), 0, RetryDelay::Policy)),
     ]);
 }
@@ -182,7 +183,7 @@ fn a_grace_period_of_the_publisher_replaces_that_of_the_relay() {
     let young = PublishError::within_grace_period(Duration::ZERO, "unroutable");
     check([
         (hint(unclear()), Case::overtaken(), (Key, 0, RetryDelay::Fixed(GRACE_DELAYS.0))),
-        (hint(unclear()), Case::overtaken().limited(), (Key, 1, RetryDelay::Policy)),
+        (hint(unclear()), Case::overtaken().without_grace(), (Key, 1, RetryDelay::Policy)),
         (hint(unclear()), over, (Key, 1, RetryDelay::Policy)),
         (hint(young), over, (inferred(Repeats), 0, RetryDelay::Fixed(GRACE_DELAYS.1))),
     ]);
@@ -194,7 +195,7 @@ fn an_error_that_may_mean_a_quota_is_judged_as_usual_after_its_period() {
     let is_over = |message: &mut MessageFacts, _: &mut TargetFacts| message.over_quota = MINUTES;
     check([
         (quota(), Case::overtaken(), (Key, 0, RetryDelay::Awaited(GRACE_DELAYS.0))),
-        (quota(), Case::overtaken().limited(), (Key, 1, RetryDelay::Policy)),
+        (quota(), Case::overtaken().without_grace(), (Key, 1, RetryDelay::Policy)),
         (quota(), Case::overtaken().with(is_over), (Key, 1, RetryDelay::Policy)),
         (quota(), Case::outage(MINUTES).with(is_over), (inferred(Repeats), 0, RetryDelay::Policy)),
     ]);
