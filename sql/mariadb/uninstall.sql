@@ -18,7 +18,7 @@ SET @posthaste_first = (SELECT IF(@posthaste_has_lanes
 
 SET @posthaste_indexed = (SELECT CONVERT(COALESCE(GROUP_CONCAT(DISTINCT COLUMN_NAME), '') USING utf8mb4)
     FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox'
-    AND INDEX_NAME NOT IN ('posthaste_seq', 'posthaste_ready', 'posthaste_held', 'posthaste_by_idempotency_key', 'posthaste_by_aggregate', 'posthaste_by_time')
+    AND INDEX_NAME NOT IN ('posthaste_seq', 'posthaste_ready', 'posthaste_held', 'posthaste_by_aggregate', 'posthaste_by_idempotency_key', 'posthaste_by_time')
     AND COLUMN_NAME IN ('seq', 'created_ts', 'next_attempt_at', 'parked', 'tombstone', 'content_type', 'idempotency_key', 'lane', 'held_key', 'posthaste_history'));
 
 SET @posthaste_has_sequence = EXISTS (SELECT 1 FROM information_schema.STATISTICS
@@ -274,7 +274,7 @@ DEALLOCATE PREPARE posthaste_change;
 SET @posthaste_change = COALESCE(@posthaste_refusal, IF(@posthaste_table = 'created', CONCAT('DROP TABLE ', '`outbox`'),
     (SELECT CONCAT('ALTER TABLE ', '`outbox`', ' ', CONVERT(GROUP_CONCAT(DISTINCT 'DROP INDEX ', INDEX_NAME) USING utf8mb4))
     FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox'
-    AND INDEX_NAME IN ('posthaste_ready', 'posthaste_held', 'posthaste_by_idempotency_key', 'posthaste_by_aggregate', 'posthaste_by_time'))), 'DO 0');
+    AND INDEX_NAME IN ('posthaste_ready', 'posthaste_held', 'posthaste_by_aggregate', 'posthaste_by_idempotency_key', 'posthaste_by_time'))), 'DO 0');
 
 PREPARE posthaste_change FROM @posthaste_change;
 

@@ -47,7 +47,11 @@ CREATE TABLE IF NOT EXISTS `outbox` (
     KEY idx_status_id (status, id),
     KEY posthaste_seq (seq),
     KEY posthaste_ready (status, lane, next_attempt_at, seq, id),
-    KEY posthaste_held (held_key, seq, id)
+    KEY posthaste_held (held_key, seq, id),
+    KEY posthaste_by_aggregate (aggregate_type, aggregate_id, id),
+    KEY posthaste_by_idempotency_key (idempotency_key),
+    KEY posthaste_by_time (created_at, id),
+    posthaste_history MEDIUMBLOB NULL COMMENT 'posthaste'
 ) ENGINE=InnoDB ROW_FORMAT=REDUNDANT;
 
 CREATE TABLE IF NOT EXISTS `outbox_lane` (
@@ -130,8 +134,6 @@ EXECUTE posthaste_change;
 
 DEALLOCATE PREPARE posthaste_change;
 
-INSERT IGNORE INTO `outbox_migrations` (version, name) VALUES (3, _utf8mb4 X'64657374696E6174696F6E73');
-
 SET @posthaste_change = IF(EXISTS (SELECT 1 FROM information_schema.COLUMNS
     WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox_relay' AND COLUMN_NAME = 'report'), 'DO 0',
     'ALTER TABLE `outbox_relay` ADD COLUMN report MEDIUMBLOB NULL');
@@ -141,6 +143,8 @@ PREPARE posthaste_change FROM @posthaste_change;
 EXECUTE posthaste_change;
 
 DEALLOCATE PREPARE posthaste_change;
+
+INSERT IGNORE INTO `outbox_migrations` (version, name) VALUES (3, _utf8mb4 X'64657374696E6174696F6E73');
 
 DELIMITER ;;
 

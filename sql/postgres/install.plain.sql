@@ -149,6 +149,10 @@ CREATE TABLE "public"."outbox_wake" (
 INSERT INTO "public"."outbox_wake" DEFAULT VALUES;
 
 INSERT INTO "public"."outbox_migrations" (version, name) VALUES (1, 'outbox');
+CREATE INDEX "outbox_by_idempotency_key" ON "public"."outbox" (idempotency_key) WHERE idempotency_key IS NOT NULL;
+CREATE INDEX "outbox_by_aggregate" ON "public"."outbox" (aggregate_type, aggregate_id, id) WHERE aggregate_id <> '';
+CREATE INDEX "outbox_by_time" ON "public"."outbox" (created_at, id) WHERE created_at >= '-infinity';
+ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS posthaste_history text[];
 END
 $migration$;
 
@@ -219,7 +223,6 @@ INSERT INTO "public"."outbox_migrations" (version, name) VALUES (3, 'destination
 END
 $migration$;
 
--- relay-health
 ALTER TABLE "public"."outbox_relay" ADD COLUMN IF NOT EXISTS report text;
 
 -- Enqueues a message and returns its id, or NULL if the idempotency key was already used.

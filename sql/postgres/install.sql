@@ -100,6 +100,10 @@ CREATE TABLE "public"."outbox_wake" (
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 500)\x3B
 INSERT INTO "public"."outbox_wake" DEFAULT VALUES\x3B
 INSERT INTO "public"."outbox_migrations" (version, name) VALUES (1, ''outbox'')\x3B
+CREATE INDEX "outbox_by_idempotency_key" ON "public"."outbox" (idempotency_key) WHERE idempotency_key IS NOT NULL\x3B
+CREATE INDEX "outbox_by_aggregate" ON "public"."outbox" (aggregate_type, aggregate_id, id) WHERE aggregate_id <> ''''\x3B
+CREATE INDEX "outbox_by_time" ON "public"."outbox" (created_at, id) WHERE created_at >= ''-infinity''\x3B
+ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS posthaste_history text[]\x3B
 END
 ';
 

@@ -67,7 +67,7 @@ class Database:
         return run(binary, *arguments, code=code, POSTHASTE_DATABASE_URL=url, POSTHASTE_TABLE=self.table, **env)
 
     def migrate(self, *arguments):
-        return self.cli("migrate", *arguments, *(["--payload", "binary"] if self.dialect == "mysql" else []))
+        return self.cli("migrate", *arguments)
 
     def relay(self, to, **env):
         return self.cli("relay", "--to", to, "--drain", "--max-in-flight", "1", "--lease", "5m", "--publish-timeout", "2m", **env)

@@ -102,16 +102,10 @@ def test_a_routine_of_the_same_name_is_left_alone(db):
 
 
 @on("mysql", "mariadb")
-def test_the_json_layout_is_reported_where_it_rewrites_numbers(db):
-    note = db.cli("migrate").stderr
+def test_a_new_outbox_keeps_the_digits_of_a_number(db):
+    assert db.migrate().stderr == ""
     db.cli("enqueue", "--event-type", "e", "--payload", "12345678901234567.89")
-    [published] = [payload_of(message).decode() for message in db.drain().values()]
-    if db.kind == "mysql":
-        assert f"12345678901234567.89 is published as {published}" in note and "--payload binary" in note
-    else:
-        assert published == "12345678901234567.89" and "rewrites" not in note
-    db.table = "bytes"
-    assert "rewrites" not in db.migrate().stderr
+    assert [payload_of(message) for message in db.drain().values()] == [b"12345678901234567.89"]
 
 
 @on("sqlite")

@@ -56,6 +56,58 @@ def test_the_mysql_files_split_at_empty_lines_work_on_both_servers(db):
     assert_empty(db)
 
 
+def describe_schema(db):
+    """The columns and indexes of every table."""
+    inspector = inspect(db.engine)
+    schema = {}
+    for table in inspector.get_table_names():
+        columns = [(it["name"], str(it["type"]), it["nullable"], it["default"]) for it in inspector.get_columns(table)]
+        schema[table] = columns, {index["name"]: index["column_names"] for index in inspector.get_indexes(table)}
+    return schema
+
+
+@on(*SERVERS, "sqlite")
+def test_every_way_to_install_creates_the_same_schema(db):
+    def uninstall():
+        schema = describe_schema(db)
+        db.sql(*paragraphs(script(db.kind, "uninstall")))
+        assert_empty(db)
+        return schema
+
+    db.migrate("--lean")
+    lean = describe_schema(db)
+    db.migrate("--add", "aggregate-index,idempotency-key-index,time-index,history")
+    expected = uninstall()
+    assert expected != lean
+
+    db.migrate()
+    assert uninstall() == expected
+    db.sql(*paragraphs(script(db.kind, "install")))
+    assert uninstall() == expected
+    db.sql(*paragraphs(db.migrate("--print", "--portable", "--lean").stdout))
+    assert uninstall() == lean
+
+
+@on(*SERVERS)
+def test_the_file_adds_only_relay_health_to_an_existing_outbox(db):
+    db.migrate("--lean")
+    lean = describe_schema(db)
+    db.sql("ALTER TABLE outbox_relay DROP COLUMN report")
+    db.sql(*paragraphs(script(db.kind, "install")))
+    assert describe_schema(db) == lean
+
+
+@on("sqlite")
+@pytest.mark.parametrize("change", ["DROP INDEX outbox_by_time", "ALTER TABLE outbox_relay DROP COLUMN report"])
+def test_the_sqlite_file_refuses_an_outbox_with_another_schema(db, change):
+    db.migrate()
+    db.sql(change)
+    before = describe_schema(db)
+    with pytest.raises(DBAPIError, match="run posthaste migrate"):
+        db.sql(*paragraphs(script("sqlite", "install")))
+    assert describe_schema(db) == before
+
+
 @pytest.mark.parametrize("directory", [*SERVERS, "sqlite"])
 def test_nothing_looks_like_a_placeholder(directory):
     # SQLite's time functions need %, which none of its drivers interprets.

@@ -19,6 +19,7 @@ ROOT = Path(__file__).parents[3]
 # The directory with the README, the manual and the examples whose programs are tested.
 PROGRAMS = Path(os.environ.get("POSTHASTE_TEST_PROGRAMS", ROOT))
 SERVERS = ["postgres", "mysql", "mariadb"]
+DEFAULT_ADDITIONS = "aggregate-index,idempotency-key-index,time-index,history"
 KINDS = [*SERVERS, "sqlite"]
 SECRET = "whsec_" + base64.b64encode(bytes(range(32))).decode()
 RUNS_REPEATS = os.environ.get("POSTHASTE_TEST_REPEATS") == "1"
@@ -69,10 +70,10 @@ class Database:
         return run(os.environ["POSTHASTE_TEST_BINARY"], *arguments, POSTHASTE_DATABASE_URL=url, **env)
 
     def migrate(self, *arguments):
-        return self.cli("migrate", *arguments, *(["--payload=binary"] if self.dialect == "mysql" else []))
+        return self.cli("migrate", *arguments)
 
     def assert_complete(self, name="outbox"):
-        additions = "relay-health" if self.kind == "sqlite" else "relay-health,enqueue-function"
+        additions = DEFAULT_ADDITIONS if self.kind == "sqlite" else f"{DEFAULT_ADDITIONS},enqueue-function"
         assert self.cli("migrate", "--table", name, "--check", "--add", additions) == "up to date\n"
 
     def drain(self, to, *arguments, **env):

@@ -7,7 +7,7 @@ from contextlib import closing
 import pymysql
 import pytest
 from sqlalchemy import create_engine, event
-from support import KINDS, ROOT, SERVERS, on, repeats, run
+from support import DEFAULT_ADDITIONS, KINDS, ROOT, SERVERS, on, repeats, run
 
 from posthaste_client import DuplicateKey, Inbox, Outbox, PosthasteError
 from posthaste_client._install import render
@@ -34,8 +34,7 @@ def test_the_scripts_are_those_that_the_binary_prints(kind, name):
     url = "sqlite:unused.db" if kind == "sqlite" else f"{kind}://root@127.0.0.1:1/unused"
     command = [os.environ["POSTHASTE_TEST_BINARY"], "migrate", "--print", "--portable", "--database-url", url]
 
-    layout = ["--payload=binary"] if dialect == "mysql" else []
-    for action, options in [("install", layout), ("uninstall", ["--uninstall"])]:
+    for action, options in [("install", []), ("uninstall", ["--uninstall"])]:
         assert render(action, parse_table(name, dialect), kind) == run(*command, "--table", name, *options)
 
 
@@ -68,6 +67,29 @@ def test_an_existing_outbox_stays_intact(db, has_routine):
     install(db)
 
     assert [db.count("outbox"), db.count("outbox_lane")] == [1, 9]
+    db.assert_complete()
+
+
+@on(*KINDS)
+def test_a_lean_outbox_and_its_branches_get_only_relay_health(db):
+    db.migrate("--lean", "--add-branch", BRANCHES)
+    relay_tables = [table for table in db.tables() if table.endswith("_relay")]
+    assert len(relay_tables) == 6
+    quote = db.engine.dialect.identifier_preparer.quote_identifier
+    db.sql(*(f"ALTER TABLE {quote(table)} DROP COLUMN report" for table in relay_tables))
+    install(db)
+
+    assert db.migrate("--check") == "up to date\n"
+    planned = db.migrate("--dry-run", "--add", DEFAULT_ADDITIONS).splitlines()
+    assert len(planned) == 4 * len(relay_tables)
+
+
+@on("sqlite")
+def test_an_installation_that_stopped_before_its_indexes_gets_them(db):
+    script = db.migrate("--print", "--portable").split("\n\n")
+    first_index = next(index for index, sql in enumerate(script) if sql.startswith("CREATE UNIQUE INDEX"))
+    db.sql(*script[:first_index])
+    install(db)
     db.assert_complete()
 
 

@@ -24,23 +24,45 @@ const OWN_COLUMNS = {
   _inbox: ["seen_at"],
 };
 
+const REPORT_TYPES = { postgres: "text", mysql: "MEDIUMBLOB NULL", sqlite: "TEXT" };
+
 export function* install(named: Table): Script<void> {
   const [table, server] = yield* locate(named);
-  let statements = split(render("install", table, server));
+  const statements = split(render("install", table, server));
   const existing = yield* existingTables(table);
 
-  if (existing.has(table.name)) {
-    // The routine is installed last. Without it, the script continues an interrupted installation.
-    if (yield* hasRoutine(table)) return;
-    // The lanes are created before the table of relays, and their number may differ from the script's.
-    if (existing.has(table.derived("relay"))) {
-      statements = statements.filter((sql) => !sql.startsWith(`INSERT IGNORE INTO ${table.sql("lane")}`));
+  if (table.dialect === "postgres" && !existing.has(table.name)) yield* createSchema(table);
+
+  // The routine is installed last. Without it, the script continues an interrupted installation.
+  const isComplete = existing.has(table.name) && (yield* hasRoutine(table));
+  if (!isComplete) {
+    for (const sql of statements) {
+      if (isNeeded(sql, table, existing)) yield* change(sql);
     }
-  } else if (table.dialect === "postgres") {
-    yield* createSchema(table);
   }
 
-  for (const sql of statements) yield* change(sql);
+  if (existing.has(table.name)) yield* addRelayHealth(table);
+}
+
+/** Whether to run a statement of the install script, given the tables that existed before it. */
+function isNeeded(sql: string, table: Table, existing: Set<string>): boolean {
+  // The lanes are created before the table of relays, and their number may differ from the script's.
+  if (sql.startsWith(`INSERT IGNORE INTO ${table.sql("lane")}`)) return !existing.has(table.derived("relay"));
+  // SQLite's script cannot skip the search indexes of an existing outbox, so its first statement refuses one.
+  if (sql.startsWith(`CREATE INDEX IF NOT EXISTS main."${table.name}_by_`)) return !existing.has(table.derived("lane"));
+  return !sql.includes("this script is for a new outbox");
+}
+
+/** Adds the column for the relays' reports to the outbox and its branches, where it is missing. */
+function* addRelayHealth(outbox: Table): Script<void> {
+  const branches = ownBranches(outbox, yield* listTables(outbox));
+  for (const name of [outbox.name, ...branches]) {
+    const table = new Table(outbox.dialect, outbox.schema, name);
+    const columns = yield* listColumns(table, table.derived("relay"));
+    if (columns.includes("leased_until") && !columns.includes("report")) {
+      yield* change(`ALTER TABLE ${table.sql("relay")} ADD COLUMN report ${REPORT_TYPES[table.dialect]}`);
+    }
+  }
 }
 
 export function* uninstall(named: Table): Script<void> {

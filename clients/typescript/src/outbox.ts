@@ -94,6 +94,8 @@ export class Outbox {
   /**
    * Creates the outbox and its inbox, unless they exist. MySQL commits an open transaction when it does so.
    *
+   * A new outbox gets the search indexes and the history. An existing one does not.
+   *
    * @throws {RangeError} The installer cannot support the outbox's name.
    * @throws {PosthasteError} Another table has that name.
    */

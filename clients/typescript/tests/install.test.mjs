@@ -12,7 +12,7 @@ import { Inbox, Outbox, drizzleTablesFilter } from "posthaste-client";
 import { render } from "../dist/install.js";
 import { OutboxName } from "../dist/names.js";
 import { withDriver } from "./drivers.mjs";
-import { BRANCHES, KINDS, RUNS_REPEATS, SERVERS, posthaste, run } from "./support.mjs";
+import { BRANCHES, DEFAULT_ADDITIONS, KINDS, RUNS_REPEATS, SERVERS, posthaste, run } from "./support.mjs";
 
 const SIMILAR_TABLES = ["bank__branch", "outbox_notes", "outbox_p1", "outbox_to_a__branch_notes", "outbox_to_do_key"];
 
@@ -68,12 +68,11 @@ test("the scripts are those that the binary prints", async () => {
   for (const kind of KINDS) {
     const dialect = kind.replace("mariadb", "mysql");
     const url = kind === "sqlite" ? "sqlite:unused.db" : `${kind}://root@127.0.0.1:1/unused`;
-    const layout = dialect === "mysql" ? ["--payload=binary"] : [];
 
     for (const table of ["public_outbox", "My-Events", "x".repeat(47)]) {
       const name = kind === "postgres" ? `outbox.${table}` : table;
       for (const [action, options] of [
-        ["install", layout],
+        ["install", []],
         ["uninstall", ["--uninstall"]],
       ]) {
         const printed = await posthaste([
@@ -114,6 +113,18 @@ testOn(SERVERS, "an existing outbox stays intact, and gets its routine", async (
   await new Outbox().install(from(root));
   assert.deepEqual(await db.counts("outbox", "outbox_lane"), [1, 9]);
   await db.assertComplete();
+});
+
+testOn(KINDS, "a lean outbox and its branches get only relay-health", async ({ root, from }, db) => {
+  await db.migrate("--lean", BRANCHES);
+  const relayTables = (await db.tables()).filter((table) => table.endsWith("_relay"));
+  assert.ok(relayTables.length > 1);
+  for (const table of relayTables) await root.raw("ALTER TABLE ?? DROP COLUMN report", [table]);
+
+  await new Outbox().install(from(root));
+  assert.equal(await db.migrate("--check"), "up to date\n");
+  const planned = await db.migrate("--dry-run", "--add", DEFAULT_ADDITIONS);
+  assert.equal(planned.trimEnd().split("\n").length, 4 * relayTables.length);
 });
 
 testOn(["postgres"], "the schema comes from the name or the search path", async ({ transaction, from }, db) => {

@@ -13,6 +13,7 @@ import mysql from "mysql2/promise";
 import pg from "pg";
 
 export const SERVERS = ["postgres", "mysql", "mariadb"];
+export const DEFAULT_ADDITIONS = "aggregate-index,idempotency-key-index,time-index,history";
 export const KINDS = [...SERVERS, "sqlite"];
 export const TABLES = ["outbox", "outbox_key", "outbox_inbox"];
 export const SECRET = `whsec_${randomBytes(32).toString("base64")}`;
@@ -79,11 +80,11 @@ class Database {
   }
 
   migrate(...args) {
-    return this.cli(["migrate", ...args, ...(this.dialect === "mysql" ? ["--payload=binary"] : [])]);
+    return this.cli(["migrate", ...args]);
   }
 
   async assertComplete(name = "outbox") {
-    const additions = this.kind === "sqlite" ? "relay-health" : "relay-health,enqueue-function";
+    const additions = this.kind === "sqlite" ? DEFAULT_ADDITIONS : `${DEFAULT_ADDITIONS},enqueue-function`;
     const report = await this.cli(["migrate", "--table", name, "--check", "--add", additions]);
     assert.equal(report, "up to date\n");
   }

@@ -3,7 +3,7 @@
 use std::num::{NonZeroU64, NonZeroUsize};
 
 use clap::{Parser, ValueEnum};
-use posthaste::recommended::ADDITIONS;
+use posthaste::Addition;
 use serde::{Deserialize, Serialize};
 
 use crate::{Degraded, Error};
@@ -107,13 +107,13 @@ pub struct Load {
     #[arg(long)]
     pub hold_snapshot: bool,
 
-    /// Set up the outbox as `posthaste init` does: with the search indexes, history and MySQL's binary layout
-    #[arg(long, visible_alias = "init")]
+    /// Give the outbox the search indexes and the history, as `posthaste migrate` does. Without this, it is lean
+    #[arg(long)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recommended: bool,
 
     /// Install these schema additions, separated by commas
-    #[arg(long = "add", value_name = "NAME", value_delimiter = ',', value_parser = ADDITIONS)]
+    #[arg(long = "add", value_name = "NAME", value_delimiter = ',', value_parser = Addition::DEFAULT)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub additions: Vec<String>,
 
@@ -121,7 +121,7 @@ pub struct Load {
     #[arg(long, value_enum, value_name = "LENGTH")]
     pub partition: Option<Partition>,
 
-    /// Payload column type (MySQL) [default: json]
+    /// Payload column type (MySQL) [default: binary]
     #[arg(long, value_enum, value_name = "LAYOUT")]
     pub layout: Option<Layout>,
 
@@ -208,7 +208,7 @@ impl Load {
     /// The names of the schema additions that the outbox gets.
     pub fn all_additions(&self) -> Vec<&'static str> {
         let is_wanted = |name: &&str| self.recommended || self.additions.iter().any(|added| added == name);
-        ADDITIONS.into_iter().filter(is_wanted).collect()
+        Addition::DEFAULT.into_iter().filter(is_wanted).collect()
     }
 
     pub(crate) fn messages(&self) -> u64 {

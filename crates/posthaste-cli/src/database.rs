@@ -130,7 +130,7 @@ impl Target {
             Some(_) => return self.connect(false),
         };
         self.check_sqlite()?;
-        Ok(sqlite::unopened(&path, &self.table)?)
+        Ok(sqlite::unopened(&path, &self.table, &self.settings)?)
     }
 
     /// The SQLite file, if it does not exist.
@@ -173,7 +173,7 @@ impl Target {
         match DatabaseUrl::parse(url)? {
             DatabaseUrl::Sqlite(path) => {
                 self.check_sqlite()?;
-                sqlite::open(&path, &self.table, create, self.settings.query_timeout, self.pools.as_ref())
+                sqlite::open(&path, &self.table, create, &self.settings, self.pools.as_ref())
             }
             DatabaseUrl::Postgres(url) => {
                 self.settings.check_supported(POSTGRES)?;

@@ -5,17 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use posthaste::Rules;
+use posthaste::internal::schema::default_additions;
 use posthaste_connect::pool::PasswordProvider;
 
 /// Connection and table settings for a [`MySqlStore`](crate::MySqlStore).
 ///
 /// ```
 /// use std::time::Duration;
-/// use posthaste_mysql::{MySqlOptions, Payload};
+/// use posthaste_mysql::MySqlOptions;
 ///
 /// let options = MySqlOptions::new("mysql://relay@db.internal/shop?ssl-mode=verify_identity")
 ///     .table("billing_outbox")
-///     .payload(Payload::Binary)
 ///     .statement_timeout(Duration::from_secs(2));
 /// assert_eq!(options.lanes, 64);
 /// ```
@@ -49,25 +49,13 @@ pub struct MySqlOptions {
     pub migration_timeout: Duration,
     /// Validation rules applied at enqueue. Default: [`Rules::default`].
     pub rules: Rules,
-    /// The payload column type of a new outbox. Default: [`Payload::Json`]. [`posthaste::install`] uses
-    /// [`Payload::Binary`], unless the [method](Self::payload()) was called.
+    /// The payload column type of a new outbox. Default: [`Payload::Binary`].
     pub payload: Payload,
-    pub(crate) payload_origin: Origin,
+    /// The search indexes and the history with which a new outbox is created. They do not affect an existing one.
+    /// Default: [`Addition::DEFAULT`](posthaste::Addition::DEFAULT).
+    pub additions: Vec<String>,
     /// The partition interval of a new outbox. Default: not partitioned.
     pub partition: Option<Partition>,
-}
-
-/// Whether a setting was chosen. It does not affect the equality of options.
-#[derive(Clone, Copy, Eq)]
-pub(crate) enum Origin {
-    Default,
-    Explicit,
-}
-
-impl PartialEq for Origin {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
 }
 
 /// How an outbox stores its payloads.
@@ -75,9 +63,9 @@ impl PartialEq for Origin {
 pub enum Payload {
     /// A JSON column, which rejects other payloads. MySQL normalizes key order, duplicate keys, whitespace and numbers.
     /// MariaDB preserves the text.
-    #[default]
     Json,
     /// A LONGBLOB column, which preserves any payload byte for byte.
+    #[default]
     Binary,
 }
 
@@ -104,8 +92,8 @@ impl MySqlOptions {
             statement_timeout: Duration::from_secs(5),
             migration_timeout: Duration::from_secs(10),
             rules: Rules::default(),
-            payload: Payload::Json,
-            payload_origin: Origin::Default,
+            payload: Payload::default(),
+            additions: default_additions(),
             partition: None,
         }
     }
@@ -141,7 +129,6 @@ impl MySqlOptions {
     /// Sets the payload column type of a new outbox.
     pub fn payload(mut self, payload: Payload) -> Self {
         self.payload = payload;
-        self.payload_origin = Origin::Explicit;
         self
     }
 }
@@ -156,6 +143,7 @@ impl fmt::Debug for MySqlOptions {
             .field("connect_timeout", &self.connect_timeout)
             .field("statement_timeout", &self.statement_timeout)
             .field("payload", &self.payload)
+            .field("additions", &self.additions)
             .field("partition", &self.partition)
             .finish_non_exhaustive()
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use posthaste::Rules;
+use posthaste::internal::schema::default_additions;
 use posthaste_connect::pool::PasswordProvider;
 
 /// Connection and table settings for a [`PostgresStore`](crate::PostgresStore).
@@ -54,6 +55,9 @@ pub struct PostgresOptions {
     pub listen_url_file: Option<PathBuf>,
     /// Validation rules applied at enqueue. Default: [`Rules::default`].
     pub rules: Rules,
+    /// The search indexes and the history with which a new outbox is created. They do not affect an existing one.
+    /// Default: [`Addition::DEFAULT`](posthaste::Addition::DEFAULT).
+    pub additions: Vec<String>,
     /// The partition interval of a new outbox. Default: not partitioned.
     pub partition: Option<Partition>,
     /// Whether migrating adds a trigger that wakes an idle relay after a plain `INSERT`. Also applies to an existing
@@ -87,6 +91,7 @@ impl PostgresOptions {
             listen_url: None,
             listen_url_file: None,
             rules: Rules::default(),
+            additions: default_additions(),
             partition: None,
             wake_trigger: false,
         }
@@ -149,6 +154,7 @@ impl fmt::Debug for PostgresOptions {
             .field("connect_timeout", &self.connect_timeout)
             .field("statement_timeout", &self.statement_timeout)
             .field("wake", &self.wake)
+            .field("additions", &self.additions)
             .field("partition", &self.partition)
             .finish_non_exhaustive()
     }

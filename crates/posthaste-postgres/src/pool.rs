@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use posthaste::Error;
+use posthaste::internal::schema::check_initial_additions;
 use posthaste_connect::pool::{Source, check_max_connections, check_options};
 
 use crate::connection::{Connections, Target};
@@ -115,6 +116,7 @@ impl PostgresPool {
 }
 
 fn check(options: &PostgresOptions) -> Result<(), Error> {
+    check_initial_additions(&options.additions)?;
     let timeouts = [options.connect_timeout, options.statement_timeout, options.migration_timeout];
     check_options(options.lanes, options.connections, timeouts)
 }

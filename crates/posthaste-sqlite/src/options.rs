@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::internal::schema::default_additions;
 use posthaste::{Clock, SystemClock};
 
 /// Settings for a [`SqliteStore`](crate::SqliteStore).
@@ -22,6 +23,9 @@ pub struct SqliteOptions {
     pub table: String,
     /// Whether to create the database file if it is missing. Default: `false`.
     pub create: bool,
+    /// The search indexes and the history with which a new outbox is created. They do not affect an existing one.
+    /// Default: [`Addition::DEFAULT`](posthaste::Addition::DEFAULT).
+    pub additions: Vec<String>,
     /// Whether to open the file read-only. Default: `false`.
     pub read_only: bool,
     /// How long to wait while another connection writes. Default: 5 s.
@@ -58,6 +62,12 @@ impl SqliteOptions {
     /// Sets whether to create a missing database file.
     pub fn create(mut self, create: bool) -> Self {
         self.create = create;
+        self
+    }
+
+    /// Sets the additions of a new outbox. An empty list gives a lean one.
+    pub fn additions(mut self, names: &[&str]) -> Self {
+        self.additions = names.iter().map(|&name| name.to_owned()).collect();
         self
     }
 
@@ -103,6 +113,7 @@ impl Default for SqliteOptions {
         Self {
             table: "outbox".to_owned(),
             create: false,
+            additions: default_additions(),
             read_only: false,
             busy_timeout: Duration::from_secs(5),
             time_limit: Duration::from_secs(15),
@@ -118,6 +129,7 @@ impl fmt::Debug for SqliteOptions {
         f.debug_struct("SqliteOptions")
             .field("table", &self.table)
             .field("create", &self.create)
+            .field("additions", &self.additions)
             .field("read_only", &self.read_only)
             .field("busy_timeout", &self.busy_timeout)
             .field("time_limit", &self.time_limit)

@@ -1,9 +1,9 @@
-//! Optional schema additions, which leave the schema version unchanged.
+//! Schema additions, which leave the schema version unchanged.
 
 use crate::error::Error;
 
-/// An optional, named extension of the schema. Programs that do not know it keep working when it is applied, and programs
-/// that know it work without it.
+/// A named extension of the schema. Programs that do not know it keep working when it is applied. All additions except
+/// [`RELAY_HEALTH`](Self::RELAY_HEALTH) are optional.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Addition {
@@ -23,21 +23,25 @@ impl Addition {
     /// The name of the index for finding messages by the time at which they were enqueued.
     pub const TIME_INDEX: &'static str = "time-index";
 
-    /// The name of the SQL function (on MySQL, the procedure) `<table>_enqueue`. Unlike the other additions, it is applied by
-    /// [`Admin::migrate`](crate::Admin::migrate) if the user may create routines. SQLite does not offer it.
+    /// The name of the SQL function (on MySQL, the procedure) `<table>_enqueue`. [`Admin::migrate`](crate::Admin::migrate)
+    /// applies it if the user may create routines. SQLite does not offer it.
     pub const ENQUEUE_FUNCTION: &'static str = "enqueue-function";
 
     /// The name of the server-assigned sequence that orders a MySQL outbox. New outboxes have it. Applying it to an older
     /// one copies the table, and **blocks producers and relays** until that is done. Only MySQL and MariaDB offer it.
     pub const SEQUENCE: &'static str = "sequence";
 
-    /// The name of the column in which relays store their [reports](crate::RelayReport). [`Admin::migrate`](crate::Admin::migrate)
-    /// adds it if it gets the lock at once.
+    /// The name of the column in which relays store their [reports](crate::RelayReport). A relay does not run without it.
+    /// [`Admin::migrate`](crate::Admin::migrate) adds it to the outbox and its branches.
     pub const RELAY_HEALTH: &'static str = "relay-health";
 
     /// The name of the column that keeps ten of each message's failed attempts and repairs. `posthaste show` and the
     /// dashboard list them.
     pub const HISTORY: &'static str = "history";
+
+    /// The additions with which an outbox is created, unless the options of its store name fewer.
+    pub const DEFAULT: [&'static str; 4] =
+        [Self::AGGREGATE_INDEX, Self::IDEMPOTENCY_KEY_INDEX, Self::TIME_INDEX, Self::HISTORY];
 
     /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
     pub fn new(name: impl Into<String>, applied: bool) -> Self {

@@ -189,8 +189,6 @@ pub use publisher::{
 pub use record::{Key, Lane, Position, Record};
 #[doc(hidden)]
 pub use relay::Wait as RelayWait;
-#[doc(hidden)]
-pub use relay::recommended;
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,
     RelayGroup, RelayHandle, ReleaseReason, Released, Retain, Snapshot, Summary,

@@ -29,6 +29,7 @@ _OWN_COLUMNS = {
     "_key": {"key", "idempotency_key"},
     "_inbox": {"seen_at"},
 }
+_REPORT_TYPES = {"postgres": "text", "mysql": "MEDIUMBLOB NULL", "sqlite": "TEXT"}
 _FIND_SCHEMA = """
     SELECT coalesce(min(nspname::text), current_schema()::text)
     FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace WHERE pg_class.oid = to_regclass(?::text)"""
@@ -39,18 +40,39 @@ def install(table: Table) -> Script[None]:
     statements = _split(render("install", table, server))
     existing = yield from _existing_tables(table)
 
-    if table.name in existing:
-        # The routine is installed last. Without it, the script continues an interrupted installation.
-        if (yield from has_routine(table)):
-            return
-        # The lanes are created before the table of relays, and their number may differ from the script's.
-        if table.derived("relay") in existing:
-            statements = [sql for sql in statements if not sql.startswith(f"INSERT IGNORE INTO {table.sql('lane')}")]
-    elif table.dialect == "postgres":
+    if table.dialect == "postgres" and table.name not in existing:
         yield from _create_schema(table)
 
-    for sql in statements:
-        yield Statement(sql)
+    # The routine is installed last. Without it, the script continues an interrupted installation.
+    is_complete = table.name in existing and (yield from has_routine(table))
+    if not is_complete:
+        for sql in statements:
+            if _is_needed(sql, table, existing):
+                yield Statement(sql)
+
+    if table.name in existing:
+        yield from _add_relay_health(table)
+
+
+def _is_needed(sql: str, table: Table, existing: set[str]) -> bool:
+    """Whether to run a statement of the install script, given the tables that existed before it."""
+    # The lanes are created before the table of relays, and their number may differ from the script's.
+    if sql.startswith(f"INSERT IGNORE INTO {table.sql('lane')}"):
+        return table.derived("relay") not in existing
+    # SQLite's script cannot skip the search indexes of an existing outbox, so its first statement refuses one.
+    if sql.startswith(f'CREATE INDEX IF NOT EXISTS main."{table.name}_by_'):
+        return table.derived("lane") not in existing
+    return "this script is for a new outbox" not in sql
+
+
+def _add_relay_health(outbox: Table) -> Script[None]:
+    """Adds the column for the relays' reports to the outbox and its branches, where it is missing."""
+    branches = own_branches(outbox, (yield from list_tables(outbox)))
+    for name in [outbox.name, *branches]:
+        table = replace(outbox, name=name)
+        columns = yield from list_columns(table, table.derived("relay"))
+        if "leased_until" in columns and "report" not in columns:
+            yield Statement(f"ALTER TABLE {table.sql('relay')} ADD COLUMN report {_REPORT_TYPES[table.dialect]}")
 
 
 def uninstall(named: Table) -> Script[None]:

@@ -132,6 +132,8 @@ class Outbox(_BaseOutbox):
     def install(self, connection: object) -> None:
         """Creates the outbox and its inbox, unless they exist. MySQL commits an open transaction when it does so.
 
+        A new outbox gets the search indexes and the history. An existing one does not.
+
         Raises:
             ValueError: The installer cannot support the outbox's name.
             PosthasteError: Another table has that name.

@@ -39,8 +39,9 @@ impl MySqlBackend {
     ) -> Result<Self, Error> {
         let mut conn = connect(&options_for(url, password)).await?;
         let mut options = options_for(&with_database(url, name), password);
-        let is_binary = load.layout.map_or(load.recommended, |layout| layout == Layout::Binary);
-        options.payload = if is_binary { Payload::Binary } else { Payload::Json };
+        if load.layout == Some(Layout::Json) {
+            options.payload = Payload::Json;
+        }
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_mysql::Partition::Day,
             Partition::Month => posthaste_mysql::Partition::Month,
@@ -131,7 +132,7 @@ impl Backend for MySqlBackend {
     }
 
     async fn create_tables(&self) -> Result<(), Error> {
-        MySqlStore::new(self.options.clone())?.migrate().await?;
+        MySqlStore::new(self.options.clone().additions(&[]))?.migrate().await?;
         self.execute(&format!(
             "CREATE TABLE {{db}}.bare (id BINARY(16) NOT NULL PRIMARY KEY, aggregate_type VARCHAR(128) NOT NULL, \
              aggregate_id VARCHAR(128) NOT NULL, event_type VARCHAR(128) NOT NULL, payload {} NOT NULL, \

@@ -152,7 +152,7 @@ impl Backend for PostgresBackend {
     }
 
     async fn create_tables(&self) -> Result<(), Error> {
-        PostgresStore::new(self.options.clone())?.migrate().await?;
+        PostgresStore::new(self.options.clone().additions(&[]))?.migrate().await?;
         self.execute(
             "CREATE TABLE {schema}.bare (id uuid NOT NULL PRIMARY KEY, event_type text NOT NULL, \
              aggregate_type text NOT NULL, aggregate_id text NOT NULL, payload bytea, content_type text, \

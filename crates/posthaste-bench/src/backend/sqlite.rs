@@ -76,7 +76,9 @@ impl Backend for SqliteBackend {
     }
 
     async fn create_tables(&self) -> Result<(), Error> {
-        SqliteStore::open(&self.path, SqliteOptions::default().create(true))?.migrate().await?;
+        SqliteStore::open(&self.path, SqliteOptions::default().create(true).additions(&[]))?
+            .migrate()
+            .await?;
         self.with(|connection| connection.execute_batch(CREATE_BARE))
     }
 

@@ -189,7 +189,7 @@ pub(super) async fn layout_values(
     {
         warnings.push(
             "the outbox stores JSON, so other payloads take up to three times the space; \
-             `posthaste migrate --payload binary` creates one that stores bytes"
+             an outbox with the binary layout stores bytes"
                 .to_owned(),
         );
     }

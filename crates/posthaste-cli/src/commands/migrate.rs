@@ -13,6 +13,7 @@ mod step;
 
 use posthaste::Addition;
 use posthaste::internal::grants::Role;
+use posthaste::internal::schema::default_additions;
 
 use self::branches::{BranchArgs, Wanted};
 use self::configured::Configured;
@@ -71,13 +72,18 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["print", "check"])]
     dry_run: bool,
 
-    /// Also add an optional index, column or routine.
+    /// Add an index, column or routine, also to an existing outbox.
     ///
-    /// `history` keeps ten of each message's failed attempts and repairs.
+    /// A new outbox gets the three indexes and `history` without this option. A list in the configuration file replaces
+    /// that default, so `add = []` gives a lean outbox. `history` keeps ten of each message's failed attempts and repairs.
     /// Indexes are built without blocking producers, except on SQLite. Adding `sequence` blocks producers. Older
     /// versions of Posthaste keep working with these additions.
     #[arg(long, value_name = "NAME", value_parser = ADDITIONS, value_delimiter = ',', conflicts_with = "inbox_only")]
     add: Vec<String>,
+
+    /// Create a new outbox without the search indexes and the history, except those that --add names
+    #[arg(long, conflicts_with_all = ["inbox_only", "uninstall"])]
+    lean: bool,
 
     #[command(flatten)]
     schema: SchemaArgs,
@@ -91,20 +97,20 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 The command is safe to repeat and to run concurrently. It creates a missing SQLite file or PostgreSQL schema. \
---partition, --payload and --lanes apply only when the outbox is created.
+--lean, --partition, --payload and --lanes apply only when the outbox is created.
 
-The table [migrate] of the --config file can set add, payload, partition, lanes and wake_trigger. With --print, \
-the script then also creates the indexes and the history in add.
+A new outbox gets three search indexes and the history. An existing one gets them only if --add or the file names \
+them. The script from --print gives them only to a table that it creates.
 
-Two additions are installed without --add:
-  relay-health      the column in which relays report outages
+The table [migrate] of the --config file can set add, payload, partition, lanes and wake_trigger.
+
+Every outbox gets two additions without --add:
+  relay-health      the column in which relays report outages; a relay does not run without it
   enqueue-function  the routine TABLE_enqueue for SQL producers (not on SQLite)
-If one of them cannot be installed, the command only warns. Name it with --add to make that an error. With \
---print, naming it prints only its SQL.
+If the routine cannot be installed, the command only warns. Name it with --add to make that an error. With --print, \
+naming one of the two, or history, prints only its SQL.
 
 MySQL and MariaDB:
-  Use --payload binary for a new outbox, so that payloads keep their bytes.
-
   If the table belongs to the Go library velmie/outbox, the command adopts it by adding columns and indexes. \
 --dry-run lists these changes.
 
@@ -118,7 +124,7 @@ select one outbox with --outbox NAME.
 
 Examples:
   posthaste migrate --database-url sqlite:outbox.db
-  posthaste migrate --database-url mysql://migrator@host/shop --payload binary
+  posthaste migrate --database-url mysql://migrator@host/shop --lean
   posthaste migrate --dry-run
   posthaste migrate --database-url postgres://migrator@host/shop --table billing.outbox
   posthaste migrate --outboxes 'tenant_*.outbox'
@@ -151,12 +157,28 @@ impl Args {
         self.configured = Configured::take(&mut self.add, &mut self.schema, sources);
     }
 
-    fn additions(&self) -> Vec<String> {
-        [&self.add[..], &self.configured.additions].concat()
+    /// The additions that an existing outbox gets too.
+    fn named_additions(&self) -> Vec<String> {
+        let configured = if self.lean { &[][..] } else { &self.configured.additions };
+        [&self.add[..], configured].concat()
     }
 
-    fn settings(&self) -> Settings {
-        Settings { schema: self.schema.clone(), ..Settings::default() }
+    /// The additions with which a new outbox is created. The file's list replaces the default, and `--add` extends either.
+    fn initial_additions(&self, config: &Configuration) -> Vec<String> {
+        let listed = if self.lean {
+            Vec::new()
+        } else {
+            config.additions_in_file.clone().unwrap_or_else(default_additions)
+        };
+
+        let mut names = default_additions();
+        names.retain(|name| listed.contains(name) || self.add.contains(name));
+        names
+    }
+
+    fn settings(&self, config: &Configuration) -> Settings {
+        let additions = Some(self.initial_additions(config));
+        Settings { schema: self.schema.clone(), additions, ..Settings::default() }
     }
 }
 
@@ -167,12 +189,12 @@ pub(crate) fn run<'a>(
     config: &'a Configuration,
 ) -> CommandFuture<'a> {
     Box::pin(async move {
-        let outboxes = outboxes.with(args.settings());
+        let outboxes = outboxes.with(args.settings(config));
         if !args.grant.is_empty() {
             let grants = Grants {
                 grantees: &args.grant,
                 branches: &args.branches,
-                wants_history: args.additions().iter().any(|name| name == Addition::HISTORY),
+                wants_history: args.named_additions().iter().any(|name| name == Addition::HISTORY),
                 includes_enqueue: !args.no_enqueue_function,
                 is_portable: args.portable,
             };
@@ -201,7 +223,6 @@ async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Res
         let printer = Printer {
             url: url.as_ref(),
             named: &args.add,
-            configured: &args.configured.additions,
             includes_enqueue: !args.no_enqueue_function,
             is_portable: args.portable,
         };
@@ -214,7 +235,13 @@ async fn run_one(target: &Target, args: &Args, branches: Option<&Wanted>) -> Res
     }
 
     target.require_url()?;
-    let goal = Goal { target, additions: &args.additions(), options: &args.schema, branches };
+    let goal = Goal {
+        target,
+        additions: &args.named_additions(),
+        options: &args.schema,
+        is_lean: args.lean,
+        branches,
+    };
     let database = if args.check || args.dry_run { target.offline()? } else { target.open_or_create()? };
     let mut plan = Plan::load(&database, goal).await?;
     if args.check {

@@ -30,6 +30,7 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
             return Err(file.unknown_key(entry, known.iter().map(String::as_str)));
         };
         if key.is_for_migrate() && entry.value == Value::List(Vec::new()) {
+            file_values.push(FileValue { key, text: String::new() });
             continue;
         }
         let option = key.find_option(command);
@@ -44,6 +45,10 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
 /// Replaces the command's defaults with the file's values.
 pub(crate) fn with_defaults(mut command: Command, file_values: &[FileValue]) -> Command {
     for value in file_values {
+        // An option cannot have an empty list as its default.
+        if value.key.is_for_migrate() && value.text.is_empty() {
+            continue;
+        }
         if command.get_arguments().any(|option| option.get_id() == value.key.option) {
             command = set_default(command, value);
             continue;

@@ -34,6 +34,8 @@ pub(crate) struct Configuration {
     pub(crate) outbox_names: Vec<String>,
     /// The name of the one outbox among many that the command works on.
     pub(crate) outbox: Option<String>,
+    /// The file's `migrate.add`, which `sources` lacks if it is empty or `--add` overrides it.
+    pub(crate) additions_in_file: Option<Vec<String>>,
     /// The path of the configuration file.
     file: Option<String>,
     /// Whether the file was found in the working directory, as opposed to being named.
@@ -57,11 +59,14 @@ impl Configuration {
         let is_replaced = sources.is_on_command_line("to") || sources.is_on_command_line("to_file");
         let file_has_destinations = (has_to && !is_replaced) || (file.is_some() && !routing.is_empty());
         let to_in_file = in_file.get("to").cloned();
+        let additions_in_file =
+            in_file.get("add").map(|names| names.split_terminator(',').map(str::to_owned).collect());
         Self {
             sources,
             routing,
             outbox_names: Vec::new(),
             outbox,
+            additions_in_file,
             file: file.map(|file| file.name.clone()),
             is_file_implicit: file.is_some_and(|file| file.is_implicit),
             file_has_destinations,
@@ -165,6 +170,9 @@ impl Configuration {
             // output is used as a configuration file.
             if key.name == "idle_poll" && self.has_outboxes() && !self.sources.is_set(key.name) {
                 line = line.map(|line| format!("# {line}"));
+            }
+            if key.name == "add" && self.additions_in_file.as_ref().is_some_and(Vec::is_empty) {
+                line = Some("add = []  # file".to_owned());
             }
             output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
         }

@@ -33,9 +33,10 @@ pub(super) fn open(
     options.partition = schema.partition.map(Period::mysql);
     options.lanes = schema.lanes.unwrap_or(options.lanes);
     options.payload = match schema.payload {
-        Some(Layout::Binary) => Payload::Binary,
-        Some(Layout::Json) | None => Payload::Json,
+        Some(Layout::Binary) | None => Payload::Binary,
+        Some(Layout::Json) => Payload::Json,
     };
+    options.additions = settings.initial_additions();
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);
     options.statement_timeout =
         settings.query_timeout.unwrap_or(settings.limit_timeout(options.statement_timeout));

@@ -37,6 +37,7 @@ pub(super) fn open(
     options.listen_url = listen.url().map(str::to_owned);
     options.listen_url_file = listen.url_file();
     options.partition = schema.partition.map(Period::postgres);
+    options.additions = settings.initial_additions();
     options.wake_trigger = schema.wake_trigger;
     options.lanes = schema.lanes.unwrap_or(options.lanes);
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);

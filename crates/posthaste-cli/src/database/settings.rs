@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use posthaste::Migration;
 use posthaste::internal::partitions;
+use posthaste::internal::schema::default_additions;
 use posthaste_connect::pasted::unquote;
 
 use super::url::DatabaseUrl;
@@ -20,6 +21,8 @@ pub(super) const MYSQL: &str = "MySQL";
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) schema: SchemaArgs,
+    /// The additions of a new outbox. `None` stands for the default ones.
+    pub(crate) additions: Option<Vec<String>>,
     pub(crate) listen: ListenArgs,
     /// The relay's lease duration. Database calls must time out before it expires.
     pub(crate) lease: Option<Duration>,
@@ -35,7 +38,7 @@ pub(crate) struct SchemaArgs {
     #[arg(long, value_enum, value_name = "LENGTH", conflicts_with = "inbox_only")]
     pub(crate) partition: Option<Period>,
 
-    /// MySQL: how payloads are stored. `json` rewrites them, and `binary` keeps their bytes [default: json]
+    /// MySQL: how payloads are stored. `json` rewrites them, and `binary` keeps their bytes [default: binary]
     #[arg(long, value_enum, value_name = "LAYOUT", conflicts_with = "inbox_only")]
     pub(crate) payload: Option<Layout>,
 
@@ -146,6 +149,11 @@ impl ListenArgs {
 const INBOX_MIGRATION: &str = "inbox";
 
 impl Settings {
+    /// The additions with which a new outbox is created.
+    pub(crate) fn initial_additions(&self) -> Vec<String> {
+        self.additions.clone().unwrap_or_else(default_additions)
+    }
+
     /// Caps a database timeout at half of the relay's lease.
     pub(super) fn limit_timeout(&self, timeout: Duration) -> Duration {
         self.lease.map_or(timeout, |lease| timeout.min(lease / 2))

@@ -12,6 +12,7 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 use super::handle::{Database, Kind};
 use super::pools::Pools;
 use super::producer::{Producer, Submission, WRITE_FAILED};
+use super::settings::Settings;
 use crate::failure::Failure;
 use crate::ndjson::Input;
 
@@ -22,17 +23,22 @@ pub(super) fn open(
     path: &Path,
     table: &str,
     create: bool,
-    query_timeout: Option<Duration>,
+    settings: &Settings,
     pools: Option<&Pools>,
 ) -> Result<Database, Failure> {
-    let mut options = SqliteOptions::default().table(table).create(create);
-    options.time_limit = query_timeout.unwrap_or(options.time_limit);
-    let store = store(path, options, pools)?;
+    let store = store(path, options(table, settings).create(create), pools)?;
     if !create && !path.exists() {
         let text = format!("there is no database file {}", path.display());
         return Err(Error::new(ErrorKind::NotMigrated, text).into());
     }
     Ok(Database::new(Arc::new(store), Kind::Sqlite))
+}
+
+fn options(table: &str, settings: &Settings) -> SqliteOptions {
+    let mut options = SqliteOptions::default().table(table);
+    options.additions = settings.initial_additions();
+    options.time_limit = settings.query_timeout.unwrap_or(options.time_limit);
+    options
 }
 
 /// A store whose file need not exist.
@@ -48,8 +54,8 @@ pub(crate) fn store(
 }
 
 /// A database whose file need not exist, and is not created.
-pub(super) fn unopened(path: &Path, table: &str) -> Result<Database, Error> {
-    let store = SqliteStore::open(path, SqliteOptions::default().table(table).create(false))?;
+pub(super) fn unopened(path: &Path, table: &str, settings: &Settings) -> Result<Database, Error> {
+    let store = SqliteStore::open(path, options(table, settings))?;
     Ok(Database::new(Arc::new(store), Kind::Sqlite))
 }
 

@@ -32,14 +32,13 @@ use crate::table::text_column::TextColumn;
 use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null, text, uuid};
 use crate::table::{Table, statements};
 
-const UNKNOWN_COLUMN: u16 = 1054;
 const OPERATION: &str = "renewing the lease";
 const SHORTENING: &str = "shortening leases";
 
 statements! {
     struct Sql {
         lane_counts, owned_lanes, live_relays, registered_destinations, register_destination, create_lane_rows, renew,
-        renew_with_report, release_lanes, lock_owned_lanes, release_all_lanes, delete_relay, paused_destinations,
+        release_lanes, lock_owned_lanes, release_all_lanes, delete_relay, paused_destinations,
         shorten_lease,
     }
 }
@@ -98,8 +97,6 @@ impl Leaser {
             let renewed = self.renew(&mut session, request, report).await;
             match session.finish(renewed).await {
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
-                // The column for reports may have been dropped just now.
-                Err(failure) if failure.code() == Some(UNKNOWN_COLUMN) && attempts == 1 => {}
                 Err(failure) if failure.is_refused_text() && attempts < MAX_ATTEMPTS => {
                     self.was_name_refused.store(true, Ordering::Relaxed);
                 }
@@ -128,6 +125,7 @@ impl Leaser {
             ("duration", int(-micros(waiting::EXPIRED_FOR))),
             ("destinations", bytes(waiting::MARKER.as_bytes())),
             ("unrouted", int(0)),
+            ("report", null()),
         ]);
         self.table.execute(Purpose::Lease, "registering the relay", &sql).await.map(drop)
     }
@@ -163,8 +161,7 @@ impl Leaser {
 
         let relay_id = ("relay", uuid(request.relay.0));
         let json = report.and_then(|report| encode_report(report, request.duration));
-        let renew = if state.has_reports { &self.sql.renew_with_report } else { &self.sql.renew };
-        let renew = renew.bind(&[
+        let renew = self.sql.renew.bind(&[
             ("report", json.map_or_else(null, |json| bytes(json.as_bytes()))),
             relay_id.clone(),
             ("name", text(&name)),
@@ -246,14 +243,10 @@ impl Leaser {
 
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
         let total = first(&counts, "total")?;
-        let has_reports = live
-            .first()
-            .is_some_and(|row| row.columns_ref().iter().any(|column| column.name_ref() == b"report"));
         let relays = live_relays(&live)?;
-        let stored_report = if has_reports { report } else { None };
-        let shares = shares(request, stored_report, total, &relays);
+        let shares = shares(request, report, total, &relays);
         let rows_per_lane = first(&counts, "rows_of_lane")?;
-        let state = LeaseState { own, total, has_reports, live: list(ids.map(uuid)), shares, rows_per_lane };
+        let state = LeaseState { own, total, live: list(ids.map(uuid)), shares, rows_per_lane };
         let overlong = self.watch.check(&relays, request.duration);
         Ok((state, overlong))
     }
@@ -337,12 +330,11 @@ fn lanes_to_release(request: &LeaseRequest, own: &Lanes) -> Lanes {
 fn live_relays(rows: &[Row]) -> Result<Vec<LiveRelay>, Failure> {
     let mut relays = Vec::new();
     for row in rows {
-        let Some(lease_left) = get(row, "lease_left")? else { continue };
         relays.push(LiveRelay {
             id: get_uuid(row, "id")?.to_string(),
             name: lossy(get(row, "name")?),
             destinations: get::<String>(row, "destinations")?.split(',').map(str::to_owned).collect(),
-            lease_left: duration(lease_left),
+            lease_left: duration(get(row, "lease_left")?),
             expiry: get(row, "expiry")?,
             report: get(row, "report").ok().flatten(),
         });

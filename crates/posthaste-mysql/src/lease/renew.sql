@@ -1,5 +1,5 @@
--- Renews the lease by writing one narrow row.
-INSERT INTO {outbox_relay} (id, name, leased_until, destinations, unrouted)
-VALUES (:relay, :name, NOW(6) + INTERVAL :duration MICROSECOND, :destinations, :unrouted)
+-- Renews the lease and stores the relay's report, by writing one row.
+INSERT INTO {outbox_relay} (id, name, leased_until, destinations, unrouted, report)
+VALUES (:relay, :name, NOW(6) + INTERVAL :duration MICROSECOND, :destinations, :unrouted, :report)
 ON DUPLICATE KEY UPDATE name = :name, leased_until = NOW(6) + INTERVAL :duration MICROSECOND,
-    destinations = :destinations, unrouted = :unrouted
+    destinations = :destinations, unrouted = :unrouted, report = :report

@@ -1,4 +1,4 @@
-//! Optional schema additions. Indexes are built without blocking writes.
+//! Named schema additions. Indexes are built without blocking writes.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use posthaste::{Addition, Admin, Error, ErrorKind};
 use crate::connection::{Purpose, get};
 use crate::error::Failure;
 use crate::schema::catalog::Catalog;
-use crate::schema::{enqueue_procedure, history, layout, relay_health, sequence};
+use crate::schema::{enqueue_procedure, history, relay_health, sequence};
 use crate::table::{Order, Table};
 
 struct Index {
@@ -19,14 +19,14 @@ struct Index {
 
 const INDEXES: [Index; 3] = [
     Index {
-        addition: Addition::IDEMPOTENCY_KEY_INDEX,
-        name: "posthaste_by_idempotency_key",
-        columns: "idempotency_key",
-    },
-    Index {
         addition: Addition::AGGREGATE_INDEX,
         name: "posthaste_by_aggregate",
         columns: "aggregate_type, aggregate_id, id",
+    },
+    Index {
+        addition: Addition::IDEMPOTENCY_KEY_INDEX,
+        name: "posthaste_by_idempotency_key",
+        columns: "idempotency_key",
     },
     Index { addition: Addition::TIME_INDEX, name: "posthaste_by_time", columns: "created_at, id" },
 ];
@@ -41,15 +41,20 @@ pub(super) fn index_names() -> [&'static str; 3] {
     INDEXES.map(|index| index.name)
 }
 
-/// A repeatable script that creates the index of an addition, if it is an index.
-pub(crate) fn index_sql(table: &Table, addition: &str) -> Option<String> {
-    let index = INDEXES.iter().find(|index| index.addition == addition)?;
-    let exists = format!(
-        "EXISTS (SELECT 1 FROM information_schema.STATISTICS\n    WHERE {} AND INDEX_NAME = '{}')",
-        layout::catalog_condition(&table.name, ""),
-        index.name
-    );
-    Some(layout::run_unless(&exists, &add_index(table, index)))
+/// The definitions that give a table these additions in its `CREATE TABLE`, each after a comma. That statement leaves an
+/// existing table unchanged.
+pub(super) fn initial_definitions(names: &[impl AsRef<str>]) -> String {
+    let is_wanted = |addition: &str| names.iter().any(|name| name.as_ref() == addition);
+    let wanted = INDEXES.iter().filter(|index| is_wanted(index.addition));
+    let indexes = wanted.map(|Index { name, columns, .. }| format!("KEY {name} ({columns})"));
+    let history = is_wanted(Addition::HISTORY).then(history::definition);
+
+    let mut definitions = String::new();
+    for definition in indexes.chain(history) {
+        definitions.push_str(",\n    ");
+        definitions.push_str(&definition);
+    }
+    definitions
 }
 
 /// With `LOCK=NONE`, a server that would have to block writes refuses instead.
@@ -63,7 +68,8 @@ pub(crate) async fn list(table: &Table, catalog: &Catalog) -> Result<Vec<Additio
     let mut additions = INDEXES.map(|index| Addition::new(index.addition, exists(index.name))).to_vec();
     additions.push(enqueue_procedure::status(table).await?);
     additions.push(Addition::new(Addition::SEQUENCE, Order::decode(&rows) == Order::Sequence));
-    additions.push(relay_health::status(table, catalog).await?);
+    let has_relay_health = relay_health::find_column(table, catalog).await? == Some(true);
+    additions.push(Addition::new(Addition::RELAY_HEALTH, has_relay_health));
     additions.push(Addition::new(Addition::HISTORY, crate::history::is_installed(table).await?));
     Ok(additions)
 }
@@ -88,15 +94,6 @@ pub(crate) async fn apply(
         return Ok(false);
     }
     add_to_table(table, name).await
-}
-
-/// Adds the history only if the server can do that without rebuilding a table that has rows. It tries once.
-pub(crate) async fn add_history_instantly(table: &Table) -> Result<(), Error> {
-    let added = async {
-        let mut session = table.connections.dedicated(table.timeout, LOCK_TIMEOUT).await?;
-        history::add_instantly(table, &mut session).await
-    };
-    added.await.map_err(|failure| failure.into_error("adding history", &format!("ALTER on {}", table.name)))
 }
 
 /// Adds an index, the sequence or the history to the message table. It retries while the table is locked.

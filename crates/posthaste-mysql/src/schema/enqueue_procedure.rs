@@ -29,9 +29,9 @@ enum Procedure {
 
 statements! { struct Sql { find_procedure, procedure_grants } }
 
-/// The statement that creates the procedure unless it exists.
-pub(crate) fn repeatable_sql(table: &Table) -> String {
-    create_sql(table, IF_NOT_EXISTS)
+/// The script that creates the procedure unless it exists.
+pub(crate) fn script(table: &Table) -> String {
+    format!("DELIMITER //\n{} //\nDELIMITER ;\n", create_sql(table, IF_NOT_EXISTS))
 }
 
 pub(crate) async fn status(table: &Table) -> Result<Addition, Error> {

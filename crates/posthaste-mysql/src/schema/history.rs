@@ -30,22 +30,16 @@ pub(super) async fn add(table: &Table, session: &mut Session) -> Result<(), Fail
     Ok(())
 }
 
-/// As [`add`], but it fails if rows would have to be copied.
-pub(super) async fn add_instantly(table: &Table, session: &mut Session) -> Result<(), Failure> {
-    if session.rows(&format!("SELECT 1 FROM {} LIMIT 1", table.name)).await?.is_empty() {
-        return add(table, session).await;
-    }
-
-    session.query(&format!("ALTER TABLE {} {}, ALGORITHM=INSTANT", table.name, clause())).await?;
-    table.history.forget();
-    Ok(())
-}
-
 /// Gives a new branch the column if its outbox has it. A grant on the column can be copied only if the column exists.
 pub(super) async fn inherit(session: &mut Session, outbox: &Table, branch: &Table) -> Result<(), Failure> {
     if session.rows(&column_query(outbox)).await?.is_empty() { Ok(()) } else { add(branch, session).await }
 }
 
+/// The column's name and type.
+pub(super) fn definition() -> String {
+    format!("{COLUMN} MEDIUMBLOB NULL COMMENT '{COLUMN_COMMENT}'")
+}
+
 fn clause() -> String {
-    format!("ADD COLUMN {COLUMN} MEDIUMBLOB NULL COMMENT '{COLUMN_COMMENT}'")
+    format!("ADD COLUMN {}", definition())
 }

@@ -4,6 +4,7 @@ use posthaste::internal::Advise;
 use posthaste::{Error, ErrorKind};
 
 use crate::options::{MySqlOptions, Payload};
+use crate::schema::additions;
 use crate::table::value::text;
 use posthaste::dialect::MySqlTable;
 
@@ -87,6 +88,7 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
         .map(|(name, definition)| format!("    {name} {}", stored(definition)))
         .collect();
     let indexes = SEQUENCE_INDEXES.map(|(name, columns)| format!("    KEY {name} ({columns})"));
+    let indexes = indexes.join(",\n") + &additions::initial_definitions(&options.additions);
     let partition = match options.partition {
         None => "",
         Some(_) => "\nPARTITION BY RANGE (created_ts) (PARTITION pmax VALUES LESS THAN MAXVALUE)",
@@ -101,7 +103,7 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
         ("{new_id}", NEW_ID),
         ("{payload}", payload),
         ("{columns}", &columns.join(",\n")),
-        ("{indexes}", &indexes.join(",\n")),
+        ("{indexes}", &indexes),
         ("{partition}", partition),
         ("{lane_rows}", &lanes.join(", ")),
     ]
@@ -341,7 +343,7 @@ mod tests {
                 assert!(sql.contains("(-1), (0), (1), (2)"), "{sql}");
                 assert_eq!(sql.contains("PARTITION BY"), partition.is_some(), "{sql}");
                 assert_eq!(sql.contains("LONGBLOB"), payload == Payload::Binary, "{sql}");
-                assert!(sql.contains("AUTO_INCREMENT") && !sql.contains("created_at, id)"), "{sql}");
+                assert!(sql.contains("AUTO_INCREMENT") && !sql.contains(", created_at, id)"), "{sql}");
                 let statements = statements(&sql);
                 assert_eq!(statements.len(), 6, "{statements:#?}");
                 assert!(

@@ -10,17 +10,17 @@ use posthaste::dialect::RESTORE_MIGRATION;
 use posthaste::internal::Advise;
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::schema::{ALL_VERSIONS, DESTINATIONS, INBOX, NEWEST, OUTBOX, check_version};
-use posthaste::{Error, ErrorKind, Migration};
+use posthaste::{Addition, Error, ErrorKind, Migration};
 
 use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
 use crate::grants::inherit;
-use crate::options::{MySqlOptions, Origin, Payload};
+use crate::options::MySqlOptions;
 use crate::schema::alter::alter;
 use crate::schema::catalog::{Catalog, foreign_side_table};
 use crate::schema::layout::{self, Definition};
 use crate::schema::restore::LaneRows;
-use crate::schema::{enqueue_procedure, history};
+use crate::schema::{additions, enqueue_procedure, history, relay_health};
 use crate::table::value::{int, text};
 use crate::table::{OrderCache, Table, statements};
 
@@ -47,6 +47,24 @@ impl State {
     fn adoption(&self, lanes: u16) -> Vec<String> {
         let definition = self.outbox.as_ref().filter(|_| !self.versions.contains(&OUTBOX));
         definition.map_or_default(|definition| definition.changes(lanes))
+    }
+}
+
+/// Runs a statement of a migration. It omits the parts of a new table that do not fit in the server's pages.
+async fn run_statement(session: &mut Session, mut statement: String) -> Result<(), Failure> {
+    let aggregate_index = additions::initial_definitions(&[Addition::AGGREGATE_INDEX]);
+    loop {
+        let Err(failure) = session.query(&statement).await else { return Ok(()) };
+        let too_large = match failure.code() {
+            // An interrupted migration has already added the column.
+            Some(1060) => return Ok(()),
+            // A row of this format does not fit in pages smaller than 16 kB.
+            Some(1118) if statement.contains(ROW_FORMAT) => ROW_FORMAT,
+            // A key of this index does not fit in pages of 4 kB.
+            Some(1071) if statement.contains(&aggregate_index) => &aggregate_index,
+            _ => return Err(failure),
+        };
+        statement = statement.replace(too_large, "");
     }
 }
 
@@ -80,12 +98,9 @@ impl Schema {
         }
     }
 
-    /// The migrations for a service's start. They prefer the binary layout, and adopt no table.
+    /// The migrations for a service's start, which adopt no table.
     pub(crate) fn for_startup(&self) -> Self {
-        let options = match self.options.payload_origin {
-            Origin::Default => self.options.clone().payload(Payload::Binary),
-            Origin::Explicit => self.options.clone(),
-        };
+        let options = self.options.clone();
         Self {
             may_adopt: false,
             ..Self::new(&self.table, options, &self.catalog, &self.lane_rows, &self.order)
@@ -98,10 +113,12 @@ impl Schema {
             let sql = format!("{sql}\n{};\n", self.record_sql(version, name));
             Migration { version, name: name.to_owned(), sql }
         };
+        let destinations = layout::repeatable_destinations(&self.table.name);
+        let relay_health = relay_health::repeatable_sql(&self.table);
         vec![
             recorded(OUTBOX, "outbox", layout::outbox(&self.table.name, &self.options)),
             recorded(INBOX, "inbox", layout::inbox(&self.table.name)),
-            recorded(DESTINATIONS, "destinations", layout::repeatable_destinations(&self.table.name)),
+            recorded(DESTINATIONS, "destinations", format!("{destinations}\n{relay_health}")),
         ]
     }
 
@@ -215,17 +232,10 @@ impl Schema {
         if migration.version == DESTINATIONS {
             // Without prepared statements, which some proxies refuse.
             statements = layout::statements(&layout::destinations(&self.table.name));
+            statements.push(relay_health::add_column_sql(&self.table));
         }
         for statement in statements {
-            match session.query(&statement).await {
-                // 1060: an interrupted migration has already added the column.
-                Err(failure) if failure.code() == Some(1060) => {}
-                // 1118: a row of this format does not fit in pages smaller than 16 kB.
-                Err(failure) if failure.code() == Some(1118) && statement.contains(ROW_FORMAT) => {
-                    session.query(&statement.replace(ROW_FORMAT, "")).await?;
-                }
-                other => drop(other?),
-            }
+            run_statement(session, statement).await?;
         }
         if migration.version == OUTBOX {
             self.adopt(session).await?;
@@ -341,14 +351,5 @@ impl Schema {
         let state = self.state(&mut session).await;
         let state = self.table.finish(session, CHECKING, state).await?;
         Ok(state.adoption(self.options.lanes))
-    }
-
-    /// Whether the payload column has MySQL's `JSON` type.
-    pub(crate) async fn rewrites_payloads(&self) -> Result<bool, Error> {
-        let timeout = self.options.migration_timeout;
-        let error = |failure| self.table.error(CHECKING, failure);
-        let mut session = self.table.connections.dedicated(timeout, timeout).await.map_err(error)?;
-        let definition = self.catalog.definition(&mut session).await.map_err(error)?.unwrap_or_default();
-        Ok(definition.columns.iter().any(|(name, kind)| name == "payload" && kind == "json"))
     }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use posthaste::Error;
 use posthaste::internal::schema::LISTING;
-use posthaste::{Addition, Error};
 
 use crate::connection::{Purpose, get};
 use crate::schema::catalog::Catalog;
@@ -19,20 +19,21 @@ pub(crate) fn repeatable_sql(table: &Table) -> String {
     layout::unless_column_exists(&table.name, "relay", "report", &add_column_sql(table))
 }
 
-fn add_column_sql(table: &Table) -> String {
+pub(super) fn add_column_sql(table: &Table) -> String {
     format!("ALTER TABLE {} ADD COLUMN report MEDIUMBLOB NULL", table.name.qualified("relay"))
 }
 
-pub(crate) async fn status(table: &Table, catalog: &Catalog) -> Result<Addition, Error> {
+/// Whether the table of relays has the column, or `None` if that table is missing or hidden from this user.
+pub(crate) async fn find_column(table: &Table, catalog: &Catalog) -> Result<Option<bool>, Error> {
     let sql = catalog.columns_sql("relay");
     let columns = table.query(Purpose::Other, LISTING, &sql).await?;
     let exists = columns.iter().any(|row| get::<String>(row, "name").is_ok_and(|name| name == "report"));
-    Ok(Addition::new(Addition::RELAY_HEALTH, exists))
+    Ok((!columns.is_empty()).then_some(exists))
 }
 
 /// Returns `false`, without taking a lock, if the column exists.
 pub(crate) async fn add(table: &Table, catalog: &Catalog, timeout: Duration) -> Result<bool, Error> {
-    if status(table, catalog).await?.applied {
+    if find_column(table, catalog).await? == Some(true) {
         return Ok(false);
     }
     let added = async {
@@ -44,12 +45,5 @@ pub(crate) async fn add(table: &Table, catalog: &Catalog, timeout: Duration) -> 
         Ok(_) => Ok(true),
         Err(failure) if failure.code() == Some(DUPLICATE_COLUMN) => Ok(false),
         Err(failure) => Err(failure.into_error("adding relay-health", &grants)),
-    }
-}
-
-/// Like [`add`], for a migration, which succeeds without it.
-pub(crate) async fn add_or_warn(table: &Table, catalog: &Catalog, timeout: Duration) {
-    if let Err(error) = add(table, catalog, timeout).await {
-        tracing::warn!(%error, "relay-health was not added; relays work without it");
     }
 }

@@ -24,7 +24,7 @@ impl Admin for MySqlStore {
     /// Also adds the missing columns and indexes to a velmie/outbox table, and creates the first partitions of a
     /// partitioned one. If it is interrupted, run it again.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        self.0.migrate(&self.0.schema).await
+        self.migrate_with(&self.0.schema).await
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {

@@ -11,6 +11,7 @@ use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::{Counts, Overdue};
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::pending::PendingIndexes;
+use posthaste::internal::relay_health;
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
 use posthaste::{Addition, Admin, Error, MessageId, Migration, RelayId};
 use tokio::time::{Instant, sleep};
@@ -20,7 +21,7 @@ use super::handle::MySqlStore;
 use crate::maintenance::partitions::{PartitionPlan, PartitionReport};
 use crate::ops::{follow, stats};
 use crate::options::Partition;
-use crate::schema::{self, additions, enqueue_procedure, layout, relay_health, uninstall};
+use crate::schema::{self, enqueue_procedure, layout, uninstall};
 use crate::{fan_out, grants, history};
 
 /// How long `posthaste partitions` waits for another maintainer, whose plan may differ from its own.
@@ -103,8 +104,8 @@ impl Backend for MySqlStore {
         discovery::shares_server_with(&self.0.table, &other.0.table).await
     }
 
-    async fn changes_payloads(&self) -> Result<bool, Error> {
-        self.rewrites_payloads().await
+    async fn lacks_relay_health(&self) -> Result<bool, Error> {
+        Ok(schema::relay_health::find_column(&self.0.table, &self.0.catalog).await? == Some(false))
     }
 
     async fn other_roles(&self) -> Result<Vec<Role>, Error> {
@@ -138,14 +139,7 @@ impl Backend for MySqlStore {
     }
 
     async fn migrate_at_startup(&self) -> Result<Vec<Migration>, Error> {
-        self.0.migrate(&self.0.schema.for_startup()).await
-    }
-
-    async fn add_at_startup(&self, name: &str) -> Result<(), Error> {
-        if name == Addition::HISTORY {
-            return additions::add_history_instantly(&self.0.table).await;
-        }
-        self.apply_addition(name).await.map(drop)
+        self.migrate_with(&self.0.schema.for_startup()).await
     }
 
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
@@ -157,16 +151,16 @@ impl Backend for MySqlStore {
         destination: &str,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Migration>, Error> {
-        let jobs = self.open_branch(destination)?.0;
-        let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(&self.0.table), notes).await?;
-        relay_health::add_or_warn(&jobs.table, &jobs.catalog, jobs.options.migration_timeout).await;
+        let branch = self.open_branch(destination)?;
+        let applied = branch.0.schema.migrate_inheriting(&ALL_VERSIONS, Some(&self.0.table), notes).await?;
+        relay_health::add_if_missing(&branch).await?;
         Ok(applied)
     }
 
-    fn schema_script(&self, mut options: ScriptOptions<'_>) -> Result<String, Error> {
+    fn schema_script(&self, mut options: ScriptOptions) -> Result<String, Error> {
         // The uninstall script could not drop the procedure of a branch without knowing its name.
         options.includes_enqueue &= !self.0.table.is_branch;
-        let script = options.compose(self.migration_sql(), |name| self.addition_script(name));
+        let script = options.compose(self.migration_sql(), enqueue_procedure::script(&self.0.table));
         if options.is_portable && !options.is_inbox_only {
             return Ok(format!("{}\n{script}", layout::refuse_foreign_table(&self.0.table.name)));
         }
@@ -175,12 +169,10 @@ impl Backend for MySqlStore {
 
     fn addition_script(&self, name: &str) -> Option<String> {
         match name {
-            Addition::RELAY_HEALTH => Some(self.relay_health_sql()),
-            Addition::ENQUEUE_FUNCTION => {
-                Some(format!("DELIMITER //\n{} //\nDELIMITER ;\n", self.enqueue_procedure_sql()))
-            }
+            Addition::RELAY_HEALTH => Some(schema::relay_health::repeatable_sql(&self.0.table)),
+            Addition::ENQUEUE_FUNCTION => Some(enqueue_procedure::script(&self.0.table)),
             Addition::HISTORY => Some(schema::history::repeatable_sql(&self.0.table)),
-            _ => additions::index_sql(&self.0.table, name),
+            _ => None,
         }
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
 use posthaste::internal::partitions::ExpiredCopies;
-use posthaste::internal::schema::INBOX;
+use posthaste::internal::relay_health;
+use posthaste::internal::schema::{ALL_VERSIONS, INBOX};
 use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 
 use crate::fan_out;
@@ -16,7 +17,7 @@ use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition, Payload};
 use crate::pool::MySqlPool;
-use crate::schema::{enqueue_procedure, relay_health};
+use crate::schema::Schema;
 use crate::store::jobs::Jobs;
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share its connections, and so can the stores of a
@@ -127,28 +128,6 @@ impl MySqlStore {
     /// This method is cancel safe.
     pub async fn changes_to_adopt(&self) -> Result<Vec<String>, Error> {
         self.0.schema.changes().await
-    }
-
-    /// Whether payloads are stored in MySQL's `JSON` type, which reorders keys and rounds long numbers. MariaDB stores
-    /// JSON unchanged.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Unavailable`](posthaste::ErrorKind::Unavailable) if the server cannot be reached.
-    pub async fn rewrites_payloads(&self) -> Result<bool, Error> {
-        self.0.schema.rewrites_payloads().await
-    }
-
-    /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons
-    /// and must be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
-    pub fn enqueue_procedure_sql(&self) -> String {
-        enqueue_procedure::repeatable_sql(&self.0.table)
-    }
-
-    /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration
-    /// tools. They need one connection, and can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does
-    /// not include them.
-    pub fn relay_health_sql(&self) -> String {
-        relay_health::repeatable_sql(&self.0.table)
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
@@ -282,15 +261,28 @@ impl MySqlStore {
         partitions::current_interval(&self.0.table, &self.0.catalog).await
     }
 
+    /// Applies the migrations of `schema`, and what follows them.
+    pub(super) async fn migrate_with(&self, schema: &Schema) -> Result<Vec<Migration>, Error> {
+        let Jobs { table, catalog, options, .. } = &*self.0;
+        let applied = schema.migrate(&ALL_VERSIONS).await?;
+        if !applied.is_empty()
+            && let Some(every) = options.partition
+        {
+            partitions::create_first(table, catalog, every).await?;
+        }
+        relay_health::add_missing(Arc::new(self.clone())).await?;
+        Ok(applied)
+    }
+
     /// The store of a branch, in this store's pool. A branch stores payloads as bytes, so the server cannot rewrite
-    /// them.
+    /// them. It takes its additions from the outbox, and not from the options.
     pub(super) fn open_branch(&self, destination: &str) -> Result<Self, Error> {
         let jobs = &self.0;
         let table = fan_out::table_of(&jobs.table, destination)?.qualified("");
         let branch = jobs.branches.get(&table, || {
             let options = MySqlOptions { partition: None, payload: Payload::Binary, ..jobs.options.clone() };
             jobs.table.connections.start_sharing();
-            let store = Self::in_pool(options.table(&table), &jobs.pool)?;
+            let store = Self::in_pool(options.additions(&[]).table(&table), &jobs.pool)?;
             Ok(store.0)
         })?;
         Ok(Self(branch))

@@ -5,17 +5,16 @@ use std::sync::Arc;
 use posthaste::dialect::MySqlTable;
 use posthaste::fan_out::OpenBranches;
 use posthaste::internal::maintenance::Maintenance;
-use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::internal::sweep::Sweeper;
-use posthaste::{Error, Inbox, Migration, Outbox, Waker};
+use posthaste::{Error, Inbox, Outbox, Waker};
 
 use crate::lease::Leaser;
-use crate::maintenance::{Deleter, Settled, Warnings, partitions};
+use crate::maintenance::{Deleter, Settled, Warnings};
 use crate::ops::repair::Repairer;
 use crate::options::MySqlOptions;
 use crate::pool::MySqlPool;
 use crate::read::{LargeJson, Reader};
-use crate::schema::{Catalog, LaneRows, Schema, relay_health};
+use crate::schema::{Catalog, LaneRows, Schema};
 use crate::settle::Settler;
 use crate::table::{OrderCache, Table};
 
@@ -78,18 +77,5 @@ impl Jobs {
             pool: pool.clone(),
             branches: OpenBranches::default(),
         })
-    }
-
-    /// Applies the migrations of `schema`, and what follows them.
-    pub(super) async fn migrate(&self, schema: &Schema) -> Result<Vec<Migration>, Error> {
-        let Self { table, catalog, options, .. } = self;
-        let applied = schema.migrate(&ALL_VERSIONS).await?;
-        if !applied.is_empty()
-            && let Some(every) = options.partition
-        {
-            partitions::create_first(table, catalog, every).await?;
-        }
-        relay_health::add_or_warn(table, catalog, options.migration_timeout).await;
-        Ok(applied)
     }
 }

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use async_trait::async_trait;
 use posthaste::dialect::Selection;
 use posthaste::fan_out::FanOutSupport;
-use posthaste::internal::backend;
 use posthaste::internal::refused_outcome;
+use posthaste::internal::{backend, relay_health};
 use posthaste::{
     BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RecordRef, RelayId,
     RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
@@ -22,7 +22,8 @@ impl Store for MySqlStore {
     }
 
     async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
-        self.0.leaser.lease(request, Some(report)).await
+        let renewed = self.0.leaser.lease(request, Some(report)).await;
+        relay_health::explain(self, renewed).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {

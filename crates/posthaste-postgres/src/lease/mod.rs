@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use posthaste::dialect::missing_rows;
@@ -15,7 +14,6 @@ use posthaste::internal::truncate::MAX_NAME_CHARS;
 use posthaste::internal::waiting;
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
 use posthaste_connect::pool::lease_time_limit;
-use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use uuid::Uuid;
@@ -29,7 +27,7 @@ use crate::table::{Table, statements};
 use crate::wake::IdleFlag;
 
 statements! {
-    renew, renew_with_report, lock_held_lanes, live_relays, register_destinations, release_lanes, lock_free_lanes,
+    renew, lock_held_lanes, live_relays, register_destinations, release_lanes, lock_free_lanes,
     acquire_lanes, held_lanes, release_all_lanes, delete_relay, paused_destinations,
     shorten_lease;
     fragments: lane_conflict
@@ -47,20 +45,11 @@ pub(crate) struct Leaser {
     watch: LeaseWatch,
     row_security: Arc<RowSecurity>,
     idle_flag: Arc<IdleFlag>,
-    /// Whether the relay table had the column for reports at the last renewal.
-    has_reports: AtomicBool,
 }
 
 impl Leaser {
     pub(crate) fn new(table: Arc<Table>, row_security: Arc<RowSecurity>, idle_flag: Arc<IdleFlag>) -> Self {
-        Self {
-            sql: Sql::new(table.name()),
-            watch: LeaseWatch::default(),
-            table,
-            row_security,
-            idle_flag,
-            has_reports: AtomicBool::new(true),
-        }
+        Self { sql: Sql::new(table.name()), watch: LeaseWatch::default(), table, row_security, idle_flag }
     }
 
     /// Renews the lease and acquires free lanes, in one transaction. It locks the held lanes, locks free ones, and
@@ -99,6 +88,7 @@ impl Leaser {
             (&-micros(waiting::EXPIRED_FOR), Type::INT8),
             (&vec![waiting::MARKER], Type::TEXT_ARRAY),
             (&0_i64, Type::INT8),
+            (&None::<&str>, Type::TEXT),
         ];
         self.table.execute(Purpose::Lease, "registering the relay", &self.sql.renew, params).await.map(drop)
     }
@@ -155,24 +145,13 @@ impl Leaser {
         report: Option<&RelayReport>,
     ) -> Result<(Leases, Vec<Overlong>), Failure> {
         let client = session.client();
-        let mut has_reports = self.has_reports.load(Ordering::Relaxed);
         let json = report.and_then(|report| encode_report(report, request.duration));
-        let (rows, live) = match self.begin_and_renew(session, request, has_reports, json.as_deref()).await {
-            Err(Failure::Driver(error))
-                if has_reports && error.code() == Some(&SqlState::UNDEFINED_COLUMN) =>
-            {
-                has_reports = false;
-                client.batch_execute("ROLLBACK").await?;
-                self.begin_and_renew(session, request, has_reports, None).await?
-            }
-            renewed => renewed?,
-        };
+        let (rows, live) = self.begin_and_renew(session, request, json.as_deref()).await?;
 
         let first = rows.first().ok_or_else(|| Failure::no_row(OPERATION))?;
         self.check_tables(client, first).await?;
         let total = count(first.get("total"));
-        let stored_report = if has_reports { report } else { None };
-        let shares = shares(request, stored_report, total, &live);
+        let shares = shares(request, report, total, &live);
 
         let held: Vec<_> = rows.iter().enumerate().flat_map(|(index, row)| held_lanes(index, row)).collect();
         let is_kept = |lease: &LaneLease| {
@@ -200,7 +179,6 @@ impl Leaser {
         &self,
         session: &Session,
         request: &LeaseRequest,
-        has_reports: bool,
         report: Option<&str>,
     ) -> Result<(Vec<Row>, Vec<LiveRelay>), Failure> {
         let relay = request.relay.0;
@@ -218,11 +196,12 @@ impl Leaser {
             (&unrouted, Type::INT8),
             (&report, Type::TEXT),
         ];
-        let (sql, renew) =
-            if has_reports { (&self.sql.renew_with_report, renew) } else { (&self.sql.renew, &renew[..5]) };
         let lock: Params<'_> = &[(&relay, Type::UUID), (destinations, Type::TEXT_ARRAY)];
-        let queries =
-            [(sql.as_str(), renew), (&self.sql.lock_held_lanes, lock), (&self.sql.live_relays, &[])];
+        let queries = [
+            (self.sql.renew.as_str(), renew),
+            (&self.sql.lock_held_lanes, lock),
+            (&self.sql.live_relays, &[]),
+        ];
 
         // With many idle outboxes, planning these statements would be most of the server's work.
         let connections = self.table.connections();
@@ -230,9 +209,6 @@ impl Leaser {
         let results = session.begin(connections.begin_write(), &queries, should_prepare).await?;
         let [_renewed, held, live]: [Vec<Row>; 3] = results.try_into().unwrap_or_default();
 
-        if let Some(row) = live.first() {
-            self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
-        }
         let are_registered = held.iter().all(|row| row.get("is_registered"));
         if !are_registered {
             session.client().execute_typed(&self.sql.register_destinations, &lock[1..]).await?;

@@ -56,7 +56,7 @@ impl Fixture {
             connected.unwrap_or_else(|error| panic!("no PostgreSQL at {url}: {error}"));
         tokio::spawn(connection);
         let schema = format!("posthaste_test_{}", Uuid::new_v4().simple());
-        let options = PostgresOptions::new(url).table(format!("{schema}.outbox"));
+        let options = PostgresOptions::new(url).table(format!("{schema}.outbox")).additions(&[]);
         let options = partition.into_iter().fold(options, PostgresOptions::partition);
         let table = PostgresTable::parse(&options.table).unwrap();
         let store = PostgresStore::new(options.statement_timeout(TIMEOUT)).unwrap();

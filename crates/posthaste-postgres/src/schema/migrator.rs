@@ -19,7 +19,6 @@ use super::wake_trigger;
 use crate::connection::Purpose;
 use crate::error::Failure;
 use crate::grants::inherit;
-use crate::history::is_installed_in;
 use crate::options::PostgresOptions;
 use crate::table::{Table, statements};
 
@@ -151,10 +150,8 @@ impl Schema {
         if let Some(origin) = origin.filter(|_| !catalog.has_table) {
             // Created now, the function gets the same owner as the tables.
             inherit::attempt(client, &enqueue_function::sql(self.table.name())).await?;
-            // A grant on the column can be copied only if the column exists.
-            if is_installed_in(client, origin).await? {
-                client.batch_execute(&additions::history::sql(self.table.name())).await?;
-            }
+            // A grant on the history can be copied only if its column exists.
+            additions::inherit(client, origin, self.table.name()).await?;
             notes.extend(Box::pin(inherit::apply(client, origin, self.table.name())).await?);
         }
         client.batch_execute("COMMIT").await?;

@@ -6,6 +6,7 @@ use posthaste::internal::schema::{self, DESTINATIONS, INBOX, OUTBOX};
 use posthaste::ops::CANCELLED;
 use posthaste::{Error, Migration};
 
+use super::additions::{self, relay_health};
 use super::wake_trigger;
 use crate::options::PostgresOptions;
 use crate::table::sql::dollar_quote;
@@ -33,6 +34,12 @@ pub(crate) fn migrations(table: &PostgresTable, options: &PostgresOptions) -> Ve
         // The braces of the empty JSON object are not a placeholder.
         let parts = template.split("'{}'").map(|part| table.fill_names(part, options.lanes));
         let mut sql = parts.collect::<Vec<_>>().join("'{}'");
+        if version == OUTBOX {
+            sql.push_str(&additions::initial_sql(table, &options.additions));
+        }
+        if version == DESTINATIONS {
+            sql.push_str(&relay_health::sql(table));
+        }
         if version == OUTBOX && options.wake_trigger {
             sql.push('\n');
             sql.push_str(&wake_trigger::sql(table));
@@ -48,15 +55,18 @@ pub(crate) fn migrations(table: &PostgresTable, options: &PostgresOptions) -> Ve
 
 /// Wraps a migration in a block that does nothing if the history already has it.
 pub(crate) fn repeatable(table: &PostgresTable, Migration { version, sql, .. }: &Migration) -> String {
+    // An outbox that has the migration can still lack `relay-health`, so that statement stays outside the block.
+    let (once, always) = sql.split_at(sql.find(&relay_health::sql(table)).unwrap_or(sql.len()));
+
     let history = table.qualified("migrations");
     let body = format!(
         "BEGIN\nIF to_regclass({}) IS NOT NULL THEN\n    \
          IF EXISTS (SELECT FROM {history} WHERE version = {version}) THEN RETURN; END IF;\nEND IF;\n\n{}\nEND",
         literal(&history),
-        sql.trim_end()
+        once.trim_end()
     );
     let delimiter = dollar_quote("migration", &body);
-    format!("DO {delimiter}\n{body}\n{delimiter};\n")
+    format!("DO {delimiter}\n{body}\n{delimiter};\n\n{always}")
 }
 
 /// The script that drops the tables and functions. It finds the branches when it runs, besides those of `destinations`.

@@ -1,10 +1,13 @@
 //! The operator's interface, and the health checks.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use posthaste::dialect::checks;
 use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::backend::{self, Backend};
 use posthaste::internal::other_engine::OtherEngine;
+use posthaste::internal::relay_health;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -32,7 +35,8 @@ impl Admin for PostgresStore {
         {
             self.maintain_partitions(&PartitionPlan::new(every).retention(None)).await?;
         }
-        additions::apply_defaults(&jobs.table, jobs.lock).await?;
+        additions::try_enqueue_function(&jobs.table, jobs.lock).await?;
+        relay_health::add_missing(Arc::new(self.clone())).await?;
         Ok(applied)
     }
 

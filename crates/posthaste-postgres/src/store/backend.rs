@@ -13,6 +13,7 @@ use posthaste::internal::ops::{Counts, Overdue};
 use posthaste::internal::other_engine::OtherEngine;
 use posthaste::internal::partitions::{PartitionChanges, PartitionRequest, Period};
 use posthaste::internal::pending::PendingIndexes;
+use posthaste::internal::relay_health;
 use posthaste::internal::schema::{ALL_VERSIONS, ScriptOptions, Survey};
 use posthaste::{Addition, Admin, Error, ErrorKind, MessageId, Migration, RelayId};
 
@@ -98,6 +99,10 @@ impl Backend for PostgresStore {
         discovery::locate(self.table().await?).await
     }
 
+    async fn lacks_relay_health(&self) -> Result<bool, Error> {
+        Ok(additions::relay_health::find_column(self.table().await?).await? == Some(false))
+    }
+
     async fn other_roles(&self) -> Result<Vec<Role>, Error> {
         Ok(grants::ROLES.other_than_relay(&grants::held::load(self.table().await?).await?))
     }
@@ -126,11 +131,6 @@ impl Backend for PostgresStore {
         survey::missing_tables(self.table().await?).await
     }
 
-    async fn add_at_startup(&self, name: &str) -> Result<(), Error> {
-        let jobs = self.jobs().await?;
-        additions::apply_at_startup(self, &jobs.table, jobs.lock, name).await
-    }
-
     async fn migrate_only_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.migrate_inbox().await
     }
@@ -146,24 +146,26 @@ impl Backend for PostgresStore {
 
         let jobs = branch.jobs().await?;
         let applied = jobs.schema.migrate_inheriting(&ALL_VERSIONS, Some(outbox), notes).await?;
-        additions::apply_defaults(&jobs.table, jobs.lock).await?;
+        additions::try_enqueue_function(&jobs.table, jobs.lock).await?;
+        relay_health::add_if_missing(&branch).await?;
         Ok(applied)
     }
 
-    fn schema_script(&self, options: ScriptOptions<'_>) -> Result<String, Error> {
+    fn schema_script(&self, options: ScriptOptions) -> Result<String, Error> {
         let mut migrations = self.migration_sql();
         for migration in &mut migrations {
             migration.sql = scripts::repeatable(&self.offline_name(), migration);
         }
-        Ok(options.compose(migrations, |name| self.addition_script(name)))
+        Ok(options.compose(migrations, additions::enqueue_function::sql(&self.offline_name())))
     }
 
     fn addition_script(&self, name: &str) -> Option<String> {
+        let table = self.offline_name();
         match name {
-            Addition::RELAY_HEALTH => Some(self.relay_health_sql()),
-            Addition::ENQUEUE_FUNCTION => Some(self.enqueue_function_sql()),
-            Addition::HISTORY => Some(additions::history::sql(&self.offline_name())),
-            _ => additions::index_sql(&self.offline_name(), name),
+            Addition::RELAY_HEALTH => Some(additions::relay_health::sql(&table)),
+            Addition::ENQUEUE_FUNCTION => Some(additions::enqueue_function::sql(&table)),
+            Addition::HISTORY => Some(additions::history::sql(&table)),
+            _ => None,
         }
     }
 

@@ -19,7 +19,6 @@ use crate::connection::Purpose;
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport, run_periodically};
 use crate::options::{Partition, PostgresOptions};
 use crate::pool::PostgresPool;
-use crate::schema::additions::{enqueue_function, relay_health};
 use crate::schema::search_path;
 use crate::table::Table;
 
@@ -173,18 +172,6 @@ impl PostgresStore {
         Ok(self.jobs().await?.maintenance.retention.purge_inbox(older_than, limit).await?.rows)
     }
 
-    /// The SQL that creates the function `<table>_enqueue`, for other migration tools.
-    /// [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
-    pub fn enqueue_function_sql(&self) -> String {
-        enqueue_function::sql(&self.offline_name())
-    }
-
-    /// The SQL that applies [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration tools.
-    /// It can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
-    pub fn relay_health_sql(&self) -> String {
-        relay_health::sql(&self.offline_name())
-    }
-
     /// Creates future partitions and drops expired ones, each in its own transaction.
     ///
     /// A change waits at most 300 ms for its lock, so a long-running query postpones it instead of blocking producers.
@@ -282,10 +269,11 @@ impl PostgresStore {
         partitions::interval(self.table().await?).await
     }
 
-    /// The store of a branch, in this store's pool.
+    /// The store of a branch, in this store's pool. A branch takes its additions from the outbox, and not from the options.
     pub(super) fn open_branch(&self, table: &str) -> Result<Self, Error> {
         self.0.branches.get(table, || {
             let options = PostgresOptions { partition: None, wake_trigger: false, ..self.options().clone() }
+                .additions(&[])
                 .table(table);
             self.0.configured.connections().start_sharing();
             Self::in_pool(options, &self.0.pool)

@@ -14,12 +14,13 @@ use posthaste::{
     DEFAULT_DESTINATION, Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
 use rusqlite::params;
+use rusqlite::types::Null;
 
 use crate::connection::Session;
 use crate::table::{LANE, Table, Transaction, statements};
 
 statements! {
-    renew_lease, store_report, live_relays, register_destination, lane_owners, set_owner, release_lanes, delete_relay,
+    renew_lease, live_relays, register_destination, lane_owners, set_owner, release_lanes, delete_relay,
     paused_destinations,
     shorten_lease,
 }
@@ -48,20 +49,14 @@ impl Leaser {
             let until = tx.now.plus(request.duration);
             let destinations = format!(",{},", request.destinations.join(","));
             let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
-            let values = params![relay, request.name, until, tx.now.millis, destinations, unrouted];
+            let json = report.and_then(|report| encode_report(report, request.duration));
+            let values = params![relay, request.name, until, tx.now.millis, destinations, unrouted, json];
             tx.execute(&self.sql.renew_lease, values)?;
-
-            let has_reports = self.table.catalog().has_report_column(tx.connection)?;
-            if has_reports {
-                let json = report.and_then(|report| encode_report(report, request.duration));
-                tx.execute(&self.sql.store_report, params![relay, json])?;
-            }
 
             let live = self.live_relays(tx)?;
             let overlong = self.watch.check(&live, request.duration);
             self.shorten(tx, &overlong)?;
-            let stored_report = if has_reports { report } else { None };
-            let shares = shares(request, stored_report, 1, &live);
+            let shares = shares(request, report, 1, &live);
 
             // The default destination's row holds the revision, whichever destinations are served.
             tx.create_lane(LANE.0.into(), DEFAULT_DESTINATION)?;
@@ -121,7 +116,7 @@ impl Leaser {
         self.table.write(session, "registering the relay", |tx| {
             let until = tx.now.minus(waiting::EXPIRED_FOR);
             let destinations = format!(",{},", waiting::MARKER);
-            let values = params![relay.to_string(), name, until, tx.now.millis, destinations, 0];
+            let values = params![relay.to_string(), name, until, tx.now.millis, destinations, 0, Null];
             tx.execute(&self.sql.renew_lease, values).map(drop)
         })
     }

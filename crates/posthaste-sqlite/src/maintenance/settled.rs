@@ -139,7 +139,7 @@ mod tests {
         let connections = Arc::new(Connections::start(settings).unwrap());
         let table = Arc::new(Table::new(connections, SqliteTable::new("outbox").unwrap(), options.clock));
         let fill = table.connections().run(Purpose::General, &table, move |table, session| {
-            schema::migrate(table, session)?;
+            schema::migrate(table, &[], session)?;
             let insert = "INSERT INTO outbox (event_type, status, status_at)
                 VALUES ('e', 0, 1), ('e', 0, 1), ('e', 1, 1), ('e', -1, 1)";
             table.write(session, "testing", |tx| tx.execute(insert, []))

@@ -1,6 +1,7 @@
 //! Query plan tests: every frequent statement uses its intended index, whatever the table's statistics are.
 
 use posthaste::dialect::SqliteTable;
+use posthaste::internal::schema::default_additions;
 use posthaste::ops::store::Source;
 use rusqlite::Connection;
 
@@ -116,10 +117,9 @@ fn table() -> SqliteTable {
 
 fn migrated() -> Connection {
     let connection = Connection::open_in_memory().unwrap();
-    for migration in schema::migrations(&table()) {
+    for migration in schema::migrations(&table(), &default_additions()) {
         connection.execute_batch(&migration.sql).unwrap();
     }
-    connection.execute_batch("CREATE INDEX outbox_by_time ON outbox (created_at)").unwrap();
     connection
 }
 

@@ -1,8 +1,6 @@
-//! Optional parts of the schema: search indexes, and the columns for relay reports and histories.
+//! Named schema additions: search indexes, and the columns for relay reports and histories.
 //!
 //! SQLite has one writer, so other writers wait while an index is built.
-
-use std::sync::Arc;
 
 use posthaste::internal::schema::LISTING;
 use posthaste::{Addition, Error};
@@ -13,7 +11,7 @@ use crate::error;
 use crate::table::Table;
 
 pub(super) const ADD_REPORT_COLUMN: &str = "ALTER TABLE main.{outbox_relay} ADD COLUMN report TEXT";
-pub(super) const ADD_HISTORY_COLUMN: &str = "ALTER TABLE main.{outbox} ADD COLUMN posthaste_history TEXT";
+const ADD_HISTORY_COLUMN: &str = "ALTER TABLE main.{outbox} ADD COLUMN posthaste_history TEXT";
 
 const ADDING_HISTORY: &str = "adding history";
 const ADDING_INDEX: &str = "adding an index";
@@ -24,6 +22,13 @@ struct Index {
     /// Appended to the name of the table.
     suffix: &'static str,
     definition: &'static str,
+}
+
+impl Index {
+    /// The template of the statement that creates the index.
+    fn sql(&self) -> String {
+        format!("CREATE INDEX main.{{outbox_{}}} ON {{outbox}} {}", self.suffix, self.definition)
+    }
 }
 
 const INDEXES: [Index; 3] = [
@@ -40,21 +45,32 @@ const INDEXES: [Index; 3] = [
     Index { addition: Addition::TIME_INDEX, suffix: "by_time", definition: "(created_at)" },
 ];
 
-/// A repeatable statement that creates the index of an addition, if it is an index.
-pub(crate) fn index_sql(table: &Table, addition: &str) -> Option<String> {
-    let Index { suffix, definition, .. } = INDEXES.iter().find(|index| index.addition == addition)?;
-    let create = format!("CREATE INDEX IF NOT EXISTS main.{{outbox_{suffix}}} ON {{outbox}} {definition};\n");
-    Some(table.name().fill_names(&create))
+/// The template of the statements that give a table these additions, in the transaction that creates it.
+pub(super) fn initial_sql(names: &[String]) -> String {
+    let has_history = names.iter().any(|name| name == Addition::HISTORY);
+    let history = has_history.then(|| ADD_HISTORY_COLUMN.to_owned());
+    indexes_among(names).map(Index::sql).chain(history).map(|statement| statement + ";\n").collect()
+}
+
+/// The suffixes of the indexes among these additions.
+pub(super) fn index_suffixes(names: &[String]) -> impl Iterator<Item = &'static str> {
+    indexes_among(names).map(|index| index.suffix)
+}
+
+fn indexes_among(names: &[String]) -> impl Iterator<Item = &'static Index> {
+    INDEXES.iter().filter(|index| names.iter().any(|name| name == index.addition))
 }
 
 pub(crate) fn list(table: &Table, connection: &Connection) -> Result<Vec<Addition>, Error> {
     let describe = |index: &Index| Ok(Addition::new(index.addition, has_index(table, connection, index)?));
-    let has_reports =
+    let has_relay_health =
         table.catalog().has_report_column(connection).map_err(|source| error::map(LISTING, source))?;
     let has_history =
         table.catalog().has_history_column(connection).map_err(|source| error::map(LISTING, source))?;
-    let columns =
-        [Addition::new(Addition::RELAY_HEALTH, has_reports), Addition::new(Addition::HISTORY, has_history)];
+    let columns = [
+        Addition::new(Addition::RELAY_HEALTH, has_relay_health),
+        Addition::new(Addition::HISTORY, has_history),
+    ];
     INDEXES.iter().map(describe).chain(columns.map(Ok)).collect()
 }
 
@@ -76,9 +92,7 @@ pub(crate) fn apply(table: &Table, session: &mut Session, name: &str) -> Result<
         if has_index(table, transaction, index)? {
             return Ok(false);
         }
-        let create =
-            format!("CREATE INDEX main.{{outbox_{}}} ON {{outbox}} {}", index.suffix, index.definition);
-        let created = transaction.execute_batch(&table.name().fill(&create));
+        let created = transaction.execute_batch(&table.name().fill(&index.sql()));
         created.map(|()| true).map_err(|source| error::map(ADDING_INDEX, source))
     })
 }
@@ -101,22 +115,24 @@ fn has_index(table: &Table, connection: &Connection, index: &Index) -> Result<bo
         .map_err(|source| error::map(LISTING, source))
 }
 
-/// Returns `false`, without taking the write lock, if the column exists.
-pub(super) fn apply_relay_health(table: &Table, session: &mut Session) -> Result<bool, Error> {
-    let exists = table.catalog().has_report_column(session.connection());
-    if exists.map_err(|source| error::map(ADDING_RELAY_HEALTH, source))? {
-        return Ok(false);
-    }
-    Arc::clone(session.limits()).with_short_lock_timeout(|| {
-        session.write_schema(ADDING_RELAY_HEALTH, |transaction| add_report_column(table, transaction))
-    })
+/// Whether the table of relays exists without the column for reports.
+pub(crate) fn lacks_relay_health(table: &Table, connection: &Connection) -> Result<bool, Error> {
+    let catalog = table.catalog();
+    let has_table = catalog.exists(connection, &table.name().derived("relay"))?;
+    Ok(has_table && !catalog.has_report_column(connection).map_err(|source| error::map(LISTING, source))?)
 }
 
-/// Adds the column in an open transaction. Returns `false` if it exists.
-pub(super) fn add_report_column(table: &Table, transaction: &Connection) -> Result<bool, Error> {
+/// Returns `false`, without taking the write lock, if the column exists.
+fn apply_relay_health(table: &Table, session: &mut Session) -> Result<bool, Error> {
     let map_error = |source| error::map(ADDING_RELAY_HEALTH, source);
-    if table.catalog().has_report_column(transaction).map_err(map_error)? {
+    if table.catalog().has_report_column(session.connection()).map_err(map_error)? {
         return Ok(false);
     }
-    transaction.execute_batch(&table.name().fill(ADD_REPORT_COLUMN)).map(|()| true).map_err(map_error)
+
+    session.write_schema(ADDING_RELAY_HEALTH, |transaction| {
+        if table.catalog().has_report_column(transaction).map_err(map_error)? {
+            return Ok(false);
+        }
+        transaction.execute_batch(&table.name().fill(ADD_REPORT_COLUMN)).map(|()| true).map_err(map_error)
+    })
 }

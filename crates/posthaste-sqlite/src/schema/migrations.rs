@@ -3,6 +3,8 @@
 use posthaste::Migration;
 use posthaste::dialect::{SQLITE_SCHEMA, SqliteTable};
 
+use super::additions::{ADD_REPORT_COLUMN, initial_sql};
+
 pub(super) const FIRST_VERSION: i64 = 1;
 
 const MIGRATIONS: &[(i64, &str, &str)] = &[
@@ -15,12 +17,15 @@ const MIGRATIONS: &[(i64, &str, &str)] = &[
 pub(super) const SUFFIXES: &[&str] =
     &["migrations", "id", "ready", "waiting", "held", "dead", "key", "relay", "lane", "inbox", "destination"];
 
-/// All migrations, with the table name filled in.
-pub(crate) fn migrations(table: &SqliteTable) -> Vec<Migration> {
-    let migration = |&(version, name, sql): &(i64, &str, &str)| Migration {
-        version,
-        name: name.to_owned(),
-        sql: table.fill_names(sql),
+/// All migrations, with the table name filled in. The first gives the new table these additions.
+pub(crate) fn migrations(table: &SqliteTable, additions: &[String]) -> Vec<Migration> {
+    let migration = |&(version, name, released): &(i64, &str, &str)| {
+        let appended = match version {
+            FIRST_VERSION => initial_sql(additions),
+            SQLITE_SCHEMA => format!("{ADD_REPORT_COLUMN};\n"),
+            _ => String::new(),
+        };
+        Migration { version, name: name.to_owned(), sql: table.fill_names(&format!("{released}{appended}")) }
     };
     MIGRATIONS.iter().map(migration).collect()
 }

@@ -1,7 +1,7 @@
 //! Creating and upgrading the schema.
 //!
-//! [`migrate`] applies the released `migrations` and the optional `additions`. `script` prints the resulting schema for
-//! other migration tools.
+//! [`migrate`] applies the released `migrations`, which give a new outbox its `additions`. `script` prints the resulting
+//! schema for other migration tools.
 
 pub(crate) mod additions;
 mod migrations;
@@ -20,13 +20,20 @@ use migrations::{FIRST_VERSION, SUFFIXES};
 pub(crate) use script::script;
 
 /// The migrations that are not applied yet. If history rows are missing, the last one restores them.
-pub(crate) fn pending(table: &Table, connection: &Connection) -> Result<Vec<Migration>, Error> {
+pub(crate) fn pending(
+    table: &Table,
+    additions: &[String],
+    connection: &Connection,
+) -> Result<Vec<Migration>, Error> {
     let catalog = table.catalog();
     let table = table.name();
     // Read before the history, so that a concurrent migration is not mistaken for a missing history row.
     let installed = catalog.installed_version(connection)?;
-    let Some(recorded) = catalog.recorded_version(connection)? else { return Ok(migrations(table)) };
-    let unrecorded = migrations(table).into_iter().filter(|migration| migration.version > recorded);
+    let Some(recorded) = catalog.recorded_version(connection)? else {
+        return Ok(migrations(table, additions));
+    };
+    let unrecorded =
+        migrations(table, additions).into_iter().filter(|migration| migration.version > recorded);
     let (applied, mut pending): (Vec<_>, Vec<_>) =
         unrecorded.partition(|migration| migration.version <= installed);
     if !applied.is_empty() {
@@ -40,25 +47,25 @@ pub(crate) fn pending(table: &Table, connection: &Connection) -> Result<Vec<Migr
 }
 
 /// Applies the pending migrations in one transaction.
-pub(crate) fn migrate(table: &Table, session: &mut Session) -> Result<Vec<Migration>, Error> {
-    if pending(table, session.connection())?.is_empty() {
-        if let Err(error) = additions::apply_relay_health(table, session) {
-            tracing::warn!(%error, "relay-health was not added; relays work without it");
-        }
+pub(crate) fn migrate(
+    table: &Table,
+    additions: &[String],
+    session: &mut Session,
+) -> Result<Vec<Migration>, Error> {
+    if pending(table, additions, session.connection())?.is_empty() {
         return Ok(Vec::new());
     }
     session.limits().clear_deadline();
     session.enable_wal();
     session.write_schema("migrating", |transaction| {
         // Another connection may have migrated meanwhile.
-        let pending = pending(table, transaction)?;
+        let pending = pending(table, additions, transaction)?;
         if pending.first().is_some_and(|first| first.version == FIRST_VERSION) {
             check_names_are_free(table, transaction)?;
         }
         for migration in &pending {
             transaction.execute_batch(&migration.sql).map_err(|source| error::map("migrating", source))?;
         }
-        additions::add_report_column(table, transaction)?;
         Ok(pending)
     })
 }

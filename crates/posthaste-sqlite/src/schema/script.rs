@@ -1,25 +1,22 @@
 //! The schema as an idempotent script.
 //!
 //! SQLite cannot make a migration's `ALTER TABLE` conditional, so the script creates the final schema directly.
+//! It cannot make `CREATE INDEX` conditional either, so the script refuses an existing outbox that lacks a part of it.
 
 use posthaste::dialect::SqliteTable;
 use rusqlite::Connection;
 
-use super::additions::{ADD_HISTORY_COLUMN, ADD_REPORT_COLUMN};
+use super::additions::index_suffixes;
 use super::migrations::migrations;
 
-pub(crate) fn script(table: &SqliteTable, with_history: bool) -> rusqlite::Result<String> {
+pub(crate) fn script(table: &SqliteTable, additions: &[String]) -> rusqlite::Result<String> {
     let scratch = Connection::open_in_memory()?;
-    let migrations = migrations(table);
+    let migrations = migrations(table, additions);
     migrations.iter().try_for_each(|migration| scratch.execute_batch(&migration.sql))?;
-    scratch.execute_batch(&table.fill(ADD_REPORT_COLUMN))?;
-    if with_history {
-        scratch.execute_batch(&table.fill(ADD_HISTORY_COLUMN))?;
-    }
     let mut definitions = scratch.prepare(
         "SELECT sql FROM sqlite_master WHERE sql IS NOT NULL AND name <> 'sqlite_sequence' ORDER BY rowid",
     )?;
-    let mut statements = Vec::new();
+    let mut statements = vec![refuse_other_schema(table, additions)];
     for definition in definitions.query_map([], |row| row.get::<_, String>(0))? {
         // SQLite stores the keywords in upper case, followed by the quoted name.
         statements.push(definition?.replacen(" \"", " IF NOT EXISTS main.\"", 1));
@@ -34,4 +31,19 @@ pub(crate) fn script(table: &SqliteTable, with_history: bool) -> rusqlite::Resul
         )));
     }
     Ok(statements.join(";\n\n") + ";\n")
+}
+
+/// A statement that fails if the outbox exists without `relay-health`, or without one of the indexes among `additions`.
+fn refuse_other_schema(table: &SqliteTable, additions: &[String]) -> String {
+    let literal = |suffix| format!("'{}'", table.derived(suffix).replace('\'', "''"));
+    let indexes: Vec<_> = index_suffixes(additions).map(literal).collect();
+    format!(
+        include_str!("refuse_other_schema.sql"),
+        lane = literal("lane"),
+        relay = literal("relay"),
+        indexes = indexes.join(", "),
+        count = indexes.len(),
+    )
+    .trim_end()
+    .to_owned()
 }

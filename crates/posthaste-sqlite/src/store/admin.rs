@@ -1,9 +1,12 @@
 //! The operator's interface, and the health checks.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use posthaste::fan_out::FanOutSupport;
 use posthaste::internal::backend::{self, Backend};
 use posthaste::internal::history::repair_event;
+use posthaste::internal::relay_health;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -19,11 +22,18 @@ use crate::schema::{self, additions};
 #[async_trait]
 impl Admin for SqliteStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        self.run_checkpointed(|jobs, session| schema::migrate(&jobs.table, session)).await
+        let applied = self
+            .run_checkpointed(|jobs, session| schema::migrate(&jobs.table, &jobs.additions, session))
+            .await?;
+        relay_health::add_missing(Arc::new(self.clone())).await?;
+        Ok(applied)
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
-        match self.run(|jobs, session| schema::pending(&jobs.table, session.connection())).await {
+        match self
+            .run(|jobs, session| schema::pending(&jobs.table, &jobs.additions, session.connection()))
+            .await
+        {
             // The file does not exist yet.
             Err(error) if error.kind() == ErrorKind::NotMigrated => Ok(self.migration_sql()),
             pending => pending,
@@ -44,7 +54,7 @@ impl Admin for SqliteStore {
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
-        schema::migrations(self.jobs.table.name())
+        schema::migrations(self.jobs.table.name(), &self.jobs.additions)
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {

@@ -11,7 +11,7 @@ use posthaste::internal::history::{FailedAttempt, HistoryEntry};
 use posthaste::internal::ops::{Counts, Overdue};
 use posthaste::internal::pending::PendingIndexes;
 use posthaste::internal::schema::ScriptOptions;
-use posthaste::{Addition, Error, MessageId, RelayId};
+use posthaste::{Error, MessageId, RelayId};
 
 use super::handle::SqliteStore;
 use super::{discovery, follow};
@@ -93,6 +93,11 @@ impl Backend for SqliteStore {
         Ok((String::new(), rows.collect()))
     }
 
+    async fn lacks_relay_health(&self) -> Result<bool, Error> {
+        self.run(|jobs, session| schema::additions::lacks_relay_health(&jobs.table, session.connection()))
+            .await
+    }
+
     async fn check_names_are_free(&self) -> Result<(), Error> {
         self.run(|jobs, session| schema::check_names_are_free(&jobs.table, session.connection())).await
     }
@@ -101,17 +106,10 @@ impl Backend for SqliteStore {
         self.run(|jobs, session| diagnostics::missing_tables(&jobs.table, session.connection())).await
     }
 
-    fn schema_script(&self, options: ScriptOptions<'_>) -> Result<String, Error> {
-        let with_history = options.additions.iter().any(|name| name == Addition::HISTORY);
-        let tables = schema::script(self.jobs.table.name(), with_history)
+    fn schema_script(&self, _options: ScriptOptions) -> Result<String, Error> {
+        let script = schema::script(self.jobs.table.name(), &self.jobs.additions)
             .map_err(|source| error::map("printing the schema", source))?;
-        let indexes = options.compose(Vec::new(), |name| self.addition_script(name));
-        let separator = if indexes.is_empty() { "" } else { "\n" };
-        Ok(format!("-- The outbox for SQLite.\n\n{tables}{separator}{indexes}"))
-    }
-
-    fn addition_script(&self, name: &str) -> Option<String> {
-        schema::additions::index_sql(&self.jobs.table, name)
+        Ok(format!("-- The outbox for SQLite.\n\n{script}"))
     }
 
     fn uninstall_script(&self, destinations: &[String]) -> String {

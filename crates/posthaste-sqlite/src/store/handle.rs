@@ -8,6 +8,7 @@ use std::time::Duration;
 use posthaste::dialect::SqliteTable;
 use posthaste::fan_out::OpenBranches;
 use posthaste::internal::maintenance::Retention;
+use posthaste::internal::schema::check_initial_additions;
 use posthaste::{Error, Inbox, Outbox, Waker};
 
 use super::jobs::Jobs;
@@ -36,8 +37,7 @@ impl SqliteStore {
     /// replaced. A URL such as `sqlite:app.db` counts as the name of a file, and causes a warning.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the table name, the path or a timeout is
-    /// invalid.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the path or a setting is invalid.
     pub fn open(path: impl AsRef<Path>, options: SqliteOptions) -> Result<Self, Error> {
         warn_about_url(path.as_ref());
         let settings = Settings::new(path.as_ref(), &options)?;
@@ -50,13 +50,14 @@ impl SqliteStore {
         options: SqliteOptions,
     ) -> Result<Self, Error> {
         let name = SqliteTable::new(&options.table)?;
+        check_initial_additions(&options.additions)?;
         let waker = Waker::default();
         let clock = options.clock;
         let outbox = Outbox::new(&options.table)?.with_waker(waker.clone()).with_clock(Arc::clone(&clock));
         let inbox = Inbox::new(&options.table)?.with_clock(Arc::clone(&clock));
         let table = Table::new(connections, name, clock);
         Ok(Self {
-            jobs: Arc::new(Jobs::new(Arc::new(table))),
+            jobs: Arc::new(Jobs::new(Arc::new(table), &options.additions)),
             waker,
             outbox,
             inbox,
@@ -104,10 +105,10 @@ impl SqliteStore {
         self.connections().checkpoint().await;
     }
 
-    /// The store of a branch, on this store's connections.
+    /// The store of a branch, on this store's connections. A branch takes its additions from the outbox.
     pub(super) fn open_branch(&self, table: &str) -> Result<Self, Error> {
         let (connections, clock) = self.jobs.table.shared();
-        let options = SqliteOptions { clock, ..SqliteOptions::default() }.table(table);
+        let options = SqliteOptions { clock, ..SqliteOptions::default() }.additions(&[]).table(table);
         self.branches.get(table, || Self::with_connections(connections, options))
     }
 

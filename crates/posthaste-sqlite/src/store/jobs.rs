@@ -16,6 +16,8 @@ use crate::table::Table;
 
 pub(super) struct Jobs {
     pub(super) table: Arc<Table>,
+    /// The additions of a new outbox.
+    pub(super) additions: Vec<String>,
     pub(super) leaser: Leaser,
     pub(super) reader: Reader,
     pub(super) settler: Settler,
@@ -30,10 +32,11 @@ pub(super) struct Jobs {
 }
 
 impl Jobs {
-    pub(super) fn new(table: Arc<Table>) -> Self {
+    pub(super) fn new(table: Arc<Table>, additions: &[String]) -> Self {
         let inspector = Arc::new(Inspector::new(table.clone()));
         let dead_letters = Arc::new(DeadLetters::new(table.clone(), inspector.clone()));
         Self {
+            additions: additions.to_vec(),
             leaser: Leaser::new(table.clone()),
             reader: Reader::new(table.clone()),
             settler: Settler::new(table.clone()),

@@ -2,7 +2,7 @@
 
 use posthaste::dialect::{SQLITE_SCHEMA, SqliteTable, missing_rows};
 use posthaste::internal::Advise;
-use posthaste::internal::history;
+use posthaste::internal::{history, relay_health};
 use posthaste::{Error, ErrorKind};
 use rusqlite::Connection;
 
@@ -37,7 +37,7 @@ impl Catalog {
         }
     }
 
-    /// Replaces an error that a missing table caused with one that names the cause.
+    /// Replaces an error that a missing table or column caused with one that names the cause.
     pub(crate) fn explain(&self, connection: &Connection, error: Error) -> Error {
         if !error::is_schema_mismatch(&error) {
             return error;
@@ -52,10 +52,14 @@ impl Catalog {
         }
 
         let side_tables = ["lane", "relay", "destination"].map(|suffix| self.name.derived(suffix));
-        let Some(name) = side_tables.iter().find(|name| is_missing(name)) else { return error };
-        let message = format!("a table is missing ({name})");
-        Error::new(ErrorKind::NotMigrated, message)
-            .with_specific_fix("create it with the statement from `posthaste migrate --print`")
+        if let Some(name) = side_tables.iter().find(|name| is_missing(name)) {
+            let message = format!("a table is missing ({name})");
+            return Error::new(ErrorKind::NotMigrated, message)
+                .with_specific_fix("create it with the statement from `posthaste migrate --print`");
+        }
+
+        let lacks_relay_health = self.has_report_column(connection).is_ok_and(|exists| !exists);
+        if lacks_relay_health { Error::needs_migration(relay_health::MISSING) } else { error }
     }
 
     /// The version according to the migration history, or `None` if the outbox does not exist.

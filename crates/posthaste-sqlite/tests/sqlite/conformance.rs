@@ -130,8 +130,11 @@ impl FixtureTransaction for Transaction {
 
 #[test]
 fn optional_indexes_avoid_scanning() {
-    posthaste_testkit::store::run(
-        <SqliteFixture as StoreFixture>::new,
-        posthaste_testkit::store::search::optional_indexes_avoid_scanning,
-    );
+    let lean = async || {
+        let fixture = <SqliteFixture>::empty();
+        let options = fixture.options.clone().additions(&[]);
+        SqliteStore::open(fixture.store.path(), options).unwrap().migrate().await.unwrap();
+        Some(fixture)
+    };
+    posthaste_testkit::store::run(lean, posthaste_testkit::store::search::optional_indexes_avoid_scanning);
 }

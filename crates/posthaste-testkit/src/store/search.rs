@@ -181,7 +181,7 @@ pub async fn enqueued_messages_are_counted(f: &dyn StoreFixture) {
     assert!(count <= enqueued);
 }
 
-/// For stores that offer the optional indexes. [`operations_conformance!`](crate::operations_conformance) does not run it.
+/// For a lean outbox of a store that offers the optional indexes. [`operations_conformance!`](crate::operations_conformance) does not run it.
 pub async fn optional_indexes_avoid_scanning(f: &dyn StoreFixture) {
     every_state(f).await;
     let zero_timeout = operations(f).with_time_limit(Duration::ZERO);

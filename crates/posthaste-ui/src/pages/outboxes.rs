@@ -157,6 +157,7 @@ fn problem_badge(problem: Problem) -> Markup {
         Problem::Unreadable => (Tone::Bad, "database error"),
         Problem::Slow => (Tone::Warn, "no response yet"),
         Problem::NotMigrated => (Tone::Bad, "not migrated"),
+        Problem::Found(ProblemKind::NotMigrated) => (Tone::Bad, "not migrated"),
         Problem::Found(ProblemKind::WaitingRelay) => (Tone::Bad, "waiting relay"),
         Problem::Found(ProblemKind::LeftoverRelay) => (Tone::Warn, "leftover relay"),
         Problem::Found(ProblemKind::DifferentRoutes) => (Tone::Warn, "different routes"),

@@ -38,6 +38,8 @@ use crate::support::FanOutSupport;
 #[async_trait]
 pub trait Admin: Send + Sync + 'static {
     /// Applies pending migrations and returns them. It is idempotent and safe to run concurrently.
+    ///
+    /// A new outbox gets the [default additions](Addition::DEFAULT). An existing one gets no index and no history.
     async fn migrate(&self) -> Result<Vec<Migration>, Error>;
 
     /// The migrations that are not applied yet.
@@ -46,7 +48,7 @@ pub trait Admin: Send + Sync + 'static {
     /// [`ErrorKind::SchemaTooNew`](crate::ErrorKind::SchemaTooNew) if the schema is newer than this version.
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error>;
 
-    /// All migrations as plain SQL, for other migration tools.
+    /// All migrations as plain SQL, for other migration tools. The first creates the table with its additions.
     fn migration_sql(&self) -> Vec<Migration>;
 
     /// The optional schema additions that this store offers, and whether each is applied.

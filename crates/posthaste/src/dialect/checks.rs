@@ -5,14 +5,14 @@
 use std::error::Error as _;
 use std::time::Duration;
 
-use crate::addition::Addition;
 use crate::admin::{Admin, Migration, Stats};
 use crate::diagnostics::{DiagnoseOptions, Finding};
 use crate::error::{Error, ErrorKind};
 use crate::fan_out::{Tables, diagnose_branches};
+use crate::internal::relay_health;
 use crate::internal::schema::Routine;
 use crate::ops::budgets::counts::{DOCTOR_CAP, DOCTOR_ROWS};
-use crate::ops::{CountLimit, Health, Reading, problems};
+use crate::ops::{CountLimit, Health, ProblemKind, Reading, problems};
 use crate::recovery::RESTORE_MIGRATION;
 
 const MIGRATE: &str = "run `posthaste migrate`";
@@ -209,16 +209,10 @@ pub fn single_writer(warning: Result<Option<Finding>, Error>) -> Finding {
 #[doc(hidden)]
 pub async fn relay_health(admin: &dyn Admin) -> Finding {
     let check = "relay_health";
-    match admin.additions().await {
+    match relay_health::is_missing(admin).await {
         Err(error) => incomplete(check, &error),
-        Ok(all) if all.contains(&Addition::new(Addition::RELAY_HEALTH, true)) => {
-            Finding::ok(check, "relays can report the state of their destinations")
-        }
-        Ok(_) => Finding::warning(
-            check,
-            "the addition relay-health is missing, so outages are not shown, and a relay that cannot deliver keeps its lanes",
-            MIGRATE,
-        ),
+        Ok(true) => Finding::error(check, relay_health::MISSING, MIGRATE),
+        Ok(false) => Finding::ok(check, "relays can report the state of their destinations"),
     }
 }
 
@@ -304,7 +298,10 @@ pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
     let running = (live > 0).then(|| {
         Finding::ok("relays", format!("{live} running, {lanes_leased} of {lanes_total} lanes leased"))
     });
-    let problems = problems(&stats, &health).into_iter().map(|problem| problem.finding);
+    let mut problems = problems(&stats, &health);
+    // The check of each table's schema reports this one.
+    problems.retain(|problem| problem.kind != ProblemKind::NotMigrated);
+    let problems = problems.into_iter().map(|problem| problem.finding);
     running.into_iter().chain(problems).chain(health.diagnose_reports()).collect()
 }
 

@@ -13,7 +13,7 @@ use crate::admin::{Admin, Migration, RelayInfo, Stats, unsupported};
 use crate::branching::{Branch, Branching, Transfer};
 use crate::error::{Advise, Error, ErrorKind};
 use crate::id::MessageId;
-use crate::internal::backend;
+use crate::internal::{backend, relay_health};
 use crate::record::{Lane, Position};
 use crate::store::{Outcome, RecordRef, RelayId, SettleRequest, Settlement};
 
@@ -126,6 +126,7 @@ impl Branches {
             if !branch.admin.pending_migrations().await?.is_empty() {
                 return Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"));
             }
+            relay_health::check(&*branch.admin).await?;
 
             let relay = RelayId::random();
             let id = MessageId::generate();

@@ -141,8 +141,8 @@ pub trait Backend: Branching + Any {
         Ok(true)
     }
 
-    /// Whether the type of the payload column rewrites what producers store.
-    async fn changes_payloads(&self) -> Result<bool, Error> {
+    /// Whether the table of relays is visible to this user, and lacks the addition `relay-health`.
+    async fn lacks_relay_health(&self) -> Result<bool, Error> {
         Ok(false)
     }
 
@@ -173,15 +173,9 @@ pub trait Backend: Branching + Any {
         Ok(Vec::new())
     }
 
-    /// As [`Admin::migrate`], but it gives a new outbox the recommended layout, and refuses to convert a table.
+    /// As [`Admin::migrate`], but it refuses to convert a table.
     async fn migrate_at_startup(&self) -> Result<Vec<Migration>, Error> {
         self.migrate().await
-    }
-
-    /// As [`Admin::apply_addition`], but it fails instead of copying the table or waiting for a long transaction. The
-    /// caller asks for an index only if the table is empty.
-    async fn add_at_startup(&self, name: &str) -> Result<(), Error> {
-        self.apply_addition(name).await.map(drop)
     }
 
     /// Migrates the inbox of a database that has no outbox.
@@ -202,7 +196,7 @@ pub trait Backend: Branching + Any {
     // Printed SQL.
 
     /// A repeatable script that creates the outbox.
-    fn schema_script(&self, _options: ScriptOptions<'_>) -> Result<String, Error> {
+    fn schema_script(&self, _options: ScriptOptions) -> Result<String, Error> {
         Err(unsupported("printing the schema"))
     }
 

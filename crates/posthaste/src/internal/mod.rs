@@ -17,6 +17,7 @@ pub mod other_engine;
 pub mod partitions;
 pub mod pending;
 pub mod quotes;
+pub mod relay_health;
 pub mod repertoire;
 pub mod routes;
 pub mod schema;

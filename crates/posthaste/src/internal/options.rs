@@ -39,6 +39,12 @@ macro_rules! server_option_setters {
             self
         }
 
+        /// Sets the additions of a new outbox. An empty list gives a lean one.
+        pub fn additions(mut self, names: &[&str]) -> Self {
+            self.additions = names.iter().map(|&name| name.to_owned()).collect();
+            self
+        }
+
         /// Sets the partition interval of a new outbox.
         pub fn partition(mut self, partition: $partition) -> Self {
             self.partition = Some(partition);

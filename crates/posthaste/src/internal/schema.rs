@@ -1,6 +1,10 @@
 //! Schema versions, and what the stores tell `posthaste migrate`.
 
+use std::sync::Arc;
+
+use super::backend::Backend;
 use crate::error::Advise;
+use crate::fan_out::{Table, Tables};
 use crate::{Addition, Admin, Error, ErrorKind, Migration};
 
 /// The migration that creates the outbox.
@@ -14,7 +18,7 @@ pub const NEWEST: i64 = DESTINATIONS;
 /// Every migration.
 pub const ALL_VERSIONS: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
 
-/// The additions that every migration tries to apply.
+/// The additions that every migration applies, also to an existing outbox.
 pub const AUTOMATIC: [&str; 2] = [Addition::RELAY_HEALTH, Addition::ENQUEUE_FUNCTION];
 
 /// The operation that errors name while additions are inspected.
@@ -54,38 +58,40 @@ pub struct Survey {
 
 /// What the script that creates an outbox contains.
 #[derive(Debug, Clone, Copy)]
-pub struct ScriptOptions<'a> {
+pub struct ScriptOptions {
     pub is_inbox_only: bool,
     pub includes_enqueue: bool,
     pub is_portable: bool,
-    /// The additions that were asked for.
-    pub additions: &'a [String],
 }
 
-impl ScriptOptions<'_> {
-    /// Joins the scripts of the selected migrations and additions.
-    pub fn compose(
-        self,
-        mut migrations: Vec<Migration>,
-        addition_script: impl Fn(&str) -> Option<String>,
-    ) -> String {
+impl ScriptOptions {
+    /// Joins the scripts of the selected migrations and of the enqueue routine.
+    pub fn compose(self, mut migrations: Vec<Migration>, enqueue_routine: String) -> String {
         migrations.retain(|migration| !self.is_inbox_only || migration.version == INBOX);
         let mut scripts: Vec<_> = migrations
             .iter()
             .map(|Migration { version, name, sql }| format!("-- {version}: {name}\n{}\n", sql.trim_end()))
             .collect();
-        if self.is_inbox_only {
-            return scripts.join("\n");
+        if self.includes_enqueue && !self.is_inbox_only {
+            scripts.push(enqueue_routine);
         }
-
-        let titled = |name: &str| addition_script(name).map(|sql| format!("-- {name}\n{sql}"));
-        scripts.extend(titled(Addition::RELAY_HEALTH));
-        if self.includes_enqueue {
-            scripts.extend(addition_script(Addition::ENQUEUE_FUNCTION));
-        }
-        let others = self.additions.iter().map(String::as_str).filter(|name| !AUTOMATIC.contains(name));
-        scripts.extend(others.filter_map(titled));
         scripts.join("\n")
+    }
+}
+
+/// The additions of a new outbox, as the options of a store hold them.
+pub fn default_additions() -> Vec<String> {
+    Addition::DEFAULT.map(str::to_owned).into()
+}
+
+/// Checks the additions that the options of a store name for a new outbox.
+///
+/// # Errors
+/// [`ErrorKind::InvalidInput`] if one is not among [`Addition::DEFAULT`].
+pub fn check_initial_additions(names: &[String]) -> Result<(), Error> {
+    match names.iter().find(|name| !Addition::DEFAULT.contains(&name.as_str())) {
+        Some(name) => Err(Addition::unknown(name, &Addition::DEFAULT)),
+        None => Ok(()),
     }
 }
 
@@ -126,4 +132,18 @@ pub async fn check_addition(store: &dyn Admin, name: &str, offered: &[&str]) -> 
 pub fn foreign_routine(name: &str) -> Error {
     let text = format!("{name} exists and was not created by posthaste");
     Error::new(ErrorKind::ForeignTable, text).with_specific_fix("rename it, then run `posthaste migrate`")
+}
+
+/// The branches of an outbox that this user can read.
+///
+/// # Errors
+/// The store's error.
+pub(crate) async fn readable_branches(outbox: Arc<dyn Backend>) -> Result<Vec<Table>, Error> {
+    // A producer may not read the list of destinations.
+    if outbox.paused().await.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        return Ok(Vec::new());
+    }
+
+    let tables = Tables::new(outbox).readable().await?;
+    Ok(tables.into_iter().skip(1).collect())
 }

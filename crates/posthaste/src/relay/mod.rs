@@ -22,7 +22,6 @@ mod ineffective;
 mod layout;
 mod premise;
 mod rate_limit;
-pub mod recommended;
 mod routing;
 mod runner;
 mod scope;

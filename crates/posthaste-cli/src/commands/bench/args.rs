@@ -121,7 +121,7 @@ Examples:
   posthaste bench enqueue --producers 32 --messages 100000
   posthaste bench drain --messages 200000 --keys 1 --delete
   posthaste bench drain --messages 100000 --degraded blocked-key
-  posthaste bench drain --velmie-stand-in --layout binary
+  posthaste bench drain --velmie-stand-in --layout json
   posthaste bench mixed --rate 1000 --messages 20000 --json
   posthaste bench mixed --rate 500 --messages 5000 --degraded unavailable --backlog 100000
   posthaste bench mixed --rate 100 --messages 1000 --round-trip 2ms
@@ -158,11 +158,11 @@ pub(super) struct LoadArgs {
     #[arg(allow_hyphen_values = true)]
     relays: NonZeroUsize,
 
-    /// Set up the outbox as `posthaste init` does: with the search indexes, history and MySQL's binary layout
-    #[arg(long, visible_alias = "init")]
+    /// Give the outbox the search indexes and the history, as `posthaste migrate` does. Without this, it is lean
+    #[arg(long)]
     recommended: bool,
 
-    /// Payload column type (MySQL) [default: json]
+    /// Payload column type (MySQL) [default: binary]
     #[arg(long, value_enum, value_name = "LAYOUT")]
     layout: Option<Layout>,
 

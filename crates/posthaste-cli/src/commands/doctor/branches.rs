@@ -2,6 +2,7 @@
 
 use posthaste::dialect::checks::{from_error, incomplete};
 use posthaste::fan_out::{Identity, branch_problems, refuse_rival, stranded_fix};
+use posthaste::internal::relay_health;
 use posthaste::{DiagnoseOptions, Error, ErrorKind, Finding, Severity};
 
 use crate::commands::relay::{Plan, RelayArgs};
@@ -46,6 +47,12 @@ pub(super) async fn diagnose(
                 Finding::error(CHECK, message, error.fix.unwrap_or_default())
             }
             Ok(()) => backlog(name, database, identity.as_ref(), config).await,
+            Err(error)
+                if error.kind() == ErrorKind::NotMigrated && lacks_relay_health(name, database).await =>
+            {
+                let message = format!("the branch of {name}: {}", relay_health::MISSING);
+                Finding::error(CHECK, message, "run `posthaste migrate`")
+            }
             Err(error) if error.kind() == ErrorKind::NotMigrated => {
                 let fix = format!(
                     "run `posthaste migrate --add-branch {name}`; if it was dropped on purpose, run \
@@ -75,6 +82,11 @@ async fn check(name: &str, database: &Database, is_relay: bool) -> Result<(), Er
     } else {
         Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"))
     }
+}
+
+async fn lacks_relay_health(name: &str, database: &Database) -> bool {
+    let Ok(branch) = database.branches.open(name) else { return false };
+    relay_health::is_missing(&*branch.admin).await.unwrap_or_default()
 }
 
 /// Checks that a relay serves the pending messages of a branch. If `--to` is set, `identity` tells which branch belongs

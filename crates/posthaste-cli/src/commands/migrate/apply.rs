@@ -6,8 +6,7 @@ use posthaste::internal::schema::AUTOMATIC;
 use posthaste::{Addition, Admin, Error, ErrorKind, Migration};
 
 use super::branches;
-use super::plan::Plan;
-use super::print::JSON_LAYOUT_NOTE;
+use super::plan::{Plan, creates_outbox};
 use super::step::{BLOCKING, Change, Step, Tense};
 use crate::database::{Database, Kind};
 use crate::failure::{Failure, diagnostic, note, warn};
@@ -33,9 +32,6 @@ pub(super) async fn run(database: &Database, plan: &Plan) -> Result<(), Failure>
 
     if !plan.is_inbox_only {
         database.print_warnings().await;
-        if database.backend.changes_payloads().await.unwrap_or_default() {
-            diagnostic("note", JSON_LAYOUT_NOTE);
-        }
     }
     Ok(())
 }
@@ -86,6 +82,7 @@ impl Run<'_> {
             }
             Change::UpdateRoutine(name) => self.update_routine(name).await,
             Change::Add { addition, is_blocking } => self.add_to_outbox(addition, *is_blocking).await,
+            Change::Include(addition) => Ok(self.was_created_with(addition).await?),
             Change::RemoveBranch(destination) => branches::remove(self.database, destination).await,
             Change::MigrateBranch { destination, .. } => {
                 self.migrate_branch(destination).await.map_err(in_branch(destination))
@@ -95,7 +92,8 @@ impl Run<'_> {
             }
             Change::AddToBranch { destination, addition } => {
                 let branch = self.database.branches.open(destination)?;
-                let was_included = self.migrated_branches.contains(destination);
+                let came_with_outbox = addition == Addition::RELAY_HEALTH && self.applied.is_some();
+                let was_included = came_with_outbox || self.migrated_branches.contains(destination);
                 self.add(&*branch.admin, addition, was_included).await.map_err(in_branch(destination))
             }
         }
@@ -110,6 +108,12 @@ impl Run<'_> {
             None => backend.migrate().await?,
         };
         Ok(self.applied.insert(applied))
+    }
+
+    /// Whether this run has created the outbox, and with an addition.
+    async fn was_created_with(&self, name: &str) -> Result<bool, Error> {
+        let has_created = self.applied.as_deref().is_some_and(creates_outbox);
+        Ok(has_created && self.database.backend.additions().await?.contains(&Addition::new(name, true)))
     }
 
     async fn update_routine(&mut self, name: &str) -> Result<bool, Failure> {
@@ -136,8 +140,8 @@ impl Run<'_> {
 
         let was_current = !self.plan.steps.iter().any(|step| matches!(step.change, Change::Migrate(_)));
         let has_migrated = self.applied.as_ref().is_some_and(|applied| was_current || !applied.is_empty());
-        let is_added =
-            self.add(&*self.database.backend, name, has_migrated && AUTOMATIC.contains(&name)).await?;
+        let was_included = (has_migrated && AUTOMATIC.contains(&name)) || self.was_created_with(name).await?;
+        let is_added = self.add(&*self.database.backend, name, was_included).await?;
 
         if is_added && was_current && name == Addition::ENQUEUE_FUNCTION {
             diagnostic("note", REINSTALLED);
@@ -155,13 +159,13 @@ impl Run<'_> {
             Err(error) => error,
         };
 
-        match name {
-            _ if self.is_named(name) || !AUTOMATIC.contains(&name) => return Err(error),
-            _ if error.kind() == ErrorKind::NotMigrated => warn(&error.to_string()),
-            Addition::RELAY_HEALTH => warn(&format!(
-                "{error}. The tables are ready; relays work without it; run `posthaste migrate` again later"
-            )),
-            _ => warn(&format!("{error}. The tables are ready; only SQL producers use this routine")),
+        if name != Addition::ENQUEUE_FUNCTION || self.is_named(name) {
+            return Err(error);
+        }
+        if error.kind() == ErrorKind::NotMigrated {
+            warn(&error.to_string());
+        } else {
+            warn(&format!("{error}. The tables are ready; only SQL producers use this routine"));
         }
         Ok(false)
     }

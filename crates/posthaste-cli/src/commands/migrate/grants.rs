@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use posthaste::dialect::RESTORE_MIGRATION;
 use posthaste::internal::grants::{GrantRequest, Role};
 use posthaste::internal::text::is_invisible;
-use posthaste::{Addition, ErrorKind};
+use posthaste::{Addition, Error, ErrorKind};
 
 use super::branches::BranchArgs;
 use super::plan::creates_outbox;
@@ -42,7 +42,7 @@ pub(super) fn parse(text: &str) -> Result<(Role, String), String> {
 pub(super) struct Grants<'a> {
     pub(super) grantees: &'a [(Role, String)],
     pub(super) branches: &'a BranchArgs,
-    /// Whether the configuration asks for the history. It matters only if the outbox cannot be examined.
+    /// Whether the configuration adds the history to an existing outbox. It matters only until the outbox is migrated.
     pub(super) wants_history: bool,
     pub(super) includes_enqueue: bool,
     pub(super) is_portable: bool,
@@ -106,12 +106,16 @@ impl Grants<'_> {
 
         let server = locate(&database, self.grantees.iter().any(|(role, _)| *role != Role::Migrator)).await;
         let has_only_inbox = server.is_some() && !self.needs_outbox() && database.has_only_inbox().await?;
+        // An outbox that cannot be examined is taken for a new one.
+        let is_new = server.is_none() || is_new(&database).await.unwrap_or(true);
+        let starts_with_history =
+            is_new && outbox.target.settings.initial_additions().iter().any(|name| name == Addition::HISTORY);
         let mut request = GrantRequest {
             grantees: self.grantees.to_vec(),
             branches,
             is_online: server.is_some(),
             includes_enqueue: self.includes_enqueue,
-            includes_history: self.wants_history,
+            includes_history: self.wants_history || starts_with_history,
             is_inbox_only: has_only_inbox || outbox.target.settings.schema.inbox_only,
         };
         if request.is_inbox_only {
@@ -169,6 +173,12 @@ async fn locate(database: &Database, needs_branches: bool) -> Option<String> {
         warn(&format!("the database cannot be read, so {BRANCHES_UNKNOWN}: {error}"));
     }
     located.ok().map(|(server, _)| server)
+}
+
+/// Whether a migration would create the outbox's table.
+async fn is_new(database: &Database) -> Result<bool, Error> {
+    let backend = &database.backend;
+    Ok(creates_outbox(&backend.pending_migrations().await?) && backend.survey().await?.adoption.is_empty())
 }
 
 /// Whether tables are known to be missing.

@@ -31,8 +31,17 @@ pub(super) struct Goal<'a> {
     pub(super) additions: &'a [String],
     /// The schema options on the command line.
     pub(super) options: &'a SchemaArgs,
+    /// Whether the command line has `--lean`.
+    pub(super) is_lean: bool,
     /// `None` with `--inbox-only`.
     pub(super) branches: Option<&'a Wanted>,
+}
+
+impl Goal<'_> {
+    /// Whether the outbox is incomplete without an addition.
+    fn requires(&self, addition: &str) -> bool {
+        addition == Addition::RELAY_HEALTH || self.additions.iter().any(|name| name == addition)
+    }
 }
 
 /// The steps that lead to a goal, in their order.
@@ -192,6 +201,11 @@ impl<'a> Planner<'a> {
             let text = "the outbox already exists; --payload and --lanes apply only when it is created";
             self.plan.remarks.push(("note", text.to_owned()));
         }
+        if self.goal.is_lean {
+            let text =
+                "the outbox already exists; --lean applies only when it is created, and removes nothing";
+            self.plan.remarks.push(("note", text.to_owned()));
+        }
         Ok(())
     }
 
@@ -219,15 +233,21 @@ impl<'a> Planner<'a> {
         mut survey: Survey,
     ) -> Result<Vec<String>, Failure> {
         let is_new = creates_outbox(pending) && survey.adoption.is_empty();
+        let initial = if is_new { self.goal.target.settings.initial_additions() } else { Vec::new() };
         let mut resulting = Vec::new();
         for Addition { name, applied, .. } in self.offered_additions().await? {
-            let is_required = self.goal.additions.contains(&name);
-            if !applied && !is_required && !AUTOMATIC.contains(&name.as_str()) {
+            let is_required = self.goal.requires(&name);
+            let is_initial = initial.contains(&name);
+            if !applied && !is_required && !is_initial && !AUTOMATIC.contains(&name.as_str()) {
                 continue;
             }
             resulting.push(name.clone());
             // A new table is created with a sequence.
             if applied || (is_new && name == Addition::SEQUENCE) {
+                continue;
+            }
+            if is_initial && !is_required {
+                self.require([Change::Include(name)]);
                 continue;
             }
 
@@ -253,12 +273,9 @@ impl<'a> Planner<'a> {
     /// The store's additions, sorted by name.
     async fn offered_additions(&mut self) -> Result<Vec<Addition>, Failure> {
         if self.lacks_file {
-            let wanted: BTreeSet<_> =
-                self.goal.additions.iter().map(String::as_str).chain(AUTOMATIC).collect();
-            let for_sqlite = wanted
-                .into_iter()
-                .filter(|name| ![Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE].contains(name));
-            return Ok(for_sqlite.map(|name| Addition::new(name, false)).collect());
+            let for_sqlite: BTreeSet<_> =
+                Addition::DEFAULT.into_iter().chain([Addition::RELAY_HEALTH]).collect();
+            return Ok(for_sqlite.into_iter().map(|name| Addition::new(name, false)).collect());
         }
 
         let offered = self.database.backend.additions().await.map_err(Failure::from);
@@ -303,9 +320,7 @@ impl<'a> Planner<'a> {
                 if !present.contains(&Addition::new(addition, true)) {
                     let change =
                         Change::AddToBranch { destination: destination.clone(), addition: addition.clone() };
-                    self.plan
-                        .steps
-                        .push(Step { change, is_required: self.goal.additions.contains(addition) });
+                    self.plan.steps.push(Step { change, is_required: self.goal.requires(addition) });
                 }
             }
         }

@@ -5,13 +5,9 @@ use posthaste::internal::schema::{AUTOMATIC, ScriptOptions};
 
 use super::branches::FIRST_BRANCHES;
 use super::script;
-use crate::database::{Database, DatabaseUrl, Kind, Layout, Target};
+use crate::database::{Database, DatabaseUrl, Kind, Target};
 use crate::failure::{Failure, diagnostic};
 use crate::output::{print_line, print_script};
-
-pub(super) const JSON_LAYOUT_NOTE: &str = "MySQL's JSON layout rewrites payloads: it reorders keys and rounds numbers, so \
-    12345678901234567.89 is published as 1.2345678901234568e16. To keep the bytes, create the outbox with \
-    --payload binary (recommended)";
 
 const CHOOSE_DIALECT: &str = "for another database, set --database-url to a postgres:// or mysql:// URL";
 
@@ -22,8 +18,6 @@ pub(super) struct Printer<'a> {
     pub(super) url: Option<&'a DatabaseUrl>,
     /// The additions on the command line. They are printed instead of the schema.
     pub(super) named: &'a [String],
-    /// The additions in the configuration file. They are printed with the schema.
-    pub(super) configured: &'a [String],
     pub(super) includes_enqueue: bool,
     pub(super) is_portable: bool,
 }
@@ -67,7 +61,6 @@ impl Printer<'_> {
             is_inbox_only: schema.inbox_only,
             includes_enqueue: self.includes_enqueue,
             is_portable: self.is_portable,
-            additions: self.configured,
         })?;
 
         if !self.is_portable && sql.contains("\nDELIMITER ") {
@@ -75,9 +68,6 @@ impl Printer<'_> {
                 "note",
                 "if your migration tool does not support DELIMITER, add --portable or --no-enqueue-function",
             );
-        }
-        if database.kind == Kind::MySql && !schema.inbox_only && schema.payload != Some(Layout::Binary) {
-            diagnostic("note", JSON_LAYOUT_NOTE);
         }
         Ok(sql)
     }

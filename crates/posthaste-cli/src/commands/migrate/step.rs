@@ -27,6 +27,8 @@ pub(super) enum Change {
         addition: String,
         is_blocking: bool,
     },
+    /// An addition with which the table is created. A table that someone else has just created does not get it.
+    Include(String),
     UpdateRoutine(&'static str),
     RemoveBranch(String),
     RepairBranch(String),
@@ -65,7 +67,7 @@ impl Step {
         let object = self.change.object();
         let optional = if self.is_required { "" } else { " (optional)" };
         match (tense, &self.change) {
-            (Tense::Pending, Change::Migrate(_) | Change::Add { .. }) => {
+            (Tense::Pending, Change::Migrate(_) | Change::Add { .. } | Change::Include(_)) => {
                 format!("pending {object}{optional}")
             }
             (Tense::Pending, Change::MigrateBranch { .. }) => format!("pending: {object}"),
@@ -89,7 +91,7 @@ impl Change {
             }
             Self::Migrate(_) => ("apply", "applied"),
             Self::Alter { .. } => ("alter", "altered"),
-            Self::Add { .. } | Self::AddToBranch { .. } => ("add", "added"),
+            Self::Add { .. } | Self::Include(_) | Self::AddToBranch { .. } => ("add", "added"),
             Self::UpdateRoutine(_) => ("update", "updated"),
             Self::RemoveBranch(_) => ("remove", "removed"),
             Self::RepairBranch(_) => ("repair", "repaired"),
@@ -103,7 +105,7 @@ impl Change {
             Self::Migrate(Migration { version, name, .. }) => format!("{version}: {name}"),
             Self::CreatePartitions => "the first partitions".to_owned(),
             Self::Alter { table, clause } => format!("{table}: {clause}"),
-            Self::Add { addition, .. } => addition.clone(),
+            Self::Add { addition, .. } | Self::Include(addition) => addition.clone(),
             Self::UpdateRoutine(name) => (*name).to_owned(),
             Self::RemoveBranch(destination)
             | Self::RepairBranch(destination)

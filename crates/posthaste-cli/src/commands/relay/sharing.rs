@@ -107,8 +107,7 @@ fn live_peers(
     relays
 }
 
-/// Whether a relay reports a destination as a sink. Returns `None` if its report does not say, as with an older relay
-/// or without the addition `relay-health`.
+/// Whether a relay reports a destination as a sink. Returns `None` if its report does not say, as with an older relay.
 fn is_sink(reports: &[StoredReport], relay: &RelayInfo, destination: &str) -> Option<bool> {
     let mut own = reports.iter().filter(|stored| stored.relay == relay.id);
     own.find_map(|stored| stored.report.destination(destination)?.is_sink)

@@ -231,7 +231,7 @@ fn purge_deletes_old_settled_messages() {
     assert_eq!((&fixture.status()["ready"], &fixture.status()["waiting"]), (&json!(1), &json!(1)));
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = lean)]
 fn a_redrive_preview_names_keys_that_have_gone_on(fixture: &Fixture) {
     for (event_type, key) in [("bad", "order/1"), ("e", "order/1"), ("e", "order/2"), ("bad", "order/2")] {
         fixture.enqueue_one(&["--event-type", event_type, "--aggregate", key]);

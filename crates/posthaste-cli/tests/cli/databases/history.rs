@@ -10,7 +10,7 @@ pub(crate) fn events(message: &Value) -> Vec<&str> {
     field(message["history"].as_array().unwrap(), "event")
 }
 
-#[matrix(sqlite, postgres, extended(mysql, mariadb))]
+#[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = lean)]
 fn attempts_and_repairs_are_listed(db: &Fixture) {
     let fixture = &db;
     let id = fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]);
@@ -62,7 +62,6 @@ fn attempts_and_repairs_are_listed(db: &Fixture) {
 
 #[matrix(sqlite, postgres, extended(mysql, mariadb))]
 fn the_first_failure_and_recent_repairs_outlast_further_failures(db: &Fixture) {
-    db.ok(&["migrate", "--add", "history"]);
     let id = db.enqueue_one(&["--event-type", "a", "--payload", "1", "--delay", "1h"]);
     let receiver = Receiver::new();
     let fail = |status, attempts| {
@@ -110,7 +109,6 @@ fn the_first_failure_and_recent_repairs_outlast_further_failures(db: &Fixture) {
 
 #[matrix(sqlite, postgres, extended(mysql, mariadb))]
 fn a_refused_history_stops_no_settle_or_repair(db: &Fixture) {
-    db.run_line("migrate --add history").succeeded();
     let check = "ALTER TABLE outbox ADD CONSTRAINT no_history CHECK (posthaste_history IS NULL)";
     let trigger = "CREATE TRIGGER no_history BEFORE UPDATE OF posthaste_history ON outbox BEGIN SELECT RAISE(ABORT, 'no'); END";
     db.execute(db.pick(trigger, check, check));
@@ -149,7 +147,7 @@ fn the_dashboard_lists_the_history_and_names_its_user() {
 #[test]
 fn a_new_postgres_partition_takes_the_histories_of_its_rows() {
     let db = Fixture::bare_on(Engine::Postgres);
-    db.run_line("migrate --partition day --add history").succeeded();
+    db.run_line("migrate --partition day").succeeded();
     let id = db.enqueue_one(&["--event-type", "bad", "--payload", "1"]);
     db.dead_letter_bad_messages();
     let place = || db.value("SELECT tableoid::regclass::text FROM outbox");

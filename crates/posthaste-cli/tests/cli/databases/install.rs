@@ -1,95 +1,197 @@
-//! The library's `install`, compared with what the binary installs.
+//! What a new outbox gets from `migrate` and from the library, and what an existing one does not.
 
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use posthaste::{Admin, Installation};
+use posthaste::fan_out::{Branches, branch_table};
+use posthaste::{Addition, Admin, ErrorKind, Installation};
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use posthaste_test_macros::matrix;
 
-use crate::support::{Engine, Fixture, block_on};
+use crate::support::{Engine, Fixture, block_on, doctor};
 
-const INDEXES: [&str; 3] = ["aggregate-index", "idempotency-key-index", "time-index"];
+const ALL: &str = "aggregate-index idempotency-key-index time-index history";
 
-fn open(db: &Fixture, url: &str) -> Arc<dyn Admin> {
-    match db.engine {
+/// A number that MySQL's JSON layout rounds.
+const NUMBER: &str = "12345678901234567.89";
+
+/// Opens a store with the default options, or with other additions for a new outbox.
+fn open(db: &Fixture, url: &str, additions: Option<&[&str]>) -> Result<Arc<dyn Admin>, posthaste::Error> {
+    Ok(match db.engine {
         Engine::Sqlite => {
-            Arc::new(SqliteStore::open(db.database(), SqliteOptions::default().create(true)).unwrap())
+            let options = SqliteOptions::default().create(true);
+            Arc::new(SqliteStore::open(
+                db.database(),
+                additions.into_iter().fold(options, SqliteOptions::additions),
+            )?)
         }
-        Engine::Postgres => Arc::new(PostgresStore::new(PostgresOptions::new(url)).unwrap()),
-        Engine::MySql | Engine::MariaDb => Arc::new(MySqlStore::new(MySqlOptions::new(url)).unwrap()),
-    }
+        Engine::Postgres => {
+            let options = PostgresOptions::new(url);
+            Arc::new(PostgresStore::new(additions.into_iter().fold(options, PostgresOptions::additions))?)
+        }
+        Engine::MySql | Engine::MariaDb => {
+            let options = MySqlOptions::new(url);
+            Arc::new(MySqlStore::new(additions.into_iter().fold(options, MySqlOptions::additions))?)
+        }
+    })
+}
+
+fn store(db: &Fixture) -> Arc<dyn Admin> {
+    open(db, &db.url(), None).unwrap()
 }
 
 pub(crate) fn install_at(db: &Fixture, url: &str) -> Result<Installation, posthaste::Error> {
-    block_on(async { posthaste::install(&open(db, url)).await })
+    block_on(async { posthaste::install(&open(db, url, None)?).await })
 }
 
-fn install(db: &Fixture) -> Installation {
-    install_at(db, &db.url()).unwrap()
+/// Those of the default additions that a table and all its branches have.
+pub(crate) fn additions(db: &Fixture, table: &str) -> String {
+    let planned = db.ok(&["migrate", "--dry-run", "--table", table, "--add", &Addition::DEFAULT.join(",")]);
+    let present: Vec<_> = Addition::DEFAULT.into_iter().filter(|name| !planned.contains(name)).collect();
+    present.join(" ")
 }
 
-fn assert_as_from_init(db: &Fixture) {
-    db.ok(&["init", "--to", "null"]);
-    assert_eq!(db.ok(&["migrate", "--check", "--config", "posthaste.toml"]), "up to date\n");
+fn published_number(db: &Fixture) -> String {
+    db.enqueue_one(&["--event-type", "a", "--payload", NUMBER]);
+    db.drain()[0]["payload"].as_str().unwrap().to_owned()
 }
 
 #[matrix(sqlite, postgres, mysql, extended(mariadb), fixture = bare_on)]
-fn concurrent_calls_install_what_the_file_from_init_does(db: &Fixture) {
+fn concurrent_calls_install_the_default_schema(db: &Fixture) {
     let installations = block_on(async {
-        let stores = [(); 4].map(|()| open(db, &db.url()));
+        let stores = [(); 4].map(|()| store(db));
         try_join_all(stores.iter().map(posthaste::install)).await.unwrap()
     });
     assert_eq!(installations.iter().filter(|it| !it.migrations.is_empty()).count(), 1);
-    assert_as_from_init(db);
 
-    db.enqueue_one(&["--event-type", "a", "--payload", "25000000000000000001"]);
-    let again = install(db);
-    assert!(again.migrations.is_empty() && again.command().is_none(), "{again:?}");
-    assert_eq!(db.drain()[0]["payload"], "25000000000000000001");
+    assert_eq!(additions(db, "outbox"), ALL);
+    assert_eq!(db.ok(&["migrate", "--check"]), "up to date\n");
+    assert_eq!(published_number(db), NUMBER);
 }
 
-#[matrix(sqlite, postgres, extended(mysql, mariadb))]
-fn the_indexes_of_an_outbox_with_messages_are_left_to_migrate(db: &Fixture) {
-    db.enqueue_one(&["--event-type", "a", "--payload", "1"]);
-    db.drain();
-    db.ok(&["migrate", "--add-branch", "a"]);
+#[matrix(sqlite, postgres, mysql, extended(mariadb))]
+fn the_library_s_migrations_create_the_default_schema(engine: Engine) {
+    let migrated = Fixture::bare_on(engine);
+    block_on(async { store(&migrated).migrate().await }).unwrap();
 
-    let installation = install(db);
-    assert_eq!(installation.remaining, INDEXES);
-    db.run_line(installation.command().unwrap().strip_prefix("posthaste ").unwrap()).succeeded();
-    assert_as_from_init(db);
+    let scripted = Fixture::bare_on(engine);
+    let migrations = block_on(async { store(&scripted).migration_sql() });
+    let script: Vec<_> = migrations.into_iter().map(|migration| migration.sql).collect();
+    match engine {
+        Engine::Sqlite => {
+            rusqlite::Connection::open(scripted.database()).unwrap().execute_batch(&script.concat()).unwrap();
+        }
+        Engine::Postgres => drop(scripted.schema().raw_sql(&script.concat())),
+        Engine::MySql | Engine::MariaDb => {
+            drop(scripted.mysql().sql(&format!("USE {{}};\n{}", script.concat())))
+        }
+    }
+
+    for db in [migrated, scripted] {
+        assert_eq!(additions(&db, "outbox"), ALL);
+        assert_eq!(published_number(&db), NUMBER);
+    }
 }
 
-#[matrix(extended(postgres, mysql, mariadb), fixture = bare_on)]
-fn an_empty_outbox_with_partitions_and_a_branch_is_completed(db: &Fixture) {
+#[matrix(sqlite, postgres, mysql, extended(mariadb), fixture = bare_on)]
+fn the_file_states_the_additions_of_a_new_outbox_and_the_option_extends_them(db: &Fixture) {
+    let cases = [
+        ("", "", ALL),
+        ("", "--add time-index", ALL),
+        ("", "--lean", ""),
+        ("", "--lean --add time-index", "time-index"),
+        ("add = []", "", ""),
+        ("add = []", "--add history", "history"),
+        ("add = ['time-index']", "", "time-index"),
+        ("add = ['time-index']", "--add history", "time-index history"),
+        ("add = ['time-index']", "--lean", ""),
+    ];
+    for (index, (setting, options, expected)) in cases.into_iter().enumerate() {
+        let table = format!("events{index}");
+        db.file("migrate.toml", format!("[migrate]\n{setting}"));
+        db.run_line(&format!("migrate --config migrate.toml --table {table} {options}")).succeeded();
+        assert_eq!(additions(db, &table), expected, "{setting} {options}");
+    }
+}
+
+#[test]
+fn the_effective_configuration_keeps_an_empty_list() {
+    let db = Fixture::bare();
+    db.file("lean.toml", "[migrate]\nadd = []");
+    let shown = db.ok(&["config", "show", "--config", "lean.toml"]);
+    assert!(shown.contains("\nadd = []"), "{shown}");
+}
+
+#[matrix(sqlite, postgres, mysql, extended(mariadb), fixture = bare_on)]
+fn an_existing_outbox_gets_only_the_additions_that_are_named(db: &Fixture) {
+    let unknown = block_on(async { open(db, &db.url(), Some(&["index"])).err() });
+    assert_eq!(unknown.unwrap().kind(), ErrorKind::InvalidInput);
+    block_on(async { open(db, &db.url(), Some(&[]))?.migrate().await }).unwrap();
+
+    block_on(async {
+        posthaste::install(&store(db)).await.unwrap();
+        store(db).migrate().await.unwrap();
+        Branches::new(store(db)).create("a").await.unwrap();
+    });
+    db.ok(&["migrate", "--add-branch", "b"]);
+    let repeated = db.run(&["migrate"]);
+    assert_eq!((repeated.stdout.as_str(), repeated.stderr.as_str()), ("up to date\n", ""));
+    for table in ["outbox".to_owned(), branch_table("outbox", "a"), branch_table("outbox", "b")] {
+        assert_eq!(additions(db, &table), "", "{table}");
+    }
+
+    db.file("migrate.toml", format!("[migrate]\nadd = {:?}", Addition::DEFAULT));
+    db.ok(&["migrate", "--config", "migrate.toml"]);
+    assert_eq!(additions(db, "outbox"), ALL);
+}
+
+#[matrix(postgres, mysql, extended(mariadb), fixture = bare_on)]
+fn a_partitioned_outbox_and_its_branch_get_the_default_additions(db: &Fixture) {
     db.ok(&["migrate", "--partition", "day", "--add-branch", "a"]);
-    assert_eq!(install(db).command(), None);
-    assert_as_from_init(db);
+    assert_eq!(additions(db, "outbox"), ALL);
 }
 
 #[matrix(postgres, fixture = bare_on)]
-fn an_unrelated_transaction_does_not_hold_up_the_start(db: &Fixture) {
+fn an_unrelated_transaction_does_not_hold_up_a_new_outbox_or_branch(db: &Fixture) {
     let mut report = db.connect();
     report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
-    assert_eq!(install(db).command(), None);
+    install_at(db, &db.url()).unwrap();
+    db.ok(&["migrate", "--add-branch", "a"]);
+    assert_eq!(additions(db, "outbox"), ALL);
 }
 
-#[matrix(extended(postgres, mysql))]
+#[matrix(extended(postgres, mysql), fixture = lean)]
 fn an_open_producer_does_not_fail_the_start(db: &Fixture) {
     let mut producer = db.connect();
     producer.execute("BEGIN");
     producer.execute("DELETE FROM outbox WHERE event_type = 'a'");
-    assert_eq!(install(db).remaining.len(), INDEXES.len() + 1);
+    assert_eq!(install_at(db, &db.url()).unwrap().migrations, []);
+}
+
+#[matrix(postgres, mysql, fixture = bare_on)]
+fn an_operator_s_grants_cover_the_history_if_the_outbox_has_or_will_have_it(db: &Fixture) {
+    let covers_history = |options: &str| {
+        let script = db.run_line(&format!("migrate --print --grant operator=support {options}")).succeeded();
+        script.contains("posthaste_history")
+    };
+    assert!(covers_history(""));
+    assert!(!covers_history("--lean"));
+
+    db.ok(&["migrate", "--lean"]);
+    assert!(!covers_history(""));
 }
 
 #[matrix(mysql, fixture = bare_on)]
-fn a_chosen_layout_is_kept(db: &Fixture) {
+fn an_outbox_with_the_json_layout_keeps_it(db: &Fixture) {
     block_on(async {
         let store = MySqlStore::new(MySqlOptions::new(db.url()).payload(Payload::Json)).unwrap();
         posthaste::install(&store).await.unwrap();
-        assert!(store.rewrites_payloads().await.unwrap());
     });
+
+    install_at(db, &db.url()).unwrap();
+    assert_eq!(db.run(&["migrate"]).stderr, "");
+    doctor(db, "").expect("payload", "info");
+    assert_eq!(published_number(db), "1.2345678901234568e16");
 }

@@ -42,7 +42,7 @@ fn migrate(db: &Fixture, options: &str) -> (i32, Vec<String>) {
 
 #[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = bare_on)]
 fn the_three_forms_agree(db: &Fixture) {
-    assert_eq!(migrate(db, "--add time-index --add-branch a").0, 1);
+    assert_eq!(migrate(db, "--lean --add time-index --add-branch a").0, 1);
 
     let (code, steps) = migrate(db, "--add history --add-branch b");
     let expected = [
@@ -55,7 +55,9 @@ fn the_three_forms_agree(db: &Fixture) {
     assert_eq!((code, steps), (1, expected.map(str::to_owned).to_vec()));
 
     db.execute("ALTER TABLE outbox_relay DROP COLUMN report");
-    assert_eq!(migrate(db, ""), (0, vec!["relay-health".to_owned()]));
+    assert_eq!(migrate(db, ""), (1, vec!["relay-health".to_owned()]));
+
+    assert_eq!(migrate(db, "--table events --add-branch a").0, 1);
 }
 
 #[needs(postgres)]

@@ -16,12 +16,14 @@ fn migrate_creates_the_tables_once(engine: Engine) {
         (
             1,
             "pending 1: outbox\npending 2: inbox\npending 3: destinations\n\
-             pending enqueue-function (optional)\npending relay-health (optional)\n"
+             pending aggregate-index\npending enqueue-function (optional)\npending history\n\
+             pending idempotency-key-index\npending relay-health\npending time-index\n"
         )
     );
     assert_eq!(
         fixture.ok(&["migrate", "--lanes", "16"]),
-        "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\nadded enqueue-function\nadded relay-health\n"
+        "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\nadded aggregate-index\n\
+         added enqueue-function\nadded history\nadded idempotency-key-index\nadded relay-health\nadded time-index\n"
     );
     assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
     assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
@@ -45,9 +47,7 @@ fn concurrent_migrate_commands_apply_once(engine: Engine) {
 #[matrix(mysql, extended(mariadb))]
 #[slow_repeat(through_branches)]
 fn printed_migrations_create_the_same_tables(engine: Engine) {
-    for options in
-        [&[][..], &["--payload", "binary"], &["--partition", "day"], &["--payload", "json", "--lanes", "8"]]
-    {
+    for options in [&[][..], &["--lean"], &["--partition", "day"], &["--payload", "json", "--lanes", "8"]] {
         let fixture = Fixture::bare_on(engine);
         let print = [&["migrate", "--print", "--no-enqueue-function"], options].concat();
         let script = run_at("mysql://nobody@127.0.0.1:1/nowhere", &print).succeeded();
@@ -67,7 +67,7 @@ fn printed_migrations_create_the_same_tables(engine: Engine) {
 #[slow_repeat(through_branches)]
 fn a_velmie_table_is_upgraded_with_a_notice(engine: Engine) {
     let fixture = Fixture::bare_on(engine);
-    fixture.ok(&["migrate"]);
+    fixture.ok(&["migrate", "--lean", "--payload", "json"]);
     for drop in [
         "DROP TABLE {}.outbox_migrations, {}.outbox_lane, {}.outbox_relay, {}.outbox_key, {}.outbox_inbox, \
          {}.outbox_destination",
@@ -129,10 +129,8 @@ fn commands_report_missing_tables(engine: Engine) {
 #[slow_repeat(through_branches)]
 fn the_json_layout_refuses_other_payloads(engine: Engine) {
     let fixture = Fixture::bare_on(engine);
-    fixture.ok(&["migrate"]);
-    fixture
-        .run(&["enqueue", "--event-type", "e", "--payload", "text"])
-        .failed_with(2, &["JSON", "--payload binary"]);
+    fixture.ok(&["migrate", "--payload", "json"]);
+    fixture.run(&["enqueue", "--event-type", "e", "--payload", "text"]).failed_with(2, &["JSON layout"]);
     fixture.enqueue_one(&["--event-type", "e", "--payload", "{\"a\":1}"]);
     assert_eq!(fixture.drain().len(), 1);
 }

@@ -23,12 +23,14 @@ fn migrate_creates_the_tables_once() {
         (
             1,
             "pending 1: outbox\npending 2: inbox\npending 3: destinations\n\
-             pending enqueue-function (optional)\npending relay-health (optional)\n"
+             pending aggregate-index\npending enqueue-function (optional)\npending history\n\
+             pending idempotency-key-index\npending relay-health\npending time-index\n"
         )
     );
     assert_eq!(
         fixture.ok(&["migrate"]),
-        "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\nadded enqueue-function\nadded relay-health\n"
+        "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\nadded aggregate-index\n\
+         added enqueue-function\nadded history\nadded idempotency-key-index\nadded relay-health\nadded time-index\n"
     );
     assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
     assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
@@ -120,7 +122,8 @@ fn an_inbox_can_be_created_alone() {
     fixture.run(&["status"]).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
     assert_eq!(
         fixture.ok(&["migrate"]),
-        "applied 1: outbox\napplied 3: destinations\nadded enqueue-function\nadded relay-health\n"
+        "applied 1: outbox\napplied 3: destinations\nadded aggregate-index\n\
+         added enqueue-function\nadded history\nadded idempotency-key-index\nadded relay-health\nadded time-index\n"
     );
 }
 

@@ -2,7 +2,7 @@
 
 use posthaste_test_macros::matrix;
 
-use crate::support::{Fixture, Ui, json_lines, suggested_fix};
+use crate::support::{Engine, Fixture, Ui, json_lines, suggested_fix};
 
 const ADD_INDEX: [&str; 3] = ["migrate", "--add", "time-index"];
 
@@ -28,7 +28,7 @@ fn all_pages(db: &Fixture, options: &str) -> Vec<usize> {
     numbers
 }
 
-#[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = many_lanes)]
+#[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = lean)]
 fn a_search_by_time_finds_each_message_once(db: &Fixture) {
     // More messages have the same time than one step examines.
     let time = db.time("1700000000 + n % 4");
@@ -57,7 +57,7 @@ fn a_search_by_time_finds_each_message_once(db: &Fixture) {
     }
 }
 
-#[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = many_lanes)]
+#[matrix(sqlite, postgres, extended(mysql, mariadb), fixture = lean)]
 fn a_cursor_survives_a_new_index(db: &Fixture) {
     db.generate(20, &[("created_at", &db.time("1700000020 - n"))]);
     let (mut found, next) = page(db, "--since 1700000000 --limit 10");
@@ -72,7 +72,7 @@ fn a_cursor_survives_a_new_index(db: &Fixture) {
 
 #[test]
 fn a_long_scan_names_the_command_that_adds_its_index() {
-    let db = Fixture::new();
+    let db = Fixture::lean(Engine::Sqlite);
     assert!(!db.run(&words("list --since 10m")).stderr.contains("migrate"));
     db.generate(80_000, &[("created_at", "n"), ("status", "1")]);
 

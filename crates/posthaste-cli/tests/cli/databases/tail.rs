@@ -154,7 +154,7 @@ fn adopted_rows_are_printed(db: &Fixture) {
 #[needs(postgres)]
 #[test]
 fn a_large_postgres_table_needs_the_time_index_for_an_id_amid_its_history() {
-    let db = Fixture::on(Engine::Postgres);
+    let db = Fixture::lean(Engine::Postgres);
     db.execute(
         "INSERT INTO outbox (id, event_type, status)
          SELECT ('01000000000070008000' || lpad((2 * n)::text, 12, '0'))::uuid, 'history', 1 FROM generate_series(1, 22000) n",

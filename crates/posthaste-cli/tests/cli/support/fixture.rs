@@ -71,6 +71,12 @@ impl Fixture {
         Self::migrated(engine, if engine.is_mysql() { &["--payload", "binary"] } else { &[] })
     }
 
+    /// Like `many_lanes`, without the search indexes and the history.
+    pub(crate) fn lean(engine: Engine) -> Self {
+        let lanes: &[&str] = if engine == Engine::Sqlite { &[] } else { &["--lanes", "70"] };
+        Self::migrated(engine, &[&["--lean"], lanes].concat())
+    }
+
     /// On servers, creates more lanes than the default, so that a repair that assumes the default loses some.
     pub(crate) fn many_lanes(engine: Engine) -> Self {
         Self::many_lanes_with(engine, &[])

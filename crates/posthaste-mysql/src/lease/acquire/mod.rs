@@ -21,8 +21,6 @@ pub(super) struct LeaseState {
     /// The lanes that the relay holds.
     pub(super) own: Lanes,
     pub(super) total: usize,
-    /// Whether the relay table has the column for reports.
-    pub(super) has_reports: bool,
     /// The ids of the relays whose lease has not expired, including this one.
     pub(super) live: Literal,
     /// For each destination, how many lanes the relay should hold.

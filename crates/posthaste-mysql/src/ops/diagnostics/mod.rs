@@ -250,7 +250,7 @@ impl Diagnostics<'_> {
         Ok(Finding::info(
             "payload",
             "the JSON payload column rewrites numbers (10.50 becomes 10.5, and long ones lose digits), key order and spacing",
-            "send exact numbers as strings, or create the outbox with `posthaste migrate --payload binary`",
+            "send exact numbers as strings, or move to a new outbox, which stores bytes",
         ))
     }
 }

@@ -9,7 +9,8 @@ use crate::support::{Fixture, SERVERS, Server, enqueue, velmie};
 const INDEX: &str = Addition::IDEMPOTENCY_KEY_INDEX;
 
 async fn build_during_a_transaction(server: Server) {
-    let fixture = Fixture::migrated(server, |options| options.partition(Partition::Month)).await;
+    let fixture =
+        Fixture::migrated(server, |options| options.additions(&[]).partition(Partition::Month)).await;
     let (store, outbox) = (&fixture.store, fixture.store.outbox());
     let mut producer = fixture.database.client().await;
     let mut open = producer.start_transaction(TxOpts::default()).await.unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
-use posthaste::{Admin, ErrorKind, LeaseRequest, Message, RelayId, Store};
+use posthaste::{Addition, Admin, ErrorKind, LeaseRequest, Message, RelayId, Store};
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use posthaste_test_macros::needs;
 use tokio::time::Instant;
@@ -166,13 +166,18 @@ async fn message_larger_than_a_packet_is_refused_before_sending() {
 
 #[needs(own_mysql)]
 #[tokio::test]
-async fn server_with_small_pages_uses_its_default_row_format() {
-    let server = DedicatedServer::start("pages", &["--innodb-page-size=8k"]);
-    let store = migrated(&server).await;
-    let mut client = server.client().await;
-    client.query_drop("USE d").await.unwrap();
-    let mut tx = client.start_transaction(TxOpts::default()).await.unwrap();
-    store.outbox().enqueue(&mut tx, &Message::new("e")).await.unwrap();
-    tx.commit().await.unwrap();
-    assert_eq!(store.read(&everything()).await.unwrap().records.len(), 1);
+async fn server_with_small_pages_gets_a_table_that_fits() {
+    for (size, has_aggregate_index) in [("8k", true), ("4k", false)] {
+        let server = DedicatedServer::start("pages", &[&format!("--innodb-page-size={size}")]);
+        let store = migrated(&server).await;
+        let expected = Addition::new(Addition::AGGREGATE_INDEX, has_aggregate_index);
+        assert!(store.additions().await.unwrap().contains(&expected), "{size}");
+
+        let mut client = server.client().await;
+        client.query_drop("USE d").await.unwrap();
+        let mut tx = client.start_transaction(TxOpts::default()).await.unwrap();
+        store.outbox().enqueue(&mut tx, &Message::new("e")).await.unwrap();
+        tx.commit().await.unwrap();
+        assert_eq!(store.read(&everything()).await.unwrap().records.len(), 1);
+    }
 }

@@ -114,7 +114,7 @@ impl Database {
     }
 
     pub fn options(&self) -> MySqlOptions {
-        let options = MySqlOptions::new(self.url()).connections(2).payload(Payload::Binary);
+        let options = MySqlOptions::new(self.url()).connections(2);
         options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1))
     }
 

@@ -27,6 +27,11 @@ impl Index {
     fn on(&self, table: &PostgresTable) -> String {
         format!("{} ON {table} {}", quote(&table.derived(self.suffix)), self.definition)
     }
+
+    /// The statement that creates the index. Writes wait until it ends.
+    pub(super) fn sql(&self, table: &PostgresTable) -> String {
+        format!("CREATE INDEX {};\n", self.on(table))
+    }
 }
 
 pub(super) const INDEXES: [Index; 3] = [
@@ -53,12 +58,6 @@ const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
 const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A repeatable statement that creates the index of an addition, if it is an index. Writes wait until it ends.
-pub(crate) fn index_sql(table: &PostgresTable, addition: &str) -> Option<String> {
-    let index = INDEXES.iter().find(|index| index.addition == addition)?;
-    Some(format!("CREATE INDEX IF NOT EXISTS {};\n", index.on(table)))
-}
-
 pub(super) async fn is_applied(table: &Table, index: &Index) -> Result<bool, Error> {
     let outbox = table.name().to_string();
     let name = table.name().qualified(index.suffix);
@@ -74,20 +73,6 @@ pub(super) async fn apply(table: &Table, index: &Index) -> Result<bool, Error> {
     let grants =
         format!("ownership of {} and of any partitions (`posthaste doctor` checks those)", table.name());
     added.unwrap_or(Err(Failure::TimedOut)).map_err(|failure| failure.into_error(&operation, &grants))
-}
-
-/// Creates the index, unless the table has a message.
-pub(super) async fn apply_if_empty(table: &Table, index: &Index) -> Result<(), Error> {
-    let operation = format!("adding {}", index.addition);
-    let session = table.session(Purpose::Other, &operation).await?;
-    let created = session.within(create_if_empty(table.name(), session.client(), index)).await;
-
-    let grants = format!("ownership of {}", table.name());
-    session
-        .finish_transaction(created)
-        .await
-        .map(drop)
-        .map_err(|failure| failure.into_error(&operation, &grants))
 }
 
 async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
@@ -113,7 +98,7 @@ async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
     }
 }
 
-/// Indexes a new outbox in one transaction, which works through a pooler. Closing the connection rolls it back.
+/// Indexes an empty outbox in one transaction, which works through a pooler. Closing the connection rolls it back.
 async fn add_to_empty_table(table: &PostgresTable, client: &Client, index: &Index) -> Result<(), Failure> {
     let is_new = format!("SELECT WHERE NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM {table})");
     let is_interrupted = validity(client, table, index).await? == Some(false);
@@ -180,7 +165,11 @@ async fn build_index(table: &Table, client: &Client, index: &Index) -> Result<()
 }
 
 /// `None` if the index does not exist.
-async fn validity(client: &Client, table: &PostgresTable, index: &Index) -> Result<Option<bool>, Failure> {
+pub(super) async fn validity(
+    client: &Client,
+    table: &PostgresTable,
+    index: &Index,
+) -> Result<Option<bool>, Failure> {
     let sql = Sql::new(table).index_state;
     let name = table.qualified(index.suffix);
     let rows = client.query_typed(&sql, &[(&table.to_string(), Type::TEXT), (&name, Type::TEXT)]).await?;

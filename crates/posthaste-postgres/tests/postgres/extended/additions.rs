@@ -11,7 +11,7 @@ const INDEX: &str = Addition::IDEMPOTENCY_KEY_INDEX;
 const INSERT: &str = "INSERT INTO {}outbox (event_type, idempotency_key) VALUES ('e', 'k')";
 
 async fn interrupt_and_resume(options: impl FnOnce(PostgresOptions) -> PostgresOptions) {
-    let fixture = PostgresFixture::migrated(options).await;
+    let fixture = PostgresFixture::migrated(|base| options(base.additions(&[]))).await;
     let (schema, store) = (&fixture.schema, &fixture.store);
     // An open transaction keeps the build in progress, as a large table would.
     let producer = support::client().await;
@@ -64,7 +64,7 @@ async fn partitioned_build_does_not_block_producers_and_resumes_after_interrupti
 #[needs(private_postgres)]
 #[tokio::test]
 async fn an_unknown_name_a_missing_outbox_and_a_pooler_are_refused() {
-    let fixture = PostgresFixture::at(support::pooler_url(), |options| options).await;
+    let fixture = PostgresFixture::at(support::pooler_url(), |options| options.additions(&[])).await;
     let refusal = async |name| fixture.store.apply_addition(name).await.unwrap_err();
     assert!(refusal("other").await.to_string().contains(INDEX));
     assert_eq!(refusal(INDEX).await.kind(), ErrorKind::NotMigrated);
@@ -76,7 +76,17 @@ async fn an_unknown_name_a_missing_outbox_and_a_pooler_are_refused() {
 
 #[needs(private_postgres)]
 #[tokio::test]
+async fn a_new_outbox_gets_its_additions_through_a_pooler() {
+    let fixture = PostgresFixture::at(support::pooler_url(), |options| options).await;
+    fixture.store.migrate().await.unwrap();
+    let additions = fixture.store.additions().await.unwrap();
+    assert!(additions.iter().all(|addition| addition.applied), "{additions:?}");
+}
+
+#[needs(private_postgres)]
+#[tokio::test]
 async fn optional_indexes_avoid_scanning() {
-    let fixture = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await;
+    let fixture =
+        PostgresFixture::migrated(|options| options.additions(&[]).partition(Partition::Month)).await;
     posthaste_testkit::store::search::optional_indexes_avoid_scanning(&fixture).await;
 }

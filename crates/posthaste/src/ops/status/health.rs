@@ -10,6 +10,7 @@ use super::reading::{Reading, sample_uncommitted};
 use crate::error_cause::ErrorCause;
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
 use crate::health::faults;
+use crate::internal::relay_health;
 use crate::internal::text::clamp_time;
 use crate::ops::command::shell_quote;
 use crate::ops::finding::{Cause, Finding};
@@ -46,6 +47,8 @@ pub struct Health {
     pub(super) unneeded: Vec<String>,
     /// The names of the relays without routes that run beside relays with fan-out. [`Health::of`] sets it.
     pub(super) leftover_relays: Vec<String>,
+    /// Whether the outbox or a branch lacks the addition `relay-health`. [`Health::of`] sets it.
+    pub(super) lacks_relay_health: bool,
 }
 
 /// One destination, as all its relays see it.
@@ -194,10 +197,12 @@ impl Health {
     pub async fn of_relays(reading: &Reading) -> Self {
         let Reading { stats, tables, .. } = reading;
         let mut table_reports = Vec::new();
+        let mut lacks_relay_health = false;
         let reports = async {
             let mut reports = Vec::new();
             for (table, _) in tables {
                 let own = table.named(table.admin.relay_reports().await)?;
+                lacks_relay_health |= own.is_empty() && relay_health::is_missing(&*table.admin).await?;
                 table_reports.extend_from_slice(&own);
                 merge::add_reports(&mut reports, own);
             }
@@ -206,7 +211,7 @@ impl Health {
         let health = Self::with_reports(stats, reports.await);
         let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
         let leftover_relays = leftover::find(tables, &table_reports);
-        Self { unneeded, leftover_relays, table_reports, lag: reading.lag, ..health }
+        Self { unneeded, leftover_relays, lacks_relay_health, table_reports, lag: reading.lag, ..health }
     }
 
     fn with_reports(stats: &Stats, reports: Result<Vec<StoredReport>, Error>) -> Self {
@@ -233,6 +238,7 @@ impl Health {
             uncommitted: None,
             unneeded: Vec::new(),
             leftover_relays: Vec::new(),
+            lacks_relay_health: false,
         }
     }
 
@@ -264,15 +270,13 @@ impl Health {
     }
 
     fn unreported(&self) -> Option<Finding> {
-        const NO_REPORT: &str =
-            "a relay stores no report, because it is older or the outbox lacks relay-health";
-        let (cause, command) = match &self.error {
+        let cause = match &self.error {
             _ if self.is_complete => return None,
-            Some(error) => (error.as_str(), "doctor"),
-            None => (NO_REPORT, "migrate --add relay-health"),
+            Some(error) => error.as_str(),
+            None => "a relay of an older version stores no report",
         };
         let summary = format!("the state of the destinations is unknown: {cause}");
-        Some(Finding::new(Cause::Unreported, summary, command))
+        Some(Finding::new(Cause::Unreported, summary, "doctor"))
     }
 }
 
@@ -294,7 +298,7 @@ pub(super) fn diagnosis(Finding { cause, summary, commands, facts }: Finding) ->
         (Cause::FailingTarget, _) => with_command("repair the target, or cancel its messages"),
         (Cause::FailingRelay, _) => with_command("check that relay's URL, credentials and network"),
         (Cause::Unsettled, _) => with_command("remove what refuses the update"),
-        _ => with_command("upgrade all relays"),
+        _ => "upgrade all relays".to_owned(),
     };
 
     let check = match cause {

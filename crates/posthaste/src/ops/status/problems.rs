@@ -7,6 +7,7 @@ use super::lag::MAX_LAG;
 use super::leftover::display_name;
 use super::route_mismatch;
 use crate::fan_out::COPIER;
+use crate::internal::relay_health;
 use crate::internal::text::human;
 use crate::internal::waiting::is_waiting;
 use crate::ops::finding::Cause;
@@ -32,6 +33,7 @@ pub struct Problem {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "`problems` describes each")]
 pub enum ProblemKind {
+    NotMigrated,
     NoRelay,
     WaitingRelay,
     LeftoverRelay,
@@ -91,10 +93,10 @@ struct Problems<'a> {
 
 impl<'a> Problems<'a> {
     fn add(&mut self, kind: ProblemKind, label: impl Into<String>, finding: Finding) -> &mut Problem {
-        use ProblemKind::{NoRelay, Unavailable, Unsettled, WaitingRelay};
+        use ProblemKind::{NoRelay, NotMigrated, Unavailable, Unsettled, WaitingRelay};
         let urgency = match kind {
             NoRelay if self.stats.ready.count + self.stats.waiting.count == 0 => Urgency::Latent,
-            NoRelay | WaitingRelay | Unavailable | Unsettled => Urgency::Failing,
+            NotMigrated | NoRelay | WaitingRelay | Unavailable | Unsettled => Urgency::Failing,
             _ => Urgency::Degraded,
         };
         self.found.push(Problem { kind, urgency, label: label.into(), finding, sentence: None });
@@ -113,6 +115,11 @@ impl<'a> Problems<'a> {
         let has_relay = self.live_relays().next().is_some();
         let is_postdated =
             |relay: &RelayInfo| health.reports.iter().any(|it| it.relay == relay.id && it.is_postdated);
+
+        if health.lacks_relay_health {
+            let finding = Finding::error("relay_health", relay_health::MISSING, "run `posthaste migrate`");
+            self.add(ProblemKind::NotMigrated, "not migrated", finding);
+        }
 
         let start = format!("start one: `posthaste {}`", start_relay(stats));
         if !has_relay && let Some(relay) = stats.relays.iter().find(|relay| is_waiting(relay)) {

@@ -98,8 +98,8 @@ fn describe_number(number: u16, message: &str, grants: &str) -> Error {
         )
         .with_cli_hint(CliHint::PacketLimit),
         3140 | 3141 | 3143 | 3144 | 4025 => {
-            let text = "a value violates a table constraint, or a new payload is not JSON and this outbox requires that \
-                        (see `posthaste migrate --payload binary`)";
+            let text = "a value violates a table constraint, or a new payload is not JSON and this outbox has the JSON \
+                        layout";
             Error::new(Kind::InvalidMessage, format!("{text} ({number}: {message})"))
         }
         1264 | 1292 | 1300 | 1366 | 1406 | 3819 => Error::new(

@@ -15,12 +15,11 @@ fn fill(db: &Fixture) {
 
 #[matrix(postgres)]
 fn show_reads_no_message_for_an_unknown_uuid_if_keys_have_an_index(db: &Fixture) {
-    db.ok(&["migrate", "--add", "idempotency-key-index"]);
     fill(db);
     assert_eq!(rows_read(db, || assert_eq!(db.run(&["show", UUID]).code, 1)), 0);
 }
 
-#[matrix(sqlite, postgres, mysql)]
+#[matrix(sqlite, postgres, mysql, fixture = lean)]
 fn show_finds_a_uuid_that_is_an_idempotency_key(db: &Fixture) {
     let id = db.enqueue_one(&["--event-type", "a", "--payload", "1", "--idempotency-key", UUID]);
     assert_eq!(db.show(UUID)["id"], id);

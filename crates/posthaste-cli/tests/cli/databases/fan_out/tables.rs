@@ -57,8 +57,8 @@ fn a_relay_without_routes_does_not_overtake_a_branch_whose_marker_is_gone(pair: 
 }
 
 #[matrix(sqlite, postgres, slow(mysql, mariadb))]
-fn an_index_reaches_branches_that_no_relay_has_used(pair: &Pair) {
-    let fixture = &pair.fixture;
+fn an_index_reaches_branches_that_no_relay_has_used(engine: Engine) {
+    let fixture = Fixture::lean(engine);
     let has_index = |name| {
         let table = branch_table("outbox", name);
         fixture.run(&["migrate", "--check", "--add", "aggregate-index", "--table", &table]).code == 0
@@ -68,7 +68,7 @@ fn an_index_reaches_branches_that_no_relay_has_used(pair: &Pair) {
     assert!(has_index("Present"));
 
     // A migration tool creates this one.
-    fixture.ok(&["migrate", "--table", &branch_table("outbox", "printed")]);
+    fixture.ok(&["migrate", "--lean", "--table", &branch_table("outbox", "printed")]);
     assert_eq!(fixture.run(&["migrate", "--check", "--add", "aggregate-index"]).code, 1);
     assert!(fixture.run(&["doctor"]).stdout.contains("it lacks aggregate-index"));
     assert_eq!(fixture.ok(&["migrate", "--dry-run"]), "would add aggregate-index to the branch of printed\n");

@@ -44,9 +44,8 @@ fn await_published(team: &Team, count: usize) {
 pub(super) fn install(team: &mut Team) {
     team.deploy(&["a"], &["a", "b"]);
     team.grant(&["migrator"]);
-    let payload = if team.accounts.engine.is_mysql() { "--payload binary" } else { "" };
     let partition = if team.is_partitioned() { "--partition month" } else { "" };
-    team.ok("migrator", &format!("migrate --config relay.toml {payload} {partition}"));
+    team.ok("migrator", &format!("migrate --config relay.toml {partition}"));
     team.grant_all();
     team.ok("relay", "doctor");
 }

@@ -91,7 +91,7 @@ fn doctor_compares_the_oldest_message_with_the_retention_of_the_relays(db: &Fixt
     doctor(db, "--retain 36h").expect("retention", "ok");
 }
 
-#[matrix(sqlite, postgres, extended(mysql), slow(mariadb), fixture = many_lanes)]
+#[matrix(sqlite, postgres, extended(mysql), slow(mariadb), fixture = lean)]
 fn doctor_names_the_search_indexes_of_a_large_table(db: &Fixture) {
     insert(db, "outbox", 500, PUBLISHED, 0);
     for index in ["time-index", "aggregate-index", "idempotency-key-index"] {

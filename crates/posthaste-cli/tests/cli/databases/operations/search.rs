@@ -6,7 +6,7 @@ use posthaste::ops::parse_time;
 use posthaste_test_macros::matrix;
 
 use super::{enqueue, every_state, field, listed, objects, ok, run};
-use crate::support::{Fixture, RunResult, json_lines, numbered_lines};
+use crate::support::{Engine, Fixture, RunResult, json_lines, numbered_lines};
 
 #[matrix(sqlite, postgres, slow(mysql, mariadb), fixture = many_lanes)]
 fn filters_select_messages(db: &Fixture) {
@@ -77,7 +77,7 @@ fn dead_letters_are_grouped_by_error(db: &Fixture) {
 
 #[test]
 fn a_search_reports_a_timeout_and_can_be_continued() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::lean(Engine::Sqlite);
     fixture.enqueue(&"{\"event_type\":\"e\"}\n".repeat(70_000));
     let id = enqueue(&fixture, "last --idempotency-key wanted");
     let options = "--idempotency-key wanted --timeout 1ns";

@@ -64,8 +64,8 @@ fn the_script_for_sqlite_can_be_repeated_and_names_its_dialect() {
 /// The directories of `sql/`, and the options that generate them.
 const DIRECTORIES: [(&str, &[&str]); 4] = [
     ("postgres", &["--database-url", "postgres://localhost/app"]),
-    ("mysql", &["--database-url", "mysql://localhost/app", "--payload", "binary"]),
-    ("mariadb", &["--database-url", "mariadb://localhost/app", "--payload", "binary"]),
+    ("mysql", &["--database-url", "mysql://localhost/app"]),
+    ("mariadb", &["--database-url", "mariadb://localhost/app"]),
     ("sqlite", &["--database-url", "sqlite:app.db"]),
 ];
 
@@ -199,7 +199,7 @@ fn a_missing_routine_is_reported(engine: Engine) {
 
 #[test]
 fn a_copy_of_the_sqlite_file_alone_has_every_change() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::lean(Engine::Sqlite);
     let count_in_copy = |rows: &str| -> i64 {
         let copy = Fixture::bare();
         std::fs::copy(fixture.database(), copy.database()).unwrap();

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    Admin, Count, DueRecords, ErrorKind, Keys, LeaseRequest, Outcome, ReadRequest, RecordRef, RelayId,
-    RelayReport, Scan, SettleRequest, Settlement, Store,
+    Admin, BoxError, Count, DueRecords, ErrorKind, Keys, LeaseRequest, Outcome, ReadRequest, RecordRef,
+    Relay, RelayId, RelayReport, Scan, SettleRequest, Settlement, Store, publish_fn,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
-use posthaste_test_macros::{matrix, needs};
+use posthaste_test_macros::matrix;
 use tokio::runtime::Runtime;
 
-use crate::support::{Engine, Fixture, doctor, fix, numbered_lines, until_some};
+use crate::support::{Engine, Fixture, block_on, doctor, fix, numbered_lines, until_some};
 
 pub(super) fn open(db: &Fixture) -> (Arc<dyn Store>, Arc<dyn Admin>) {
     fn both(store: impl Store + Admin) -> (Arc<dyn Store>, Arc<dyn Admin>) {
@@ -32,7 +32,7 @@ fn lease() -> LeaseRequest {
 }
 
 #[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
-fn a_store_notices_when_the_column_is_dropped_or_added(db: &Fixture) {
+fn an_unreadable_report_is_ignored(db: &Fixture) {
     let (runtime, (store, admin), request) = (Runtime::new().unwrap(), open(db), lease());
     let reports = || runtime.block_on(admin.relay_reports()).unwrap().len();
     let renew = || {
@@ -47,32 +47,88 @@ fn a_store_notices_when_the_column_is_dropped_or_added(db: &Fixture) {
         assert_eq!(reports(), readable, "{json}");
         renew();
     }
-    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
-    renew();
-    assert_eq!(reports(), 0);
-    fix(db, "", "relay_health", "warning");
-    renew();
-    renew();
-    assert_eq!(reports(), 1);
-    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
-    assert_eq!(db.ok(&["migrate", "--add", "relay-health"]), "added relay-health\n");
 }
 
-#[needs(postgres)]
-#[test]
-fn migrate_succeeds_without_the_column_while_postgres_or_sqlite_is_locked() {
-    for engine in [Engine::Postgres, Engine::Sqlite] {
-        let db = Fixture::many_lanes(engine);
-        db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
-        let _reader = (engine == Engine::Postgres).then(|| db.schema().hold("SELECT FROM {}.outbox_relay"));
-        let writer = rusqlite::Connection::open(db.database()).unwrap();
-        writer.execute_batch("BEGIN IMMEDIATE").unwrap();
-        let result = db.run(&["migrate"]);
-        assert!(result.code == 0 && result.stderr.contains("warning: adding relay-health"), "{result:?}");
-        db.run(&["migrate", "--add", "relay-health"]).failed_with(1, &["lock"]);
-        drop(writer);
-        doctor(&db, "").expect("relay_health", "warning");
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
+fn only_a_relay_needs_the_column(db: &Fixture) {
+    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
+    let id = db.enqueue_one(&["--event-type", "e"]);
+    for line in ["list", &format!("show {id}"), &format!("cancel {id} --yes"), &format!("redrive {id}")] {
+        db.run_line(line).succeeded();
     }
+
+    for relay in ["relay --to null", "relay --to null --drain"] {
+        db.run_line(relay).failed_with(1, &["relay-health", "posthaste migrate"]);
+    }
+    let error = block_on(async {
+        let relay = Relay::recommended(open(db).0).publisher(publish_fn(|_| async { Ok::<_, BoxError>(()) }));
+        relay.build().unwrap().drain().await.unwrap_err()
+    });
+    assert_eq!(error.kind(), ErrorKind::NotMigrated);
+    assert!(
+        error.to_string().contains("relay-health") && error.to_string().contains("posthaste migrate"),
+        "{error}"
+    );
+
+    assert_reported(db, "pending relay-health\n");
+    fix(db, "", "relay_health", "error");
+    assert_eq!(db.drain().len(), 1);
+}
+
+/// Checks that `migrate --check`, `status` and `doctor` all name the missing addition.
+fn assert_reported(db: &Fixture, pending: &str) {
+    let checked = db.run(&["migrate", "--check"]);
+    assert_eq!((checked.code, checked.stdout.as_str()), (1, pending));
+    for status in [db.ok(&["status"]), db.ok(&["status", "--json"])] {
+        assert!(status.contains("relay-health") && status.contains("posthaste migrate"), "{status}");
+    }
+    doctor(db, "").expect("relay_health", "error");
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
+fn a_branch_needs_the_column_and_every_installer_adds_it(db: &Fixture) {
+    let relay = "relay --drain --route=*=a,b --set=destinations.a.to=null --set=destinations.b.to=null";
+    db.ok(&["migrate", "--add-branch", "a,b"]);
+    db.run_line(relay).succeeded();
+
+    let installers: [&dyn Fn(); 3] = [
+        &|| assert_eq!(db.ok(&["migrate"]), "added relay-health to the branch of b\n"),
+        &|| drop(block_on(async { open(db).1.migrate().await }).unwrap()),
+        &|| drop(block_on(async { posthaste::install(&open(db).1).await }).unwrap()),
+    ];
+    for install in installers {
+        db.sql("ALTER TABLE outbox_to_b__branch_relay DROP COLUMN report");
+        db.run_line(relay).failed_with(1, &["the branch of b", "relay-health", "posthaste migrate"]);
+        assert_reported(db, "pending: add relay-health to the branch of b\n");
+
+        install();
+        db.run_line(relay).succeeded();
+    }
+}
+
+#[test]
+fn one_of_many_outboxes_without_the_column_does_not_hold_up_the_others() {
+    let db = Fixture::bare();
+    for table in ["tenant_a", "tenant_b"] {
+        db.ok(&["migrate", "--table", table]);
+        db.enqueue_one(&["--table", table, "--event-type", table]);
+    }
+    db.sql("ALTER TABLE tenant_a_relay DROP COLUMN report");
+
+    let drained = db.run_line("relay --drain --to stdout --outboxes tenant_*");
+    assert_eq!(drained.code, 1, "{drained:?}");
+    assert!(
+        drained.stderr.contains("relay-health") && drained.stderr.contains("posthaste migrate"),
+        "{drained:?}"
+    );
+    assert!(drained.stdout.contains("tenant_b") && !drained.stdout.contains("tenant_a"), "{drained:?}");
+}
+
+#[matrix(postgres)]
+fn migrate_fails_if_it_cannot_add_the_column(db: &Fixture) {
+    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
+    let _reader = db.schema().hold("SELECT FROM {}.outbox_relay");
+    db.run(&["migrate"]).failed_with(1, &["adding relay-health", "lock"]);
 }
 
 /// Statements that refuse the update of the key `1`, each with the statement that undoes it.

@@ -3,7 +3,7 @@
 use posthaste_test_macros::{matrix, needs};
 
 use super::mysql_client;
-use crate::databases::install::install_at;
+use crate::databases::install::{additions, install_at};
 use crate::support::{Engine, Fixture, MYSQL_ENGINES, PASSWORD, run_mysql_client};
 
 /// What the producer of velmie/outbox inserts, and what its relay reads and settles.
@@ -311,6 +311,6 @@ fn a_service_s_install_neither_adopts_nor_copies_the_table(engine: Engine) {
     );
 
     db.ok(&["migrate"]);
-    let remaining = install_at(db, &db.url()).unwrap().remaining;
-    assert_eq!(remaining.contains(&"history".to_owned()), engine == Engine::MariaDb);
+    install_at(db, &db.url()).unwrap();
+    assert_eq!(additions(db, "outbox"), "");
 }

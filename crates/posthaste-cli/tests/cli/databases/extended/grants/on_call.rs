@@ -8,7 +8,7 @@ use crate::databases::install::install_at;
 
 #[matrix(postgres, mysql, mariadb)]
 fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
-    site.ok("migrate --add-branch a,b --add history");
+    site.ok("migrate --add-branch a,b");
     let roles = [&ROLES[..], &["migrator"]].concat();
     site.create_roles(&roles);
     site.deliver("a");
@@ -37,7 +37,7 @@ fn doctor_passes_as_every_role_but_an_incomplete_relay(site: &Site) {
 #[matrix(postgres, mysql, mariadb)]
 fn repairs_are_recorded_once_the_operator_has_the_grant(site: &Site) {
     let fixture = &site.db;
-    site.ok("migrate");
+    site.ok("migrate --lean");
     site.create_roles(&["operator", "relay", "producer"]);
     site.ok("migrate --add history");
     let id = fixture.enqueue_one(&["--event-type", "a", "--payload", "1"]);
@@ -91,13 +91,16 @@ fn a_service_without_the_migrator_s_grants_can_call_install(site: &Site) {
     site.create_roles(&["producer", "relay"]);
     site.deliver("a");
 
-    for remaining in [4, 0] {
+    let install_as_each_role = || {
         for role in ["producer", "relay"] {
-            let installation = install_at(&site.db, &site.url(role)).unwrap();
-            assert_eq!(installation.remaining.len(), remaining, "{role}: {installation:?}");
+            assert_eq!(install_at(&site.db, &site.url(role)).unwrap().migrations, [], "{role}");
         }
-        site.ok("migrate --add aggregate-index --add idempotency-key-index --add time-index --add history");
-    }
+    };
+    install_as_each_role();
+
+    // These roles cannot add the column, and a producer does not need it.
+    site.db.execute("ALTER TABLE outbox_relay DROP COLUMN report");
+    install_as_each_role();
 }
 
 #[matrix(postgres, mysql, slow(mariadb))]
