@@ -80,7 +80,7 @@ def test_a_repeated_key_leaves_the_transaction_usable(db):
 
 @on("mysql", "mariadb")
 def test_a_refused_message_does_not_use_up_its_key(db):
-    db.cli("migrate")
+    db.migrate("--payload", "json")
     ids = set()
     for key, connect in (("autocommit", db.autocommit), ("transaction", db.engine.begin)):
         with connect() as connection:

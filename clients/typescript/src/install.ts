@@ -8,7 +8,7 @@ import { type Script, change, query } from "./script.js";
 
 type Server = keyof typeof SCRIPTS;
 
-// With these limits, no name in the scripts needs to be escaped or shortened.
+// With these limits, no name in the scripts needs to be escaped, and only that of one index to be shortened.
 const MAX_TABLE_CHARACTERS = 47;
 const MAX_CHANNEL_CHARACTERS = 63;
 const PLAIN_NAME = /^\w+([-.]\w+)*$/;
@@ -152,8 +152,9 @@ export function render(action: "install" | "uninstall", table: Table, server: Se
   const script = SCRIPTS[server][action];
   if (table.dialect !== "postgres") return script.replace(/(?<=["`'])outbox/g, table.name);
 
-  return script.replace(/"public"|"outbox|public\.outbox/g, (found) => {
+  return script.replace(/"public"|"outbox_by_idempotency_key|"outbox|public\.outbox/g, (found) => {
     if (found === '"public"') return `"${table.schema}"`;
+    if (found === '"outbox_by_idempotency_key') return `"${table.derived("by_idempotency_key")}`;
     return found === '"outbox' ? `"${table.name}` : `${table.schema}.${table.name}`;
   });
 }

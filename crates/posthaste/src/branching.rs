@@ -9,7 +9,6 @@ use async_trait::async_trait;
 use crate::admin::{Admin, RelayInfo};
 use crate::diagnostics::Diagnose;
 use crate::error::{Advise, Error, ErrorKind};
-use crate::internal::relay_health;
 use crate::record::{Record, SOURCE_POSITION};
 use crate::store::Store;
 use crate::support::FanOutSupport;
@@ -102,7 +101,6 @@ impl Branch {
     pub(crate) fn explain(&self, error: &Error) -> Error {
         let Self { destination, table, .. } = self;
         let explained = match error.kind() {
-            ErrorKind::NotMigrated if error.problem() == relay_health::MISSING => error.copy_without_source(),
             ErrorKind::NotMigrated => {
                 let problem = format!("its table {table} is missing, incomplete or hidden from this user");
                 Error::new(ErrorKind::NotMigrated, problem).with_specific_fix(&format!(

@@ -5,9 +5,9 @@ use futures_util::future::BoxFuture;
 use crate::addition::Addition;
 use crate::admin::{Admin, Migration};
 use crate::error::{Error, ErrorKind};
+use crate::fan_out::add_relay_health;
 use crate::internal::backend;
 use crate::internal::grants::Role;
-use crate::internal::relay_health;
 use crate::store_argument::AsAdmin;
 
 /// What [`install`] has done.
@@ -73,7 +73,7 @@ async fn has_role(outbox: &dyn Admin) -> bool {
 /// Adds what every migration adds to an existing outbox, as far as this user can.
 async fn complete(outbox: &dyn Admin) -> Result<(), Error> {
     let Some(backend) = backend::of_admin(outbox) else { return Ok(()) };
-    if let Err(error) = relay_health::add_missing(backend).await {
+    if let Err(error) = add_relay_health(backend).await {
         tracing::warn!(%error, "relay-health may be missing; run `posthaste migrate` as the tables' owner");
     }
 

@@ -14,7 +14,7 @@ from ._script import Script, Statement
 
 Action = Literal["install", "uninstall"]
 
-# With these limits, no name in the scripts needs to be escaped or shortened.
+# With these limits, no name in the scripts needs to be escaped, and only that of one index to be shortened.
 _MAX_TABLE_CHARACTERS = 47
 _MAX_CHANNEL_CHARACTERS = 63
 _PLAIN_NAME = re.compile(r"\w+([-.]\w+)*", re.ASCII)
@@ -158,7 +158,12 @@ def render(action: Action, table: Table, server: str) -> str:
         return re.sub(r"""(?<=["`'])outbox""", table.name, script)
 
     schema = table.schema or "public"
-    names = {'"public"': f'"{schema}"', '"outbox': f'"{table.name}', "public.outbox": f"{schema}.{table.name}"}
+    names = {
+        '"public"': f'"{schema}"',
+        '"outbox_by_idempotency_key': f'"{table.derived("by_idempotency_key")}',
+        '"outbox': f'"{table.name}',
+        "public.outbox": f"{schema}.{table.name}",
+    }
     return re.sub("|".join(map(re.escape, names)), lambda match: names[match[0]], script)
 
 

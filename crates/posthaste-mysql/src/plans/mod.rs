@@ -158,10 +158,7 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
 
 /// The scripts for an outbox with a sequence and for one without.
 fn layouts() -> [(String, Order); 2] {
-    let new = layout::outbox(
-        &MySqlTable::parse("outbox").unwrap(),
-        &MySqlOptions::new("mysql://h/d").additions(&[]),
-    );
+    let new = layout::outbox(&MySqlTable::parse("outbox").unwrap(), &MySqlOptions::new("mysql://h/d"), "");
     let released = include_str!("../../tests/mysql/support/released.sql").replace("{payload}", "JSON") + &new;
     [(new, Order::Sequence), (released, Order::Time)]
 }

@@ -4,7 +4,6 @@ use posthaste::internal::Advise;
 use posthaste::{Error, ErrorKind};
 
 use crate::options::{MySqlOptions, Payload};
-use crate::schema::additions;
 use crate::table::value::text;
 use posthaste::dialect::MySqlTable;
 
@@ -82,13 +81,15 @@ const EXPECTED: [(&str, &[&str]); 13] = [
 
 /// The statements that create an outbox and its side tables. Its generated columns are stored, which makes settles
 /// cheaper. An adopted table gets them as virtual columns, which avoids a copy.
-pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
+///
+/// `additions` are further definitions for the outbox's table, each after a comma.
+pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions, additions: &str) -> String {
     let stored = |definition: String| definition.replace("VIRTUAL", "STORED");
     let columns: Vec<_> = columns(options.lanes)
         .map(|(name, definition)| format!("    {name} {}", stored(definition)))
         .collect();
     let indexes = SEQUENCE_INDEXES.map(|(name, columns)| format!("    KEY {name} ({columns})"));
-    let indexes = indexes.join(",\n") + &additions::initial_definitions(&options.additions);
+    let indexes = indexes.join(",\n") + additions;
     let partition = match options.partition {
         None => "",
         Some(_) => "\nPARTITION BY RANGE (created_ts) (PARTITION pmax VALUES LESS THAN MAXVALUE)",
@@ -338,12 +339,12 @@ mod tests {
             for partition in [None, Some(crate::Partition::Day)] {
                 let mut options = MySqlOptions::new("mysql://h/d").payload(payload).lanes(3);
                 options.partition = partition;
-                let sql = outbox(&table("app.`odd {name};`"), &options);
+                let sql = outbox(&table("app.`odd {name};`"), &options, "");
                 assert!(sql.contains("`app`.`odd {name};_lane`") && sql.contains("MOD 3)"), "{sql}");
                 assert!(sql.contains("(-1), (0), (1), (2)"), "{sql}");
                 assert_eq!(sql.contains("PARTITION BY"), partition.is_some(), "{sql}");
                 assert_eq!(sql.contains("LONGBLOB"), payload == Payload::Binary, "{sql}");
-                assert!(sql.contains("AUTO_INCREMENT") && !sql.contains(", created_at, id)"), "{sql}");
+                assert!(sql.contains("AUTO_INCREMENT") && !sql.contains("created_at, id)"), "{sql}");
                 let statements = statements(&sql);
                 assert_eq!(statements.len(), 6, "{statements:#?}");
                 assert!(

@@ -113,10 +113,11 @@ impl Schema {
             let sql = format!("{sql}\n{};\n", self.record_sql(version, name));
             Migration { version, name: name.to_owned(), sql }
         };
+        let additions = additions::initial_definitions(&self.options.additions);
         let destinations = layout::repeatable_destinations(&self.table.name);
         let relay_health = relay_health::repeatable_sql(&self.table);
         vec![
-            recorded(OUTBOX, "outbox", layout::outbox(&self.table.name, &self.options)),
+            recorded(OUTBOX, "outbox", layout::outbox(&self.table.name, &self.options, &additions)),
             recorded(INBOX, "inbox", layout::inbox(&self.table.name)),
             recorded(DESTINATIONS, "destinations", format!("{destinations}\n{relay_health}")),
         ]

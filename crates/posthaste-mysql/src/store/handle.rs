@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use posthaste::fan_out::add_relay_health;
 use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
 use posthaste::internal::partitions::ExpiredCopies;
-use posthaste::internal::relay_health;
 use posthaste::internal::schema::{ALL_VERSIONS, INBOX};
 use posthaste::{Cleaner, Error, Inbox, Migration, Outbox, Waker};
 
@@ -270,7 +270,7 @@ impl MySqlStore {
         {
             partitions::create_first(table, catalog, every).await?;
         }
-        relay_health::add_missing(Arc::new(self.clone())).await?;
+        add_relay_health(Arc::new(self.clone())).await?;
         Ok(applied)
     }
 

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use posthaste::dialect::checks;
-use posthaste::fan_out::FanOutSupport;
+use posthaste::fan_out::{FanOutSupport, add_relay_health};
 use posthaste::internal::backend::{self, Backend};
 use posthaste::internal::other_engine::OtherEngine;
-use posthaste::internal::relay_health;
 use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
@@ -36,7 +35,7 @@ impl Admin for PostgresStore {
             self.maintain_partitions(&PartitionPlan::new(every).retention(None)).await?;
         }
         additions::try_enqueue_function(&jobs.table, jobs.lock).await?;
-        relay_health::add_missing(Arc::new(self.clone())).await?;
+        add_relay_health(Arc::new(self.clone())).await?;
         Ok(applied)
     }
 

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use posthaste::fan_out::FanOutSupport;
+use posthaste::fan_out::{FanOutSupport, add_relay_health};
 use posthaste::internal::backend::{self, Backend};
 use posthaste::internal::history::repair_event;
-use posthaste::internal::relay_health;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -25,7 +24,7 @@ impl Admin for SqliteStore {
         let applied = self
             .run_checkpointed(|jobs, session| schema::migrate(&jobs.table, &jobs.additions, session))
             .await?;
-        relay_health::add_missing(Arc::new(self.clone())).await?;
+        add_relay_health(Arc::new(self.clone())).await?;
         Ok(applied)
     }
 

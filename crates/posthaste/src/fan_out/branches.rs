@@ -126,7 +126,6 @@ impl Branches {
             if !branch.admin.pending_migrations().await?.is_empty() {
                 return Err(Error::new(ErrorKind::NotMigrated, "migrations are pending"));
             }
-            relay_health::check(&*branch.admin).await?;
 
             let relay = RelayId::random();
             let id = MessageId::generate();
@@ -139,7 +138,10 @@ impl Branches {
             let copies = [(destination.to_owned(), Vec::new())].into();
             self.support()?.transfer(&Transfer { records: Vec::new(), copies }).await.map(drop)
         };
-        statements.await.map_err(|error| branch.explain(&error))
+        statements.await.map_err(|error| branch.explain(&error))?;
+
+        let checked = relay_health::check(&*branch.admin).await;
+        checked.map_err(|error| error.in_context(format_args!("the branch of {destination}")))
     }
 
     /// The statistics of each branch that is in use, as [`Admin::stats`] counts them.

@@ -41,6 +41,7 @@ mod names;
 mod parent;
 mod table;
 mod tables;
+mod upgrade;
 
 pub use self::branches::Branches;
 pub(crate) use self::branches::stranded_count;
@@ -66,5 +67,7 @@ pub(crate) use self::table::has_relay;
 #[doc(hidden)]
 pub use self::tables::Tables;
 pub(crate) use self::tables::record;
+#[doc(hidden)]
+pub use self::upgrade::add_relay_health;
 pub use crate::branching::{Branch, Branching, OpenBranches, Transfer};
 pub use crate::support::FanOutSupport;

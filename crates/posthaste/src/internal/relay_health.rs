@@ -2,10 +2,7 @@
 //!
 //! It is not a migration, because producers, operators and older relays work on a table that lacks it.
 
-use std::sync::Arc;
-
-use super::backend::{self, Backend};
-use super::schema::readable_branches;
+use super::backend;
 use crate::{Addition, Admin, Error, ErrorKind, Leases};
 
 /// What is wrong with a table that lacks the addition.
@@ -41,18 +38,6 @@ pub async fn explain(table: &dyn Admin, renewed: Result<Leases, Error>) -> Resul
         return Err(Error::needs_migration(MISSING));
     }
     renewed
-}
-
-/// Adds the addition to an outbox and to its branches, where it is missing.
-///
-/// # Errors
-/// As [`Admin::apply_addition`].
-pub async fn add_missing(outbox: Arc<dyn Backend>) -> Result<(), Error> {
-    add_if_missing(&*outbox).await?;
-    for branch in readable_branches(outbox).await? {
-        branch.named(add_if_missing(&*branch.admin).await)?;
-    }
-    Ok(())
 }
 
 /// Adds the addition to one table, unless it has it or hides it from this user.

@@ -1,10 +1,6 @@
 //! Schema versions, and what the stores tell `posthaste migrate`.
 
-use std::sync::Arc;
-
-use super::backend::Backend;
 use crate::error::Advise;
-use crate::fan_out::{Table, Tables};
 use crate::{Addition, Admin, Error, ErrorKind, Migration};
 
 /// The migration that creates the outbox.
@@ -132,18 +128,4 @@ pub async fn check_addition(store: &dyn Admin, name: &str, offered: &[&str]) -> 
 pub fn foreign_routine(name: &str) -> Error {
     let text = format!("{name} exists and was not created by posthaste");
     Error::new(ErrorKind::ForeignTable, text).with_specific_fix("rename it, then run `posthaste migrate`")
-}
-
-/// The branches of an outbox that this user can read.
-///
-/// # Errors
-/// The store's error.
-pub(crate) async fn readable_branches(outbox: Arc<dyn Backend>) -> Result<Vec<Table>, Error> {
-    // A producer may not read the list of destinations.
-    if outbox.paused().await.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
-        return Ok(Vec::new());
-    }
-
-    let tables = Tables::new(outbox).readable().await?;
-    Ok(tables.into_iter().skip(1).collect())
 }

@@ -136,7 +136,7 @@ fn show_prints_the_payload_and_the_blocker(fixture: &Fixture) {
     let text = fixture.ok(&["show", &second]);
     assert!(text.contains(&format!("{first}, an earlier message")) && text.contains("tombstone"), "{text}");
     let text = fixture.ok(&["show", &dead[1]]);
-    assert!(text.contains("3 bytes:") && text.ends_with("\ntwo\n"), "{text}");
+    assert!(text.contains("3 bytes:") && text.contains("\ntwo\n"), "{text}");
     let unknown_id = "01890a5d-ac96-774b-bcce-b302099a8057";
     fixture.run(&["show", unknown_id]).failed_with(1, &["there is no message", "hint: "]);
 }

@@ -186,14 +186,14 @@ fn postgres() {
 #[tier(extended)]
 #[test]
 fn mysql() {
-    check(Engine::MySql, "MySQL", &["", "--payload binary --partition month"]);
+    check(Engine::MySql, "MySQL", &["--payload json", "--partition month"]);
 }
 
 #[needs(mariadb)]
 #[tier(extended)]
 #[test]
 fn mariadb() {
-    check(Engine::MariaDb, "MariaDB", &["", "--payload binary --partition month"]);
+    check(Engine::MariaDb, "MariaDB", &["--payload json", "--partition month"]);
 }
 
 #[needs(mysql)]

@@ -120,7 +120,7 @@ fn the_file_states_the_additions_of_a_new_outbox_and_the_option_extends_them(db:
 fn the_effective_configuration_keeps_an_empty_list() {
     let db = Fixture::bare();
     db.file("lean.toml", "[migrate]\nadd = []");
-    let shown = db.ok(&["config", "show", "--config", "lean.toml"]);
+    let shown = db.ok(&["config", "check", "--config", "lean.toml", "--to", "null"]);
     assert!(shown.contains("\nadd = []"), "{shown}");
 }
 

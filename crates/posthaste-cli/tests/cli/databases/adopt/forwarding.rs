@@ -124,7 +124,7 @@ fn integer_ids_of_two_tables_stay_distinct(db: &Fixture) {
 #[matrix(sqlite, extended(postgres, mysql, mariadb))]
 #[slow_repeat(through_branches)]
 fn other_outbox_layouts_keep_order_and_payloads(db: &Fixture) {
-    let layouts: &[&str] = db.pick(&[""], &["--partition day"], &["--partition day --payload binary", ""]);
+    let layouts: &[&str] = db.pick(&[""], &["--partition day"], &["--partition day", "--payload json", ""]);
     for layout in layouts {
         let db = Fixture::bare_on(db.engine);
         if db.is_mysql() && layout.is_empty() {

@@ -107,7 +107,7 @@ fn postgres_rows_that_a_policy_hides_are_not_skipped_silently() {
 #[tier(extended)]
 #[test]
 fn mariadb_keeps_the_row_of_a_payload_that_a_json_outbox_cannot_hold() {
-    let db = Fixture::on(Engine::MariaDb);
+    let db = Fixture::many_lanes_with(Engine::MariaDb, &["--payload", "json"]);
     db.execute("CREATE TABLE big (id INT PRIMARY KEY, payload LONGTEXT)");
     db.adopt("--from big --event-type e");
     db.execute(

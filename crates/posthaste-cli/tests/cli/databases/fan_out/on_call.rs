@@ -8,6 +8,7 @@ use crate::support::until;
 
 #[matrix(sqlite, extended(mariadb), slow(postgres, mysql))]
 fn each_destination_has_its_own_history(pair: &Pair) {
+    pair.ok("migrate");
     let id = pair.fixture.enqueue_one(&["--event-type", "a", "--payload", "1", "--delay", "1h"]);
     pair.ok(&format!("retry {id}"));
     pair.receiver.refuse("/b", 422, None);

@@ -79,7 +79,7 @@ fn only_a_relay_needs_the_column(db: &Fixture) {
 fn assert_reported(db: &Fixture, pending: &str) {
     let checked = db.run(&["migrate", "--check"]);
     assert_eq!((checked.code, checked.stdout.as_str()), (1, pending));
-    for status in [db.ok(&["status"]), db.ok(&["status", "--json"])] {
+    for status in [db.ok(&["status"]), db.run(&["status", "--json"]).stderr] {
         assert!(status.contains("relay-health") && status.contains("posthaste migrate"), "{status}");
     }
     doctor(db, "").expect("relay_health", "error");
@@ -104,6 +104,21 @@ fn a_branch_needs_the_column_and_every_installer_adds_it(db: &Fixture) {
         install();
         db.run_line(relay).succeeded();
     }
+}
+
+#[test]
+fn a_runtime_does_not_start_without_the_column() {
+    let db = Fixture::new();
+    db.sql("ALTER TABLE outbox_relay DROP COLUMN report");
+
+    let error = block_on(async {
+        let store = Arc::new(SqliteStore::open(db.database(), SqliteOptions::default()).unwrap());
+        let runtime = posthaste_runtime::Runtime::recommended()
+            .outbox("shop", store, |relay| relay.publisher(publish_fn(|_| async { Ok::<_, BoxError>(()) })));
+        runtime.build().unwrap().run_until(std::future::pending()).await.unwrap_err()
+    });
+    assert_eq!(error.kind(), ErrorKind::NotMigrated);
+    assert!(error.to_string().contains("relay-health"), "{error}");
 }
 
 #[test]
