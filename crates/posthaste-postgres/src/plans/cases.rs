@@ -113,7 +113,7 @@ async fn check_side_statements(fixture: &Fixture, state: &str, relay: Uuid) {
     let ids = vec![*MessageId::generate().as_uuid(); 3];
     let cases: &[(&str, Values<'_>)] = &[
         ("payloads", &[&ids]),
-        ("renew", &[&relay, &"name", &MINUTE_MICROS, &vec!["x"; 3], &0_i64]),
+        ("renew", &[&relay, &"name", &MINUTE_MICROS, &vec!["x"; 3], &0_i64, &"{}"]),
         ("register_destinations", &[&names]),
         ("lock_held_lanes", &[&relay, &names]),
         ("release_lanes", &[&relay, &lanes, &names]),

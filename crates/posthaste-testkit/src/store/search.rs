@@ -115,7 +115,9 @@ pub async fn since_is_inclusive_and_until_is_exclusive(f: &dyn StoreFixture) {
 pub async fn a_search_that_times_out_can_be_continued(f: &dyn StoreFixture) {
     every_state(f).await;
     let zero_timeout = operations(f).with_time_limit(Duration::ZERO);
-    let (labels, timeouts) = all_pages(&zero_timeout, &by_key("a "), false).await;
+    // No index serves this filter.
+    let by_type = filter(|it| it.event_type = Some(Glob::new("ready")));
+    let (labels, timeouts) = all_pages(&zero_timeout, &by_type, false).await;
     assert_eq!(labels, ["ready"]);
     assert!(timeouts > 0);
 }

@@ -2,26 +2,20 @@
 
 use std::sync::Arc;
 
-use super::tables::Tables;
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::internal::backend::Backend;
 use crate::internal::relay_health::add_if_missing;
 
-/// Adds `relay-health` to an outbox and to the branches that this user can read, where it is missing.
+/// Adds `relay-health` to an outbox and to the branches that this user can see, where it is missing.
 ///
 /// # Errors
 /// As [`Admin::apply_addition`](crate::Admin::apply_addition).
 pub async fn add_relay_health(outbox: Arc<dyn Backend>) -> Result<(), Error> {
-    if let Err(error) = outbox.paused().await {
-        return match error.kind() {
-            // A producer may not read the list of destinations, and `doctor` reports a list that was dropped.
-            ErrorKind::PermissionDenied | ErrorKind::NotMigrated => add_if_missing(&*outbox).await,
-            _ => Err(error),
-        };
-    }
+    add_if_missing(&*outbox).await?;
 
-    for table in Tables::new(outbox).readable().await? {
-        table.named(add_if_missing(&*table.admin).await)?;
+    for destination in outbox.existing_branches().await?.unwrap_or_default() {
+        let added = add_if_missing(&*outbox.branch(&destination)?.admin).await;
+        added.map_err(|error| error.in_context(format_args!("the branch of {destination}")))?;
     }
     Ok(())
 }

@@ -74,7 +74,12 @@ fn a_sink_among_the_destinations_of_identical_relays_is_deliberate() {
 #[test]
 fn a_relay_without_a_report_may_have_a_real_destination() {
     let db = Fixture::new();
-    db.execute("ALTER TABLE outbox_relay DROP COLUMN report");
+    // The oldest relays store no report.
+    for (name, event) in [("on_insert", "INSERT"), ("on_renewal", "UPDATE OF leased_until")] {
+        db.execute(&format!(
+            "CREATE TRIGGER {name} AFTER {event} ON outbox_relay BEGIN UPDATE outbox_relay SET report = NULL; END"
+        ));
+    }
     let receiver = Receiver::new();
     let _peer = start(&db, &format!("--to {}", receiver.url("/")));
     assert!(log_of_drain(&db, "--to stdout").contains("may have a real destination (peer)"));
