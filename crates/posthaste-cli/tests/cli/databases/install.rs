@@ -85,7 +85,7 @@ fn the_library_s_migrations_create_the_default_schema(engine: Engine) {
         }
         Engine::Postgres => drop(scripted.schema().raw_sql(&script.concat())),
         Engine::MySql | Engine::MariaDb => {
-            drop(scripted.mysql().sql(&format!("USE {{}};\n{}", script.concat())))
+            drop(scripted.mysql().sql(&format!("USE {{}};\n{}", script.concat())));
         }
     }
 

@@ -48,7 +48,7 @@ pub struct Health {
     /// The names of the relays without routes that run beside relays with fan-out. [`Health::of`] sets it.
     pub(super) leftover_relays: Vec<String>,
     /// Whether the outbox or a branch lacks the addition `relay-health`. [`Health::of`] sets it.
-    pub(super) lacks_relay_health: bool,
+    pub(super) lacks_report_column: bool,
 }
 
 /// One destination, as all its relays see it.
@@ -197,12 +197,12 @@ impl Health {
     pub async fn of_relays(reading: &Reading) -> Self {
         let Reading { stats, tables, .. } = reading;
         let mut table_reports = Vec::new();
-        let mut lacks_relay_health = false;
+        let mut lacks_report_column = false;
         let reports = async {
             let mut reports = Vec::new();
             for (table, _) in tables {
                 let own = table.named(table.admin.relay_reports().await)?;
-                lacks_relay_health |= own.is_empty() && relay_health::is_missing(&*table.admin).await?;
+                lacks_report_column |= own.is_empty() && relay_health::is_missing(&*table.admin).await?;
                 table_reports.extend_from_slice(&own);
                 merge::add_reports(&mut reports, own);
             }
@@ -211,7 +211,7 @@ impl Health {
         let health = Self::with_reports(stats, reports.await);
         let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
         let leftover_relays = leftover::find(tables, &table_reports);
-        Self { unneeded, leftover_relays, lacks_relay_health, table_reports, lag: reading.lag, ..health }
+        Self { unneeded, leftover_relays, lacks_report_column, table_reports, lag: reading.lag, ..health }
     }
 
     fn with_reports(stats: &Stats, reports: Result<Vec<StoredReport>, Error>) -> Self {
@@ -238,7 +238,7 @@ impl Health {
             uncommitted: None,
             unneeded: Vec::new(),
             leftover_relays: Vec::new(),
-            lacks_relay_health: false,
+            lacks_report_column: false,
         }
     }
 

@@ -116,7 +116,7 @@ impl<'a> Problems<'a> {
         let is_postdated =
             |relay: &RelayInfo| health.reports.iter().any(|it| it.relay == relay.id && it.is_postdated);
 
-        if health.lacks_relay_health {
+        if health.lacks_report_column {
             let finding = Finding::error("relay_health", relay_health::MISSING, "run `posthaste migrate`");
             self.add(ProblemKind::NotMigrated, "not migrated", finding);
         }
