@@ -28,8 +28,9 @@ TABLES = {
     "named": {"billing": "billing_outbox", "orders": "orders_outbox"},
     "pattern": {"tenant_a.outbox": "tenant_a.outbox", "tenant_b.outbox": "tenant_b.outbox"},
 }
-FAIL_ONCE = ["--max-attempts", "1", "--grace-period=0s"]
-RETRY_IN_AN_HOUR = ["--max-attempts", "5", "--grace-period=0s", "--retry-backoff", "fixed", "--retry-base", "1h", "--retry-cap", "1h"]
+WITHOUT_GRACE = ["--grace-period", "0s"]
+FAIL_ONCE = ["--max-attempts", "1", *WITHOUT_GRACE]
+RETRY_IN_AN_HOUR = ["--retry-backoff", "fixed", "--retry-base", "1h", *WITHOUT_GRACE]
 
 # The database, the layout, and whether messages fan out. Commands on PostgreSQL cost more CPU time, so fewer tests use it.
 SETUPS = {

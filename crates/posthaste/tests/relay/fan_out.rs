@@ -82,7 +82,11 @@ async fn attempts_dead_letters_redrives_and_replays_belong_to_one_destination() 
     let (store, two) = (outbox(4), Two::default());
     let id = enqueue_key(&store, "key", 3)[0];
     two.b.always(id, Step::Fail(FailureClass::Failed));
-    let relay = || both(&store, &two).retry(RetryPolicy::exponential(millis(1), millis(1)).max_attempts(3)).on_dead(posthaste::DeadPolicy::Skip);
+    let relay = || {
+        both(&store, &two)
+            .retry(RetryPolicy::exponential(millis(1), millis(1)).max_attempts(3))
+            .on_dead(DeadPolicy::Skip)
+    };
     let running = start(relay());
     within(secs(10), two.b.log().until_published(2)).await;
     let summary = running.stop().await;

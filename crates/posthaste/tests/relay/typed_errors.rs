@@ -73,11 +73,18 @@ async fn other_wrapped_classes_and_a_rejection_as_text_are_ordinary_failures() {
 }
 
 #[tokio::test]
-async fn a_wrapped_rejection_of_an_untyped_closure_is_an_ordinary_failure() {
-    for &wrap in &WRAPPERS[1..] {
+async fn a_closure_can_wrap_a_rejection_too() {
+    for wrap in WRAPPERS {
         let fail = move || std::future::ready(Err::<(), _>(wrap(rejection())));
-        assert_ordinary_failure(publish_fn(move |_| fail())).await;
-        assert_ordinary_failure(publish_batch_fn(Batching::new(4, BatchKeys::Runs), move |_| fail())).await;
+        let closures: [Arc<dyn Publisher>; 2] = [
+            Arc::new(publish_fn(move |_| fail())),
+            Arc::new(publish_batch_fn(Batching::new(4, BatchKeys::Runs), move |_| fail())),
+        ];
+        for closure in closures {
+            let record = Arc::new(Record::for_preview(&paid(), "outbox", false));
+            let error = closure.publish(record).await.unwrap_err();
+            assert_eq!((error.class(), error.reason()), (FailureClass::Rejected, "no such customer"));
+        }
     }
 }
 

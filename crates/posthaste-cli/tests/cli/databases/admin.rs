@@ -55,7 +55,7 @@ fn status_of_an_empty_outbox_reports_zeros() {
     assert!(status["lanes"]["total"].as_u64().unwrap() >= 1);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 fn status_counts_each_state(fixture: &Fixture) {
     seed_states(fixture);
     fixture.enqueue_one(&["--event-type", "e", "--aggregate", "cart/1", "--delay", "1h"]);
@@ -74,7 +74,7 @@ fn status_counts_each_state(fixture: &Fixture) {
     }
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn list_filters_by_state_and_event_type_oldest_first(fixture: &Fixture) {
     seed_states(fixture);
     let types = |arguments: &[&str]| -> Vec<Value> {
@@ -95,7 +95,7 @@ fn list_filters_by_state_and_event_type_oldest_first(fixture: &Fixture) {
     assert!(text.contains("order/1") && text.contains("refused by the test"), "{text}");
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn list_json_has_every_field(fixture: &Fixture) {
     seed_states(fixture);
     let mut dead = fixture.list(&["--state", "dead", "--limit", "1"]);
@@ -120,7 +120,7 @@ fn list_json_has_every_field(fixture: &Fixture) {
     );
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn show_prints_the_payload_and_the_blocker(fixture: &Fixture) {
     seed_states(fixture);
     let dead = ids(&fixture.list(&["--state", "dead"]));
@@ -141,7 +141,7 @@ fn show_prints_the_payload_and_the_blocker(fixture: &Fixture) {
     fixture.run(&["show", unknown_id]).failed_with(1, &["there is no message", "hint: "]);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn redrive_by_id_reports_messages_that_are_not_dead(fixture: &Fixture) {
     seed_states(fixture);
     let dead = ids(&fixture.list(&["--state", "dead"]));
@@ -160,7 +160,7 @@ fn redrive_by_id_reports_messages_that_are_not_dead(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), 4);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn redrive_by_event_type_and_all(fixture: &Fixture) {
     seed_states(fixture);
     assert_eq!(
@@ -175,7 +175,7 @@ fn redrive_by_event_type_and_all(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), 4);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn redrive_in_steps_takes_each_message_once(fixture: &Fixture) {
     fixture.enqueue(&"{\"event_type\":\"bad\"}\n".repeat(2_500));
     fixture.dead_letter_bad_messages();
@@ -185,7 +185,7 @@ fn redrive_in_steps_takes_each_message_once(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), 2_500);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn redrive_can_be_stopped_and_run_again(fixture: &Fixture) {
     fixture.enqueue(&"{\"event_type\":\"bad\"}\n".repeat(50));
     fixture.dead_letter_bad_messages();
@@ -201,7 +201,7 @@ fn redrive_can_be_stopped_and_run_again(fixture: &Fixture) {
     assert_eq!(published.len(), 50);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn discard_deletes_dead_messages_only(fixture: &Fixture) {
     seed_states(fixture);
     let dead = ids(&fixture.list(&["--state", "dead"]));

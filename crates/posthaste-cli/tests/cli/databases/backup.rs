@@ -87,11 +87,11 @@ impl Pair {
         for (part, name) in lines.chunks(10).zip(["moved", "pending", "new"]) {
             db.file(name, part.join("\n"));
         }
-        self.posthaste(db, "relay --to stdout --drain");
+        self.posthaste(db, "relay --drain");
         self.posthaste(db, "pause b");
         self.posthaste(db, "enqueue --ndjson moved");
         insert_bytes(db, "moved");
-        assert_eq!(self.posthaste(db, "relay --to stdout --drain"), "");
+        assert_eq!(self.posthaste(db, "relay --drain"), "");
         self.posthaste(db, "enqueue --ndjson pending");
         insert_bytes(db, "pending 🦀");
     }
@@ -100,10 +100,10 @@ impl Pair {
         let db = &self.target;
         self.posthaste(db, "enqueue --ndjson new");
         insert_bytes(db, "new");
-        assert_eq!(self.posthaste(db, "relay --to stdout --drain"), "", "the pause is restored");
+        assert_eq!(self.posthaste(db, "relay --drain"), "", "the pause is restored");
         self.posthaste(db, "resume b");
 
-        let published = json_lines(&self.posthaste(db, "relay --to stdout --drain"));
+        let published = json_lines(&self.posthaste(db, "relay --drain"));
         let (numbered, adopted): (Vec<_>, Vec<_>) =
             published.into_iter().partition(|it| it["event_type"] == "e");
         assert_eq!(check_numbered(&numbered, 30), 0);
@@ -116,10 +116,7 @@ impl Pair {
         for finding in report["findings"].as_array().unwrap() {
             let is_healthy = finding["severity"] == "ok" || finding["severity"] == "info";
             assert!(
-                is_healthy
-                    || ["relays", "retries", "transactions", "vacuum"]
-                        .iter()
-                        .any(|it| finding["check"] == *it),
+                is_healthy || ["relays", "transactions", "vacuum"].iter().any(|it| finding["check"] == *it),
                 "{finding}"
             );
         }
@@ -132,10 +129,7 @@ impl Pair {
                     "CALL outbox_enqueue('called', '1', NULL, NULL, NULL, NULL, NULL, NULL)",
                 ),
             );
-            assert_eq!(
-                field(&json_lines(&self.posthaste(db, "relay --to stdout --drain")), "event_type"),
-                ["called"]
-            );
+            assert_eq!(field(&json_lines(&self.posthaste(db, "relay --drain")), "event_type"), ["called"]);
         }
     }
 }

@@ -4,7 +4,7 @@ use posthaste_test_macros::matrix;
 
 use crate::support::Fixture;
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn an_invalid_line_is_reported_and_nothing_is_enqueued(fixture: &Fixture) {
     let good = "{\"event_type\":\"e\"}\n";
     let bad = [
@@ -34,7 +34,7 @@ fn an_invalid_line_is_reported_and_nothing_is_enqueued(fixture: &Fixture) {
     assert_eq!(fixture.status()["ready"], 0);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn a_duplicate_in_ndjson_is_named_and_nothing_is_enqueued(fixture: &Fixture) {
     let id = fixture.enqueue_one(&["--event-type", "e", "--idempotency-key", "k"]);
     let lines = [

@@ -80,7 +80,7 @@ fn concurrent_cleaners_on_postgres_delete_every_expired_row_once() {
 #[needs(mysql)]
 #[test]
 fn a_cleanup_on_mysql_yields_to_the_holder_of_its_lock() {
-    let fixture = Fixture::binary(Engine::MySql);
+    let fixture = Fixture::on(Engine::MySql);
     fixture.enqueue_one(&["--event-type", "old"]);
     fixture.mysql().sql("UPDATE {}.outbox SET status = 1, processed_at = '2020-01-01'");
     let (runtime, lock) = (tokio::runtime::Runtime::new().unwrap(), &fixture.mysql().name);

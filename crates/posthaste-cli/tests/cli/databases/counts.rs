@@ -9,7 +9,7 @@ fn has_line(text: &str, start: &str) -> bool {
     text.lines().any(|line| (line.split_whitespace().collect::<Vec<_>>().join(" ") + " ").starts_with(start))
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn only_lower_bounds_are_marked_as_capped(fixture: &Fixture) {
     let keyed = json!({ "event_type": "e", "aggregate_type": "t", "aggregate_id": "1" });
     let mut delayed = keyed.clone();

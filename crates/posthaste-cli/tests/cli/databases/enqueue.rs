@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Fixture, json_lines, through_branches};
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 #[slow_repeat(through_branches)]
 fn every_message_field_round_trips(fixture: &Fixture) {
     let id = fixture.enqueue_one(&[
@@ -45,7 +45,7 @@ fn every_message_field_round_trips(fixture: &Fixture) {
     assert_eq!((enqueued_at.len(), &enqueued_at[23..]), (24, "Z"), "{enqueued_at}");
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 #[slow_repeat(through_branches)]
 fn absent_fields_are_null_and_a_tombstone_has_no_payload(fixture: &Fixture) {
     let id = fixture.enqueue_one(&["--event-type", "user.deleted"]);
@@ -67,13 +67,13 @@ fn absent_fields_are_null_and_a_tombstone_has_no_payload(fixture: &Fixture) {
     );
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn an_empty_payload_is_not_a_tombstone(fixture: &Fixture) {
     fixture.enqueue_one(&["--event-type", "e", "--payload", ""]);
     assert_eq!(fixture.drain()[0]["payload"], "");
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 #[slow_repeat(through_branches)]
 fn payloads_are_read_from_files_and_stdin_byte_for_byte(fixture: &Fixture) {
     let file = fixture.file("payload.bin", b"\xff\x00\r\n");
@@ -87,14 +87,14 @@ fn payloads_are_read_from_files_and_stdin_byte_for_byte(fixture: &Fixture) {
     assert_eq!(lines[1]["payload"], "a\n\u{2028}é\0");
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn headers_are_read_from_a_file(fixture: &Fixture) {
     let file = fixture.file("headers.json", r#"{"a": "1", "b": ""}"#);
     fixture.enqueue_one(&["--event-type", "e", "--headers-file", &file, "--header", "c=3"]);
     assert_eq!(fixture.drain()[0]["headers"], json!({ "a": "1", "b": "", "c": "3" }));
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 fn a_duplicate_explicit_id_is_refused(fixture: &Fixture) {
     let id = "01890a5d-ac96-774b-bcce-b302099a8057";
     assert_eq!(fixture.enqueue_one(&["--event-type", "e", "--id", id]), id);
@@ -102,7 +102,7 @@ fn a_duplicate_explicit_id_is_refused(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), 1);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 fn a_duplicate_idempotency_key_is_refused(fixture: &Fixture) {
     let first = ["enqueue", "--event-type", "e", "--idempotency-key", "k"];
     fixture.ok(&first);
@@ -110,7 +110,7 @@ fn a_duplicate_idempotency_key_is_refused(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), 1);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn duplicates_can_be_skipped(fixture: &Fixture) {
     let id = fixture.enqueue_one(&["--event-type", "a", "--idempotency-key", "old"]);
     let lines = [
@@ -134,7 +134,7 @@ fn duplicates_can_be_skipped(fixture: &Fixture) {
     assert_eq!(stored, ["a", "b", "c"]);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 #[slow_repeat(through_branches)]
 fn a_delayed_message_waits(fixture: &Fixture) {
     fixture.enqueue_one(&["--event-type", "late", "--delay", "1h"]);
@@ -145,7 +145,7 @@ fn a_delayed_message_waits(fixture: &Fixture) {
     assert_eq!(fixture.status()["waiting"], 2);
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 #[slow_repeat(through_branches)]
 fn ndjson_keeps_bytes_and_order(fixture: &Fixture) {
     let payloads = [
@@ -172,7 +172,7 @@ fn ndjson_keeps_bytes_and_order(fixture: &Fixture) {
     }
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn ndjson_accepts_a_file_and_empty_input(fixture: &Fixture) {
     let file = fixture.file("messages.ndjson", "{\"event_type\":\"a\"}\n{\"event_type\":\"b\"}");
     assert_eq!(fixture.ok(&["enqueue", "--ndjson", &file]), "2\n");
@@ -180,7 +180,7 @@ fn ndjson_accepts_a_file_and_empty_input(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), 2);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn many_lines_are_enqueued_in_bounded_time(fixture: &Fixture) {
     let lines = "{\"event_type\":\"e\",\"payload\":{\"a\":1}}\n".repeat(20_000);
     assert_eq!(fixture.run_with_input(&["enqueue", "--ndjson", "-"], lines).succeeded(), "20000\n");

@@ -25,7 +25,7 @@ struct Pair {
 
 impl Pair {
     fn on(engine: Engine) -> Self {
-        Self::new(Fixture::binary(engine))
+        Self::new(Fixture::on(engine))
     }
 
     fn new(fixture: Fixture) -> Self {

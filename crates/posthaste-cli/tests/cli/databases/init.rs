@@ -25,7 +25,7 @@ fn migrate_and_relay_need_only_the_file(db: &Fixture) {
     ok(&format!("enqueue --event-type e --content-type application/json --payload {PAYLOAD}"));
     ok("enqueue --event-type order.paid --aggregate order/7 --header reply-status=413");
     ok("enqueue --event-type order.shipped --aggregate order/7");
-    ok("relay --drain --max-attempts 1 --grace-period 0s");
+    ok("relay --drain");
 
     let [request] = &receiver.requests()[..] else { panic!("{:?}", receiver.requests()) };
     assert_eq!(request.body, PAYLOAD.as_bytes());

@@ -16,7 +16,7 @@ fn log(fixture: &Fixture, url: &str, to: &str) -> String {
         "lapin=trace,tokio_postgres=trace,mysql_async=trace,rustls=trace,hyper=trace,posthaste=trace",
     ] {
         fixture.enqueue(&format!("{line}\n"));
-        let mut command = fixture.command(&["relay", "--to=stdout", "--once", "--http", "127.0.0.1:0"]);
+        let mut command = fixture.command(&["relay", "--once", "--http", "127.0.0.1:0"]);
         command.env("RUST_LOG", filter).env("POSTHASTE_TO", to).env("POSTHASTE_DATABASE_URL", url);
         let RunResult { stderr, .. } = run(command, b"");
         assert!(stderr.contains("DEBUG"), "{stderr}");
@@ -78,7 +78,7 @@ fn neither_payloads_nor_passwords_are_logged_on_postgres() {
 #[test]
 fn neither_payloads_nor_passwords_are_logged_on_mysql() {
     for engine in MYSQL_ENGINES {
-        let fixture = Fixture::binary(engine);
+        let fixture = Fixture::on(engine);
         let url = fixture.mysql().user("SELECT");
         fixture.mysql().sql("GRANT ALL ON {}.* TO {}@'%'");
         check(&log(&fixture, &url, &to()));

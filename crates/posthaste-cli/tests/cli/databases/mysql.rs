@@ -173,7 +173,7 @@ fn a_large_last_partition_is_split_only_on_request(engine: Engine) {
 
 #[matrix(mysql, extended(mariadb))]
 fn cleanup_deletes_old_settled_messages(engine: Engine) {
-    let fixture = Fixture::binary(engine);
+    let fixture = Fixture::on(engine);
     fixture.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");
     fixture.dead_letter_bad_messages();
     fixture.enqueue_one(&["--event-type", "ready"]);

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::no_server::relay::big_lines;
 use crate::support::{Fixture, check_numbered, json_lines, numbered_lines};
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 fn drain_publishes_everything_in_order_and_ends(fixture: &Fixture) {
     fixture.enqueue(&numbered_lines(3_000, 7));
     let result = fixture.run(&["relay", "--to=stdout", "--drain", "--lease", "5m"]);
@@ -17,7 +17,7 @@ fn drain_publishes_everything_in_order_and_ends(fixture: &Fixture) {
     assert_eq!(fixture.drain(), Vec::<Value>::new());
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn once_runs_one_round_and_null_discards(fixture: &Fixture) {
     assert_eq!(fixture.ok(&["relay", "--to=stdout", "--once", "-q"]), "");
     fixture.enqueue(&numbered_lines(10, 3));
@@ -27,7 +27,7 @@ fn once_runs_one_round_and_null_discards(fixture: &Fixture) {
     assert_eq!(fixture.status()["ready"], 0);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn for_exits_after_its_duration(fixture: &Fixture) {
     fixture.enqueue(&numbered_lines(10, 3));
     // On a busy machine, the time can expire before everything is published.
@@ -40,7 +40,7 @@ fn for_exits_after_its_duration(fixture: &Fixture) {
     assert_eq!(check_numbered(&published, 10), 0);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn retain_controls_deletion(fixture: &Fixture) {
     fixture.enqueue(&numbered_lines(5, 1));
     fixture.ok(&["relay", "--to=stdout", "--drain", "-q", "--retain", "delete"]);
@@ -52,7 +52,7 @@ fn retain_controls_deletion(fixture: &Fixture) {
     assert_eq!(fixture.list(&["--state", "processed"]).len(), 2);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn a_closed_pipe_stops_the_relay_without_losses_or_attempts(fixture: &Fixture) {
     // More than the pipe's buffer, so that the relay cannot finish before the pipe is closed.
     fixture.enqueue(&big_lines(600));
@@ -72,7 +72,7 @@ fn a_closed_pipe_stops_the_relay_without_losses_or_attempts(fixture: &Fixture) {
     assert_eq!(fixture.drain().len(), left.len());
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn a_stalled_reader_causes_no_attempts_or_duplicates(fixture: &Fixture) {
     fixture.enqueue(&big_lines(300));
     let mut relay = fixture.start(&["relay", "--to=stdout", "--drain", "-v", "--publish-timeout", "2s"]);
@@ -84,7 +84,7 @@ fn a_stalled_reader_causes_no_attempts_or_duplicates(fixture: &Fixture) {
     assert_eq!(check_numbered(&published, 300), 0);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn logs_go_to_stderr_as_text_or_json(fixture: &Fixture) {
     fixture.enqueue_one(&["--event-type", "e", "--payload", "s3cret"]);
     let result = fixture.run(&[

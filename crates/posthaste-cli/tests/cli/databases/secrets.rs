@@ -13,7 +13,7 @@ fn assert_no_secrets(result: &RunResult) {
     }
 }
 
-#[matrix(sqlite, postgres, mysql, mariadb, fixture = binary)]
+#[matrix(sqlite, postgres, mysql, mariadb)]
 fn no_content_of_a_message_is_logged_at_any_level(fixture: &Fixture) {
     let run_traced = |arguments: &[&str], input: &str| {
         let mut command = fixture.command(arguments);
@@ -35,7 +35,7 @@ fn no_content_of_a_message_is_logged_at_any_level(fixture: &Fixture) {
     assert_eq!(run_traced(&not_json, "").code, 2);
     let invalid_line = r#"{"event_type":"e","payload":"Zahl4711","headers":{"name":["Kopf4711"]}}"#;
     assert_eq!(run_traced(&["enqueue", "--ndjson", "-"], invalid_line).code, 2);
-    let result = run_traced(&["relay", "--drain"], "");
+    let result = run_traced(&["relay", "--to=stdout", "--drain"], "");
     assert!(result.stderr.contains("TRACE"), "tracing is enabled: {}", result.stderr);
     assert!(result.stdout.contains("Zahl4711") && result.stdout.contains("Kopf4711"), "{result:?}");
     assert_eq!(run_traced(&["list"], "").code, 0);

@@ -55,7 +55,7 @@ fn destination(fixture: &Fixture, name: &str) -> Value {
     all.find(|destination| destination["name"] == name).unwrap().clone()
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn relays_that_serve_different_destinations_share_the_lanes(fixture: &Fixture) {
     let (audit, rabbit) = (serve(fixture, &["--serve", "audit"]), serve(fixture, &["--serve", "rabbit"]));
     enqueue(fixture, 50);
@@ -85,7 +85,7 @@ fn relays_that_serve_different_destinations_share_the_lanes(fixture: &Fixture) {
     assert_eq!(fixture.list(&["--state", "ready"]).len(), 1);
 }
 
-#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb))]
 fn a_paused_destination_receives_nothing_until_it_is_resumed(fixture: &Fixture) {
     fixture
         .run(&["pause", "audit"])
@@ -119,7 +119,7 @@ fn a_paused_destination_receives_nothing_until_it_is_resumed(fixture: &Fixture) 
 }
 
 /// A relay without routes has the destination `default`.
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn the_only_destination_can_be_paused(fixture: &Fixture) {
     assert!(fixture.drain().is_empty());
     assert_eq!(fixture.ok(&["pause", "default"]), "paused default\n");

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::support::{Fixture, Ui};
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn the_dashboard_shows_messages_and_logs_a_change(fixture: &Fixture) {
     let id =
         fixture.enqueue_one(&["--event-type", "bad.paid", "--aggregate", "order/7", "--payload", "[4711]"]);
@@ -23,7 +23,7 @@ fn the_dashboard_shows_messages_and_logs_a_change(fixture: &Fixture) {
     assert_eq!(fixture.status()["ready"], 1);
 }
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn replicas_of_the_dashboard_apply_a_cancellation_once(fixture: &Fixture) {
     fixture.enqueue_one(&["--event-type", "order.paid", "--aggregate", "order/7"]);
     let [first, second, third] = [(); 3].map(|()| Ui::start(fixture, &[]));

@@ -4,7 +4,7 @@ use posthaste_test_macros::matrix;
 
 use crate::support::{Fixture, check_numbered, json_lines, numbered_lines};
 
-#[matrix(sqlite, slow(postgres, mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, slow(postgres, mysql, mariadb))]
 fn kill_9_and_restart_loses_nothing(fixture: &Fixture) {
     const MESSAGES: usize = 3_000;
     const KILLS: usize = 6;

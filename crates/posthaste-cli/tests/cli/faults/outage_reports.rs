@@ -18,7 +18,7 @@ fn has_reason(incident: &Value, reason: &str) -> bool {
     incident["reason"].as_str().is_some_and(|text| text.contains(reason))
 }
 
-#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = binary)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
 fn an_outage_is_shown_with_its_cause_until_it_ends(fixture: &Fixture) {
     let receiver = Receiver::new();
     receiver.kill();
@@ -56,7 +56,7 @@ fn an_outage_is_shown_with_its_cause_until_it_ends(fixture: &Fixture) {
     assert!(!fixture.ok(&["status"]).contains("unavailable"));
 }
 
-#[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = binary)]
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
 fn lag_grows_across_retries_and_ignores_a_delay(fixture: &Fixture) {
     let receiver = Receiver::new();
     receiver.refuse("/e", 500, None);

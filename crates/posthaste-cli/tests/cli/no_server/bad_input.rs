@@ -156,11 +156,13 @@ fn out_of_range_durations_and_numbers_are_refused() {
 #[test]
 fn conflicting_settings_are_refused() {
     let fixture = Fixture::new();
-    fixture.run(&["relay", "--drain", "--retry-base", "10s", "--retry-cap", "5s"]).failed_with(2, &["cap"]);
-    fixture.run(&["relay", "--drain", "--retry-base", "-1s"]).failed_with(2, &["negative"]);
+    fixture
+        .run(&["relay", "--to=stdout", "--drain", "--retry-base", "10s", "--retry-cap", "5s"])
+        .failed_with(2, &["cap"]);
+    fixture.run(&["relay", "--to=stdout", "--drain", "--retry-base", "-1s"]).failed_with(2, &["negative"]);
     let usage_errors: &[&[&str]] = &[
         &["relay", "--once", "--drain"],
-        &["relay", "--drain", "--for", "1s"],
+        &["relay", "--to=stdout", "--drain", "--for", "1s"],
         &["relay", "--to", "nowhere"],
         &["relay", "-v", "-q"],
         &["enqueue"],
@@ -235,7 +237,7 @@ fn a_password_is_never_printed() {
         &["status"],
         &["migrate"],
         // Without the flag, the relay would wait for the server.
-        &["relay", "--fail-fast"],
+        &["relay", "--to=stdout", "--fail-fast"],
         &["list"],
         &["enqueue", "--event-type", "e"],
         &["redrive", "--all"],

@@ -66,11 +66,6 @@ impl Fixture {
         Self::migrated(engine, &[])
     }
 
-    /// An outbox that stores any payload byte for byte, also on MySQL and MariaDB.
-    pub(crate) fn binary(engine: Engine) -> Self {
-        Self::migrated(engine, if engine.is_mysql() { &["--payload", "binary"] } else { &[] })
-    }
-
     /// Like `many_lanes`, without the search indexes and the history.
     pub(crate) fn lean(engine: Engine) -> Self {
         let lanes: &[&str] = if engine == Engine::Sqlite { &[] } else { &["--lanes", "70"] };

@@ -144,7 +144,7 @@ fn run_with(batching: Option<Batching>, table: &[(Event, &str)]) {
     let mut config = Config::with_window(16);
     let now = crate::clock::test_instant();
     config.destinations[0].batching = batching;
-    config.settings.on_dead = crate::DeadPolicy::Skip;
+    config.settings.on_dead = DeadPolicy::Skip;
     config.settings.settle_linger = Some(Duration::ZERO);
     config.settings.limits.check_every_step = true;
     let mut engine = Engine::new(Arc::new(config), Goal::UntilStopped, 1, fastrand::Rng::with_seed(1), now);

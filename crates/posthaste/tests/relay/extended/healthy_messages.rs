@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{FailureHint, FailureScope, Message, PublishError, RetryPolicy, State, Publisher, Record, async_trait};
+use posthaste::{
+    FailureHint, FailureScope, Message, PublishError, Publisher, Record, RetryPolicy, State, async_trait,
+};
 use tokio::time::Instant;
 
 use crate::support::*;
@@ -33,7 +35,7 @@ async fn a_path_that_fails_for_all_its_keys_dead_letters_none() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_that_are_missing_from_a_working_path_are_dead_lettered() {
-    let script = |it: &posthaste::Record| {
+    let script = |it: &Record| {
         if it.aggregate.aggregate_id().ends_with('0') { Reply::Status(404) } else { OK }
     };
     let (outboxes, receiver) = (Outboxes::new(3), Receiver::new(script).by_event_type().with_key());
@@ -118,7 +120,11 @@ async fn a_rotation_counts_no_attempts_until_it_is_overdue_or_disproved() {
     };
     for (has_other_traffic, expected) in [(false, 300..320), (true, 5..30)] {
         let (store, began) = (database(4), Instant::now());
-        let _relay = start(relay(&store, &Refusing(error)).retry(RetryPolicy::default().max_attempts(2)).grace_period(secs(0)));
+        let _relay = start(
+            relay(&store, &Refusing(error))
+                .retry(RetryPolicy::default().max_attempts(2))
+                .grace_period(secs(0)),
+        );
         enqueue_one(&store, message("bad", 0));
         pass(secs(5)).await;
         if has_other_traffic {

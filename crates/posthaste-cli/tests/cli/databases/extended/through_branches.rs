@@ -58,7 +58,7 @@ fn eight_destinations_need_no_more_connections_than_one_on_postgres() {
 #[needs(mysql)]
 #[test]
 fn eight_destinations_need_no_more_connections_than_one_on_mysql() {
-    let fixture = Fixture::binary(Engine::MySql);
+    let fixture = Fixture::on(Engine::MySql);
     create_eight_branches(&fixture);
     let database = fixture.mysql();
     let url = database.user("SELECT");

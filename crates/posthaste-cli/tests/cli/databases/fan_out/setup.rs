@@ -74,7 +74,7 @@ fn a_missing_privilege_is_reported_on_postgres() {
 
 #[matrix(extended(mysql, mariadb))]
 fn a_missing_privilege_is_reported(engine: Engine) {
-    let pair = Pair::new(Fixture::binary(engine));
+    let pair = Pair::new(Fixture::on(engine));
     pair.ok("migrate");
     let database = pair.fixture.mysql();
     let url = database.user("SELECT");
@@ -91,7 +91,7 @@ fn a_missing_privilege_is_reported(engine: Engine) {
 #[tier(extended)]
 #[test]
 fn cleanup_on_mysql_says_that_it_cannot_see_the_branches() {
-    let pair = Pair::new(Fixture::binary(Engine::MySql));
+    let pair = Pair::new(Fixture::on(Engine::MySql));
     pair.ok("migrate");
     pair.fixture.enqueue_one(&["--event-type", "e"]);
     pair.ok("relay --drain");

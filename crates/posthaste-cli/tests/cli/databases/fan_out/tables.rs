@@ -201,7 +201,7 @@ fn the_doctor_names_the_branch_whose_rows_a_policy_hides_on_postgres() {
 #[tier(extended)]
 #[test]
 fn the_cleanup_of_the_mysql_store_covers_the_branches() {
-    let pair = &Pair::new(Fixture::binary(Engine::MySql));
+    let pair = &Pair::new(Fixture::on(Engine::MySql));
     hold_back(pair, "b");
     sql(pair, "UPDATE outbox_to_a__branch SET processed_at = '2020-01-01'");
     tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -230,7 +230,7 @@ fn a_lock_on_a_removed_branch_stops_neither_a_relay_nor_status_on_postgres() {
 #[tier(extended)]
 #[test]
 fn commands_warn_of_an_unmarked_branch_that_their_role_cannot_read_on_postgres_and_mysql() {
-    for fixture in [Fixture::on(Engine::Postgres), Fixture::binary(Engine::MySql)] {
+    for fixture in [Fixture::on(Engine::Postgres), Fixture::on(Engine::MySql)] {
         let pair = &Pair::new(fixture);
         let fixture = &pair.fixture;
         let is_mysql = fixture.url().starts_with("mysql");

@@ -48,7 +48,7 @@ fn with_paused(fixture: Fixture, name: &str) -> Pair {
     pair
 }
 
-#[matrix(sqlite, extended(postgres), slow(mysql, mariadb), fixture = binary)]
+#[matrix(sqlite, extended(postgres), slow(mysql, mariadb))]
 fn only_the_paused_destination_is_behind(fixture: Fixture) {
     let pair = with_paused(fixture, "b");
     let relay = start(&pair, "");

@@ -164,7 +164,7 @@ impl Team {
 
     /// `trouble` is a destination, and the state in which its messages are expected to end.
     pub(super) fn drain(&mut self, trouble: Option<(&str, &str)>) {
-        self.ok("relay", "relay --drain --max-attempts 1 --grace-period 0s");
+        self.ok("relay", "relay --drain --max-attempts 1 --grace-period 0s --on-dead skip");
         self.ledger.deliver(self.route, trouble);
     }
 

@@ -33,7 +33,7 @@ fn the_suggested_grants_let_a_user_relay() {
 #[test]
 fn ordering_and_rewritten_numbers_are_reported() {
     let [mysql, mariadb] = databases(&["--payload", "json"]);
-    let binary = Fixture::binary(Engine::MySql);
+    let binary = Fixture::on(Engine::MySql);
     for (fixture, severity, stored) in
         [(&mysql, "info", "10.5"), (&mariadb, "ok", "10.50"), (&binary, "ok", "10.50")]
     {

@@ -38,7 +38,7 @@ fn crash_with_routes(db: &Fixture) {
 
 #[matrix(sqlite, postgres, mysql, slow(mariadb), fixture = many_lanes)]
 fn a_drain_takes_over_from_a_dead_relay(db: &Fixture) {
-    crash(db, &[]);
+    crash(db, &["--to", "null"]);
     step_back(db, &["outbox"]);
     db.enqueue(&numbered_lines(20, 10));
     let doctor = db.run(&["doctor"]);

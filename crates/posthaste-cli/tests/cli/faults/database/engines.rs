@@ -58,7 +58,7 @@ fn assert_reported(fixture: &Fixture, url: &str, name: &str, severity: &str) {
 #[needs(mysql)]
 #[test]
 fn engines_that_imitate_mysql_are_named() {
-    let fixture = Fixture::binary(Engine::MySql);
+    let fixture = Fixture::on(Engine::MySql);
     let with_version = |version| rewriting_proxy::start(&fixture, "VERSION()", version);
     for (version, name) in [("'8.0.31-Vitess'", "Vitess"), ("'8.0.11-TiDB-v8.5.0'", "TiDB")] {
         let url = with_version(version);

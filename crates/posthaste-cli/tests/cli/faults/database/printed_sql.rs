@@ -212,7 +212,7 @@ fn a_copy_of_the_sqlite_file_alone_has_every_change() {
         ("enqueue --event-type e", "outbox", 1),
         ("cancel --all", "outbox WHERE status = -1", 1),
         ("redrive --all", "outbox WHERE status = 0", 1),
-        ("relay --drain", "outbox WHERE status = 1", 1),
+        ("relay --to stdout --drain", "outbox WHERE status = 1", 1),
         ("pause default", "outbox_destination WHERE paused_at IS NOT NULL", 1),
         ("purge --older-than 1ms", "outbox", 0),
     ] {

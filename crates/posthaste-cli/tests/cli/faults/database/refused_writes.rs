@@ -123,7 +123,7 @@ fn postgres_row_level_security_is_an_error_unless_it_passes_every_row() {
     db.sql("CREATE POLICY p ON outbox AS RESTRICTIVE USING (event_type <> 'e')");
     refusal();
     db.sql("ALTER POLICY p ON outbox USING (current_user = '{}')");
-    assert_eq!(json_lines(&run(&["relay", "--drain"]).succeeded()).len(), 1);
+    assert_eq!(json_lines(&run(&["relay", "--to=stdout", "--drain"]).succeeded()).len(), 1);
 
     let mut relay = db.start(&["relay", "--to", "null", "--database-url", &url]);
     relay.wait_for_log("relay started");

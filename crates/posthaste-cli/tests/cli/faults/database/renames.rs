@@ -129,7 +129,7 @@ fn postgres_routines_follow_renamed_tables() {
          LOOP EXECUTE s; END LOOP; END $$",
     );
     db.schema().sql(&CALLS.replace("outbox", "events"));
-    assert_eq!(db.ok(&["relay", "--drain", "--table", "events"]).lines().count(), 4);
+    assert_eq!(db.ok(&["relay", "--to=stdout", "--drain", "--table", "events"]).lines().count(), 4);
     db.ok(&["migrate", "--wake-trigger", "--table", "events"]);
     for check in ["enqueue_function", "wake_trigger"] {
         doctor(&db, "--table events").expect(check, "ok");
@@ -166,7 +166,7 @@ fn postgres_functions_that_name_the_old_schema_are_errors_and_are_repaired() {
 fn a_copied_procedure_writes_to_its_own_schema_or_is_repaired_on_mysql_and_mariadb() {
     let call = "CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)";
     for engine in MYSQL_ENGINES {
-        let (original, copy) = (Fixture::binary(engine), Fixture::binary(engine));
+        let (original, copy) = (Fixture::on(engine), Fixture::on(engine));
         let qualifier = format!("`{}`.", original.mysql().name);
         let table = format!("{qualifier}outbox");
         let script = original.ok(&["migrate", "--print", "--add", "enqueue-function", "--table", &table]);

@@ -91,7 +91,7 @@ fn postgres_delivers_duplicate_positions_and_names_the_fix() {
          SELECT 7, 'e', 't', n, '0' FROM generate_series(1, 100) n",
     );
     db.sql(&insert("b", 50));
-    let relay = db.run(&["relay", "--drain"]);
+    let relay = db.run(&["relay", "--to=stdout", "--drain"]);
     assert!(relay.stderr.contains("two pending messages have seq"), "{}", relay.stderr);
     assert_eq!(check_numbered(&json_lines(&relay.succeeded()), 250), 0);
     assert_eq!(db.status()["ready"], 0);

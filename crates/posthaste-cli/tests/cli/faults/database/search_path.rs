@@ -58,7 +58,7 @@ fn postgres_uses_the_schema_that_psql_would() {
     posthaste(&url, "", &["migrate"]).succeeded();
     posthaste(&url, "", &["enqueue", "--event-type", "in-public"]).succeeded();
     for (url, options, schema) in &cases {
-        let result = posthaste(url, options, &["relay", "--drain"]);
+        let result = posthaste(url, options, &["relay", "--to=stdout", "--drain"]);
         assert!(result.code == 0 && result.stderr.contains("public has an outbox too"), "{result:?}");
         let published = result.stdout;
         assert!(published.lines().count() == 1 && published.contains(schema), "{schema}: {published}");
@@ -67,7 +67,7 @@ fn postgres_uses_the_schema_that_psql_would() {
     doctor(&fixture, &format!("--database-url {}", with_path("by_url"))).expect("search_path", "warning");
 
     postgres_sql(&url, "CREATE SCHEMA empty");
-    for command in [&["migrate"][..], &["status"], &["relay", "--drain"]] {
+    for command in [&["migrate"][..], &["status"], &["relay", "--to=stdout", "--drain"]] {
         let result = posthaste(&with_path("empty"), "", command);
         assert!(result.code == 0 && result.stderr.matches("search_path").count() == 1, "{result:?}");
         assert!(command[0] != "relay" || result.stdout.contains("in-public"), "{result:?}");

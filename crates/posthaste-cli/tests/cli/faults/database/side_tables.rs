@@ -28,7 +28,7 @@ fn migrate_restores_missing_rows(db: &Fixture) {
         // Relays restore their own rows, and on SQLite the lane too.
         if tables.contains(&"migrations") || (tables[0].starts_with("lane") && db.engine != Engine::Sqlite) {
             db.run(&["status"]).failed_with(1, &[CAUSE, "posthaste migrate"]);
-            let relay = db.run(&["relay", "--drain"]);
+            let relay = db.run(&["relay", "--to=stdout", "--drain"]);
             assert!(relay.code == 1 && relay.stderr.contains(CAUSE), "{relay:?}");
             assert_eq!(db.run(&["migrate", "--check"]).code, 1);
             assert!(db.ok(&["migrate"]).contains("restore side table rows"), "{tables:?}");

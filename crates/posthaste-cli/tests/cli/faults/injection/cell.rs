@@ -11,7 +11,8 @@ use crate::support::{Engine, Fixture, until};
 
 /// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;
-const RELAY: [&str; 10] = [
+const RELAY: [&str; 11] = [
+    "--to=stdout",
     "--lease",
     "2s",
     "--idle-poll",
@@ -62,7 +63,7 @@ impl Findings {
 
 impl Cell {
     pub(crate) fn run(self, database: Engine) -> Findings {
-        let fixture = Fixture::binary(database);
+        let fixture = Fixture::on(database);
         let mut scenario = Scenario::new(&fixture, database);
         scenario.produce("before", 16);
         scenario.open_transaction();

@@ -20,7 +20,7 @@ const FAILURES: [(&str, u32, &str); 5] = [
 
 #[matrix(sqlite, postgres, mysql, mariadb)]
 fn fan_out(database: Engine) {
-    let (fixture, receiver) = (Fixture::binary(database), Receiver::new());
+    let (fixture, receiver) = (Fixture::on(database), Receiver::new());
     fixture.ok(&["migrate", "--add-branch", "out,hook"]);
     let line = format!(
         "--route *=out,hook --set destinations.out.to=stdout --set destinations.hook.to={} --lease 2s --idle-poll 20ms \

@@ -125,7 +125,7 @@ impl Scenario<'_> {
 
 fn outages(upstream: Upstream) {
     let database = if let Upstream::Database(database) = upstream { database } else { Engine::Sqlite };
-    let fixture = Fixture::binary(database);
+    let fixture = Fixture::on(database);
     let relays = Relays::new(&fixture);
     let broker = (upstream == Upstream::Broker).then(Broker::new);
     let proxy = FaultProxy::start(broker.as_ref().map_or_else(|| stores::address(&fixture), Broker::address));

@@ -27,7 +27,8 @@ const PAYLOAD: usize = 16 * 1024;
 const CONNECTIONS: usize = 5;
 /// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;
-const RELAY: [&str; 13] = [
+const RELAY: [&str; 14] = [
+    "--to=stdout",
     "--lease",
     "2s",
     "--idle-poll",
@@ -320,7 +321,7 @@ fn soak_alone(database: Engine) {
 }
 
 fn run_soak(database: Engine) {
-    let fixture = Fixture::binary(database);
+    let fixture = Fixture::on(database);
     let relays = Relays::new(&fixture);
     let mut producer = Producer::new(&fixture);
     producer.execute("CREATE TABLE {}done (name varchar(40) PRIMARY KEY)").unwrap();

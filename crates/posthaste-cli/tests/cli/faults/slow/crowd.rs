@@ -249,8 +249,17 @@ impl Relays {
     }
 
     fn start(&mut self) {
-        let arguments =
-            ["relay", "--lease", self.lease, "--idle-poll", "50ms", "--max-in-flight", "16", "-q"];
+        let arguments = [
+            "relay",
+            "--to=stdout",
+            "--lease",
+            self.lease,
+            "--idle-poll",
+            "50ms",
+            "--max-in-flight",
+            "16",
+            "-q",
+        ];
         let relay = self.command(&arguments).spawn().unwrap();
         self.running.push(relay);
     }
@@ -340,7 +349,7 @@ fn run_workload(with_kills: bool) {
     while !relays.running.is_empty() {
         relays.end(0, "TERM");
     }
-    let drained = relays.command(&["relay", "--drain", "-q"]).status().unwrap();
+    let drained = relays.command(&["relay", "--to=stdout", "--drain", "-q"]).status().unwrap();
     assert!(drained.success());
     check(&workload, &file, with_kills);
     let open = "SELECT count(*) FROM outbox WHERE status <> 1";

@@ -19,7 +19,7 @@ fn user_url(fixture: &Fixture) -> String {
 #[needs(mariadb)]
 #[test]
 fn mysql_commands_get_their_password_from_the_command() {
-    let fixture = Fixture::binary(Engine::MariaDb);
+    let fixture = Fixture::on(Engine::MariaDb);
     let url = user_url(&fixture).replace(&format!(":{PASSWORD}"), "");
     let with = |script: &str, arguments: &[&str], input: &str| {
         let mut command = bare_command(arguments);
@@ -64,7 +64,7 @@ fn password_command_is_refused_for_sqlite() {
 #[needs(mariadb)]
 #[test]
 fn mysql_relay_follows_its_url_file_at_startup_and_after_a_refused_login() {
-    let fixture = Fixture::binary(Engine::MariaDb);
+    let fixture = Fixture::on(Engine::MariaDb);
     let url = user_url(&fixture);
     let file = fixture.file("url", "mysql://nobody@127.0.0.1:1/none");
     let mut command = bare_command(&["relay", "--to", "stdout", "--database-url-file", &file]);
