@@ -314,7 +314,7 @@ def test_an_outage_is_explained_and_its_destination_paused(deployment):
     outage = re.compile(rf"{deployment.destination} .*unavailable since .*HTTP 503")
 
     with Operator(deployment, "A destination is unavailable") as operator:
-        operator.run("migrate .*")
+        operator.run("migrate")
         with deployment.running_relay() as metrics:
             until(lambda: outage.search(operator.run("status")))
             for alert in ["PosthasteDestinationUnavailable", "PosthasteTargetsFailing", "PosthasteSettlesRefused"]:

@@ -202,7 +202,7 @@ impl RetryPolicy {
             (_, Limit::Period(Duration::ZERO)) => "retry_period is 0; it must be greater than zero",
             (_, Limit::Period(period)) if period > MAX_DELAY => "retry_period is longer than ten years",
             (_, Limit::Inherited | Limit::Period(_)) if !has_delay => {
-                "the retry delay is zero, so retry_period cannot limit the retries; set max_attempts, or raise retry_base"
+                "retries without a delay need a limit of their own, and a period cannot end them; set max_attempts, or a delay"
             }
             _ => return Ok(()),
         };
@@ -347,7 +347,7 @@ mod tests {
             RetryPolicy::fixed(Duration::ZERO).retry_period(hour),
             RetryPolicy::exponential(Duration::ZERO, hour).retry_period(hour),
         ] {
-            assert!(policy.check().unwrap_err().to_string().contains("retry_period"), "{policy:?}");
+            assert!(policy.check().unwrap_err().to_string().contains("period"), "{policy:?}");
         }
     }
 

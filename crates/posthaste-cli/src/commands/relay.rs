@@ -34,8 +34,8 @@ use crate::service;
 use crate::shutdown::StopRequests;
 use crate::traces::Traces;
 
-const DESTINATION_HINT: &str = "set POSTHASTE_TO or --to to the URL of a webhook or broker, or add a destination to the \
-    configuration file; to watch messages without taking them, use `posthaste tail`";
+const DESTINATION_HINT: &str = "set POSTHASTE_TO or --to to the URL of a webhook or broker, or pass --config with a \
+    file that has a destination; to watch messages without taking them, use `posthaste tail`";
 
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {

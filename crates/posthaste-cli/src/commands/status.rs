@@ -236,7 +236,7 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
         table.row(vec![(format!("hint: {hint}"), Style::Faint)]);
     }
     for warning in relay_warnings(problems) {
-        table.row(vec![(format!("warning: {warning}"), Style::Warning)]);
+        table.row(vec![(format!("warning: {}", advice::text(&warning, None)), Style::Warning)]);
     }
     for Problem { label, finding, .. } in others {
         table.row(vec![(format!("{label}: {}", finding.message), Style::Warning)]);

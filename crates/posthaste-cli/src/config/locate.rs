@@ -33,7 +33,7 @@ pub(super) fn read(matches: &ArgMatches) -> Result<Option<File>, Failure> {
         return Ok(None);
     }
 
-    if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
+    if let Some(path) = matches.get_one::<PathBuf>("config") {
         return File::read(path).map(Some);
     }
     let is_located = LOCATING_OPTIONS.iter().any(|option| is_given(matches, option));

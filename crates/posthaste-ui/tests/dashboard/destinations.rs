@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::fan_out::Branches;
-use posthaste::{Admin, Destination, MemoryStore, Message, PublishError, Record, Relay, Route, publish_fn};
+use posthaste::{
+    Admin, DeadPolicy, Destination, MemoryStore, Message, PublishError, Record, Relay, Route, publish_fn,
+};
 use tokio::time::sleep;
 
 use crate::support::{crawl, dashboard, enqueue, get, post};
@@ -24,7 +26,7 @@ async fn reject(store: &MemoryStore, messages: usize) {
         });
         relay = relay.destination(Destination::new(name, publisher));
     }
-    relay.build().unwrap().drain().await.unwrap();
+    relay.on_dead(DeadPolicy::Skip).build().unwrap().drain().await.unwrap();
 }
 
 async fn store_with_rejected(messages: usize) -> MemoryStore {

@@ -105,7 +105,11 @@ fn key_queues(criterion: &mut Criterion) {
                 |store| {
                     runtime.block_on(async {
                         let publisher = publish_fn(|_| async { Ok::<_, BoxError>(()) });
-                        let relay = Relay::recommended(Arc::new(store)).publisher(publisher).build().unwrap();
+                        let relay = Relay::recommended(Arc::new(store))
+                            .publisher(publisher)
+                            .max_in_flight(256)
+                            .build()
+                            .unwrap();
                         assert_eq!(relay.drain().await.unwrap().published, MESSAGES);
                     });
                 },

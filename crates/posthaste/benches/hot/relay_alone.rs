@@ -144,7 +144,7 @@ async fn publish_all(keys: u64, answer: Answer) -> Duration {
             }
         }
     });
-    let relay = Relay::recommended(store).publisher(publisher).build().unwrap();
+    let relay = Relay::recommended(store).publisher(publisher).max_in_flight(256).build().unwrap();
     let (handle, before) = (relay.handle(), cpu_time());
     let running = tokio::spawn(relay.run_until(std::future::pending()));
     done.notified().await;

@@ -73,6 +73,7 @@ fn the_first_failure_and_recent_repairs_outlast_further_failures(db: &Fixture) {
             &url,
             "--max-attempts",
             attempts,
+            "--grace-period=0s",
             "--retry-base=1ms",
             "--retry-cap=1ms",
         ]);

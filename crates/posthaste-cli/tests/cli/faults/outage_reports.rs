@@ -112,7 +112,8 @@ fn a_drain_reports_why_messages_remain() {
     {
         let (fixture, receiver) = (Fixture::new(), Receiver::new());
         fixture.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"401\"}}\n".repeat(20));
-        let result = fixture.run(&["relay", "--drain", "--retry-base=1ms", "--to", &receiver.url(path)]);
+        let relay = ["relay", "--drain", "--retry-base=1ms", "--set=isolate_event_types=false"];
+        let result = fixture.run(&[&relay[..], &["--to", &receiver.url(path)]].concat());
         assert!(
             result.code == 0 && result.stderr.contains(&format!("{failing} failing: HTTP 401")),
             "{result:?}"
@@ -157,7 +158,7 @@ fn resume_and_retry_end_a_retry_after() {
 fn the_grace_period_can_be_set_for_the_relay_and_for_a_destination() {
     let receiver = Receiver::new();
     let url = receiver.url("/");
-    let fast = "[relay]\nretry_base = \"1ms\"\nmax_in_flight = 77\n";
+    let fast = "[relay]\nretry_base = \"1ms\"\nmax_attempts = 5\nmax_in_flight = 77\n";
     let settings = "grace_period = \"0s\"\nfixed_concurrency = true\n";
     for (name, config) in [
         ("default", format!("{fast}to = \"{url}\"\n{settings}")),

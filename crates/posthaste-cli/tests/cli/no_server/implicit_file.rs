@@ -65,7 +65,7 @@ fn every_command_says_that_it_uses_the_file_and_changes_name_the_database() {
         );
         assert!(!result.stdout.contains(NOTE), "{line}");
     }
-    assert_eq!(fixture.status()["processed"], 1);
+    assert_eq!(fixture.status()["published"], 1);
 }
 
 #[test]

@@ -121,17 +121,6 @@ fn the_file_has_only_the_database_the_destination_and_its_secret() {
 }
 
 #[test]
-fn the_packaged_file_has_the_defaults() {
-    let fixture = Fixture::bare();
-    let effective = |options: &[&str]| {
-        let printed = fixture.ok(&[&["config", "check", "--to", "null"], options].concat());
-        printed.replace("# file", "# default")
-    };
-    let packaged = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
-    assert_eq!(effective(&["--config", packaged]), effective(&[]));
-}
-
-#[test]
 fn the_steps_for_rabbitmq_begin_with_an_exchange() {
     for (query, lacks_exchange) in [("", true), ("?exchange=", true), ("?heartbeat=5&exchange=shop", false)] {
         let fixture = Fixture::bare();

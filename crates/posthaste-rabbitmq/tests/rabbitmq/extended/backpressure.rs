@@ -77,7 +77,7 @@ async fn a_full_queue_costs_no_attempts_and_does_not_flood_its_sibling() {
 async fn a_late_binding_costs_no_attempts() {
     let (sandbox, store) = (Sandbox::new().await, MemoryStore::new(4));
     enqueue(&store, "late", 60);
-    let relay = start(&store, sandbox.publisher(), RetryPolicy::immediate());
+    let relay = start(&store, sandbox.publisher(), RetryPolicy::immediate().max_attempts(1));
     until_retried(&relay, KEYS as u64 + 5).await;
     let queue = sandbox.queue("late", FieldTable::default()).await;
     consume(&sandbox, &queue, &store, 60).await;

@@ -135,6 +135,7 @@ async fn broker_faults_lose_and_reorder_nothing() {
         .publisher(publisher.clone())
         .publish_timeout(Duration::from_secs(4))
         .retry(retry)
+        .grace_period(Duration::ZERO)
         .on_error(move |_, error| {
             seen.lock().unwrap().insert(error.reason().to_owned());
         })

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use posthaste::{
-    Admin, Destination, Error, IdGenerator, MemoryStore, Message, Relay, RelayBuilder, RelayGroup,
-    RelayHandle, Retain, RetryPolicy, Route, State, Summary,
+    Admin, DeadPolicy, Destination, Error, IdGenerator, MemoryStore, Message, Relay, RelayBuilder,
+    RelayGroup, RelayHandle, Retain, RetryPolicy, Route, State, Summary,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -178,7 +178,11 @@ impl Run {
                 .lease(LEASE)
                 .window_rows(plan.window_rows)
                 .max_in_flight(32)
-                .retry(RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400)))
+                .retry(
+                    RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400))
+                        .max_attempts(5),
+                )
+                .on_dead(DeadPolicy::Skip)
                 .retain(Retain::DeleteOnSettle)
                 .seed(self.rng.u64(..));
             let relay = builder.build().expect("the settings are valid");

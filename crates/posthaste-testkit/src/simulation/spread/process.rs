@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    Destination, Error, Event, IdGenerator, MemoryStore, Message, Observer, Relay, RelayGroup, RelayHandle,
-    Retain, RetryPolicy, Summary,
+    DeadPolicy, Destination, Error, Event, IdGenerator, MemoryStore, Message, Observer, Relay, RelayGroup,
+    RelayHandle, Retain, RetryPolicy, Summary,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -124,7 +124,11 @@ impl Run {
             .window_rows(settings.window_rows)
             .max_in_flight(settings.max_in_flight)
             .publish_timeout(PUBLISH_TIMEOUT)
-            .retry(RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400)))
+            .retry(
+                RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400))
+                    .max_attempts(5),
+            )
+            .on_dead(DeadPolicy::Skip)
             .retain(Retain::DeleteOnSettle)
             .observer(Events(self.oracle.clone()))
             .seed(settings.seed ^ (process.number << 40) ^ ((tenant as u64) << 32));

@@ -169,8 +169,7 @@ fn the_table_option_selects_a_named_outbox_in_any_spelling() {
                 configured(&format!("[outboxes.shop]\nurl = '{url}'\ntable = '{in_file}'\n{routes}"));
             posthaste(&fixture, "migrate").succeeded();
             posthaste(&fixture, "enqueue --event-type e --payload 1").succeeded();
-            let published =
-                posthaste(&fixture, &format!("relay --to stdout --drain --table {option}")).succeeded();
+            let published = posthaste(&fixture, &format!("relay --drain --table {option}")).succeeded();
             assert_eq!(published.lines().count(), 1, "{in_file} {option}");
         }
     }

@@ -82,6 +82,7 @@ fn assert_reported(db: &Fixture, pending: &str) {
     for status in [db.ok(&["status"]), db.run(&["status", "--json"]).stderr] {
         assert!(status.contains("relay-health") && status.contains("posthaste migrate"), "{status}");
     }
+    assert!(db.ok(&["status", "--config", "/dev/null"]).contains("`posthaste migrate --config /dev/null`"));
     doctor(db, "").expect("relay_health", "error");
 }
 

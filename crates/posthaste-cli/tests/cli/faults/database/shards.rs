@@ -40,7 +40,10 @@ fn a_key_moves_in_order_from_a_postgres_shard_to_a_mysql_shard() {
     let heading = "One outbox per shard";
     shell(&block(heading, "sh").replace("https://example.com/events", &receiver.url("/events")));
     let written = std::fs::read_to_string(old.path("posthaste.toml")).unwrap();
-    old.file("posthaste.toml", block(heading, "toml") + &written[written.find("[migrate]").unwrap()..]);
+    old.file(
+        "posthaste.toml",
+        block(heading, "toml") + &written[written.find("[destinations.main]").unwrap()..],
+    );
     posthaste("migrate");
 
     enqueue("--outbox shard_a --aggregate order/7 --payload 1");

@@ -86,11 +86,11 @@ fn errors_name_their_location_and_change_nothing() {
         ("[relay]\nmax_atempts = 3\n", "posthaste.toml, line 2, column 1: there is no key relay.max_atempts"),
         ("[relay]\nmax_atempts = 3\n", "hint: the nearest key is relay.max_attempts"),
         ("[relay]\nlease = \"soon\"\n", "line 2, column 9: relay.lease: is not a duration"),
-        ("[relay]\nretry_base = \"10m\"\n", "the backoff cap is below the base delay"),
+        ("[relay]\nto = 'null'\nretry_base = \"10m\"\n", "the backoff cap is below the base delay"),
         ("[relay]\nto = \"rabbit\"\n", "--to names no destination"),
         ("[relay]\nto = \"amqp://ann:s3cret@h/?exchange=x&channels=65\"\n", "channels must be 1 to 64"),
-        ("[database]\nno_listen = true\n", "--no-listen is for PostgreSQL"),
-        ("[database]\ntable = \"\"\n", "table"),
+        ("[database]\nno_listen = true\n[relay]\nto = 'null'", "--no-listen is for PostgreSQL"),
+        ("[database]\ntable = \"\"\n[relay]\nto = 'null'", "table"),
         ("[relay]\nto_file = \"/nowhere/to\"\n", "relay.to_file: /nowhere/to cannot be read"),
         ("[relay]\nlease = \n", "line 2"),
     ];
@@ -160,7 +160,7 @@ fn every_command_takes_its_database_from_the_file() {
         run(command, b"").succeeded()
     };
     assert!(with_file(&["status"]).contains("ready"));
-    assert_eq!(with_file(&["relay", "--drain", "-q"]).lines().count(), 1);
+    assert_eq!(with_file(&["relay", "--to=stdout", "--drain", "-q"]).lines().count(), 1);
     assert!(fixture.list(&[]).is_empty(), "the file's retention applies");
 }
 

@@ -9,7 +9,8 @@ use crate::support::{Fixture, check_numbered, numbered_lines};
 fn drain(fixture: &Fixture, receiver: &Receiver) -> (String, Vec<Value>) {
     let relay =
         ["relay", "--drain", "--lease=5m", "--publish-timeout=2m", "--max-attempts=1", "--grace-period=0s"];
-    let result = fixture.run(&[&relay[..], &["--to", &receiver.url("/"), "--set=batch_size=100"]].concat());
+    let options = ["--on-dead=skip", "--to", &receiver.url("/"), "--set=batch_size=100"];
+    let result = fixture.run(&[&relay[..], &options].concat());
     assert_eq!(result.code, 0, "{result:?}");
     let events = receiver.requests().into_iter().flat_map(|request| request.events()).map(|event| {
         let payload = String::from_utf8(event.payload.unwrap()).unwrap();

@@ -9,7 +9,7 @@ use posthaste::fan_out::Branches;
 use posthaste::{
     Admin, BoxError, Destination, Message, MessageId, Record, Relay, RelayId, Route, State, Store, publish_fn,
 };
-use posthaste_mysql::{MySqlOptions, MySqlStore};
+use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use posthaste_test_macros::needs;
 use posthaste_testkit::FaultProxy;
 use posthaste_testkit::helpers::until;
@@ -61,7 +61,12 @@ async fn create(server: &DedicatedServer, database: &str) -> Conn {
     let mut conn = server.client().await;
     conn.query_drop(format!("CREATE DATABASE {database}")).await.unwrap();
     conn.query_drop(format!("USE {database}")).await.unwrap();
-    open(server.url(database)).migrate().await.unwrap();
+    let options = MySqlOptions::new(server.url(database)).payload(Payload::Json);
+    MySqlStore::new(options.statement_timeout(DEADLINE).connect_timeout(DEADLINE))
+        .unwrap()
+        .migrate()
+        .await
+        .unwrap();
     conn
 }
 
