@@ -242,7 +242,8 @@ fn only_a_longer_search_finds_a_redriven_message_in_a_backlog(db: &Fixture) {
     assert_eq!([cause("5s"), cause("forever")], ["backoff", "no_relay"]);
 }
 
-#[matrix(mysql)]
+// With the aggregate index, each key also has its own search, which would hide the queries of the catalog.
+#[matrix(mysql, fixture = lean)]
 fn explain_does_not_read_the_catalog_for_each_stuck_key(db: &Fixture) {
     let due = format!("CASE WHEN n < 300 THEN {} END", db.time_from_now("3600"));
     let error = "CASE WHEN n < 300 THEN 'refused' END";
