@@ -19,7 +19,9 @@ fn with_locked_rows(engine: Engine, check: impl FnOnce(&Fixture)) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut holder =
         runtime.block_on(mysql_async::Conn::from_url(db.url() + "?prefer_socket=false")).unwrap();
-    let lock = format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; BEGIN; {}", lock.replace("{}.", ""));
+    // A scan of the aggregate index would make MariaDB keep the locks of the other rows too.
+    let lock = lock.replace("{}.outbox", "outbox FORCE INDEX (PRIMARY)");
+    let lock = format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; BEGIN; {lock}");
     runtime.block_on(holder.query_drop(lock)).unwrap();
     check(&db);
     runtime.block_on(holder.disconnect()).unwrap();
