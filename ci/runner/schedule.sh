@@ -23,6 +23,8 @@ check_parts() {
 # Runs parts at the lowest priority, so that they get only the time that the tests leave.
 start_background() { # PART…
   echo "beside the next steps: $*"
+  # The subshell may open its log only after finish_background has looked for it.
+  : >"$scratch/background.log"
   # Job control gives them a process group, by which they can be stopped.
   set -m
   (
