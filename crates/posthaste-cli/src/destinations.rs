@@ -68,11 +68,6 @@ pub(crate) fn is_stdout(kind: &Kind) -> bool {
     kind.name == STDOUT.name
 }
 
-/// Whether the kind is `stdout` or `null`, which mark messages as published without a receiver's acknowledgement.
-pub(crate) fn is_sink(kind: &Kind) -> bool {
-    is_stdout(kind) || kind.name == null::KIND.name
-}
-
 /// The error for a URL whose kind of destination was left out of this build.
 pub(crate) fn missing_feature(url: &str) -> Option<Failure> {
     let is_built = |scheme: &str| kinds().any(|kind| kind.schemes.contains(&scheme));

@@ -1,5 +1,6 @@
 //! Durations on the command line and in NDJSON: `500ms`, `30s`, `5m`, `7d`.
 
+use posthaste::Retain;
 use std::time::Duration;
 
 use posthaste::MAX_DELAY;
@@ -62,6 +63,15 @@ pub(crate) fn delay_from_seconds(seconds: f64) -> Result<Duration, String> {
 
 fn at_most_ten_years(delay: Duration) -> Result<Duration, String> {
     if delay > MAX_DELAY { Err("is longer than ten years".into()) } else { Ok(delay) }
+}
+
+/// Parses how long published messages are kept: a duration, `forever` or `delete`.
+pub(crate) fn parse_retain(text: &str) -> Result<Retain, String> {
+    match text {
+        "forever" => Ok(Retain::Forever),
+        "delete" => Ok(Retain::DeleteOnSettle),
+        _ => parse(text).map(Retain::For).map_err(|error| format!("{error}; or use `forever` or `delete`")),
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::failure::note;
 
 /// A progress indicator.
 pub(crate) struct Progress {
-    total: u64,
+    total: Option<u64>,
     label: &'static str,
     /// It is drawn only on a terminal.
     bar: ProgressBar,
@@ -21,10 +21,15 @@ pub(crate) struct Progress {
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Progress {
-    /// Starts an indicator for `total` items. `label` is a past participle such as "redriven".
-    pub(crate) fn new(total: u64, label: &'static str) -> Self {
-        let bar = ProgressBar::new(total).with_message(label);
-        let template = "{bar:30} {pos}/{len} {msg}  {elapsed}, about {eta} left";
+    /// Starts an indicator for `total` items, if their number is known. `label` is a past participle such as "redriven".
+    pub(crate) fn new(total: Option<u64>, label: &'static str) -> Self {
+        let (bar, template) = match total {
+            Some(total) => {
+                (ProgressBar::new(total), "{bar:30} {pos}/{len} {msg}  {elapsed}, about {eta} left")
+            }
+            None => (ProgressBar::no_length(), "{pos} {msg}  {elapsed}"),
+        };
+        bar.set_message(label);
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
@@ -36,7 +41,8 @@ impl Progress {
         self.bar.set_position(done);
         if self.last_line.is_some_and(|last| last.elapsed() >= LINE_INTERVAL) {
             self.last_line = Some(Instant::now());
-            note(&format!("{done} of {} {}", self.total, self.label));
+            let total = self.total.map_or_default(|total| format!(" of {total}"));
+            note(&format!("{done}{total} {}", self.label));
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use posthaste::internal::backoff::exponential;
 use posthaste::internal::text::human;
-use posthaste::{Relay, RelayGroup, RelayHandle, Summary};
+use posthaste::{ErrorKind, Relay, RelayGroup, RelayHandle, Summary};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -63,11 +63,13 @@ pub(crate) struct Ended<F> {
     /// Why messages remain pending, for each destination that was failing.
     pub(crate) remaining: Vec<String>,
     pub(crate) failure: Option<F>,
+    /// Whether it ended because of another relay. A process that keeps running then ends too.
+    pub(crate) has_conflict: bool,
 }
 
 impl<F> Ended<F> {
     fn unstarted(failure: Option<F>) -> Self {
-        Self { summary: Summary::default(), remaining: Vec::new(), failure }
+        Self { summary: Summary::default(), remaining: Vec::new(), failure, has_conflict: false }
     }
 }
 
@@ -176,6 +178,7 @@ impl<'a, S: Source> Context<'a, S> {
         commands: &mut watch::Receiver<Command>,
     ) -> Result<Ended<S::Failure>, S::Failure> {
         let relay = if self.is_single() { relay } else { relay.posthaste_default_group(&self.group) };
+        let relay = relay.posthaste_job(self.options.until != Until::Stopped);
         let ended = async {
             let relay = self.monitor.observe(name, relay.outbox(name)).build()?;
             self.monitor.running(name, &relay, admin);
@@ -204,7 +207,13 @@ impl<'a, S: Source> Context<'a, S> {
         let mut problem = None;
         let summary = loop {
             tokio::select! {
-                summary = &mut running => break summary?,
+                result = &mut running => match result {
+                    Err(error) if error.kind() == ErrorKind::RelayConflict => {
+                        let summary = shutdown.handle.summary();
+                        return Ok(Ended { summary, has_conflict: true, ..Ended::unstarted(Some(error.into())) });
+                    }
+                    result => break result?,
+                },
                 Ok(()) = commands.changed() => match *commands.borrow() {
                     Command::Stop(stop) => {
                         problem = problem.or_else(|| self.time_limit().and_then(|_| never_read(&shutdown.handle)));
@@ -219,9 +228,16 @@ impl<'a, S: Source> Context<'a, S> {
                 }
             }
         };
+        if self.is_single() && matches!(self.options.until, Until::Elapsed(_)) {
+            problem = never_read(&shutdown.handle);
+        }
+        let mut failure =
+            shutdown.check(&summary).err().or(problem.map(|text| Failure::with_hint(text, DOCTOR)));
+        if matches!(self.options.until, Until::Once | Until::Elapsed(_)) {
+            failure = failure.or_else(|| shutdown.outage().map(|text| Failure::with_hint(text, DOCTOR)));
+        }
         let remaining = if self.keeps_running() { Vec::new() } else { shutdown.failure_lines() };
-        let failure = shutdown.check(&summary).err().or(problem.map(|text| Failure::with_hint(text, DOCTOR)));
-        Ok(Ended { summary, remaining, failure })
+        Ok(Ended { summary, remaining, failure, has_conflict: false })
     }
 }
 

@@ -57,6 +57,17 @@ impl Shutdown {
         Err(F::with_hint(problems.join("; "), "the next relay publishes them, which may cause duplicates"))
     }
 
+    /// Describes the first destination that was down when the relay exited. One that asks for a pause is down only if it has
+    /// accepted nothing.
+    pub(crate) fn outage(&self) -> Option<String> {
+        let describe = |destination: DestinationReport| {
+            let outage =
+                destination.outage.filter(|outage| !outage.throttled || destination.published == 0)?;
+            Some(printable(&format!("destination {} is unavailable: {}", destination.name, outage.reason)))
+        };
+        self.handle.snapshot().report.destinations.into_iter().find_map(describe)
+    }
+
     /// Describes why messages remain for each destination that was failing when the relay exited.
     pub(crate) fn failure_lines(&self) -> Vec<String> {
         self.handle.snapshot().report.destinations.iter().filter_map(failure_line).collect()

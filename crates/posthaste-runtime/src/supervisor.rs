@@ -198,7 +198,8 @@ impl<'a, S: Source> Relays<'a, S> {
         }
     }
 
-    fn ended(&mut self, (task, name, Ended { summary, remaining, failure }): Task<S::Failure>) {
+    fn ended(&mut self, (task, name, ended): Task<S::Failure>) {
+        let Ended { summary, remaining, failure, has_conflict } = ended;
         let total = &mut self.report.summary;
         total.published += summary.published;
         total.retried += summary.retried;
@@ -217,6 +218,9 @@ impl<'a, S: Source> Relays<'a, S> {
         self.report.remaining.extend(remaining.iter().map(|line| format!("outbox {name}: {line}")));
         if let Some(failure) = failure.filter(|_| self.current.get(&name).is_some_and(|it| it.task == task)) {
             self.fail(format!("outbox {name}: {}", failure.text()));
+        }
+        if has_conflict && self.context.keeps_running() {
+            self.stop(Stop::Finish);
         }
     }
 

@@ -34,6 +34,10 @@ pub enum ErrorKind {
     Unavailable,
     /// A serialization failure or deadlock occurred. Retry the whole transaction.
     Conflict,
+    /// A live relay has other routes or destinations, and this relay cannot wait for it.
+    RelayConflict,
+    /// The outbox is in a state that would break a guarantee. The message says how an operator repairs it.
+    NeedsRepair,
     /// Any other database error.
     Database,
 }

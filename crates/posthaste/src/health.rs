@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::id::MessageId;
 use crate::refusals::{Fault, Peer, Refusals};
 use crate::route_summary::RouteSummary;
+use crate::setup::Kinds;
 
 /// The destination name used by a relay that has a single publisher and no routes.
 pub const DEFAULT_DESTINATION: &str = "default";
@@ -23,10 +24,11 @@ pub struct RelayReport {
     /// The longest backoff of its retry policies. It is zero if the relay does not say.
     #[doc(hidden)]
     pub retry_cap: Duration,
-    /// Whether this is a branch's report from a relay with routes. Released relays do not say.
-    pub(crate) has_routes: bool,
     /// How the relay routes the messages of this outbox. `None` if it does not say.
     pub(crate) routing: Option<RouteSummary>,
+    /// The kinds of the destinations that it serves, including those with a branch. A relay that does not say also does not
+    /// wait for relays with another [setup](crate::setup).
+    pub(crate) kinds: Option<Kinds>,
     /// Whether it only finishes what is in flight, and wants no lanes.
     pub(crate) is_stopping: bool,
 }
@@ -60,8 +62,7 @@ pub struct DestinationReport {
     /// Messages dead-lettered since the relay started.
     pub dead: u64,
     /// Whether it is `stdout` or `null`, where no receiver gets the messages. `None` if the relay does not say.
-    #[doc(hidden)]
-    pub is_sink: Option<bool>,
+    pub(crate) is_sink: Option<bool>,
     /// Whether each of its targets is an event type.
     pub(crate) has_event_type_targets: bool,
     /// What has failed recently. `None` if the relay does not say.
@@ -165,6 +166,11 @@ impl StoredReport {
     /// Describes a report, for implementations of [`Admin::relay_reports`](crate::Admin::relay_reports).
     pub fn new(relay: String, name: String, age: Duration, report: RelayReport) -> Self {
         Self { relay, name, age, report, is_postdated: false }
+    }
+
+    /// The relay's name, or its id if it has none.
+    pub(crate) fn display_name(&self) -> &str {
+        if self.name.is_empty() { &self.relay } else { &self.name }
     }
 }
 

@@ -126,6 +126,7 @@ mod retry;
 mod route;
 mod route_summary;
 #[cfg(feature = "signal")]
+mod setup;
 mod signal;
 mod store;
 mod store_argument;

@@ -32,9 +32,11 @@ pub(crate) struct Origin {
 }
 
 /// What the fields of a record cannot say about its row. Most records have none of it.
+#[derive(Clone, Default)]
 struct RowDetails {
     is_adopted: bool,
     typed_headers: BTreeSet<String>,
+    replay: Option<u64>,
 }
 
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
@@ -154,7 +156,7 @@ impl Record {
         let id = take("aggregate_id");
         let (stored_kind, stored_id) = self.aggregate.parts();
         let key = Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
-        let row = RowDetails { is_adopted: true, typed_headers: headers.typed };
+        let row = RowDetails { is_adopted: true, typed_headers: headers.typed, replay: self.replay() };
         record.aggregate = Key { row: Some(Arc::new(row)), outbox: self.aggregate.outbox.clone(), ..key };
         Some(record)
     }
@@ -185,9 +187,28 @@ impl Record {
     #[doc(hidden)]
     pub fn set_typed_header_names(&mut self, names: BTreeSet<String>) {
         if names != *self.typed_header_names() {
-            let row = RowDetails { is_adopted: self.is_adopted(), typed_headers: names };
-            self.aggregate.row = Some(Arc::new(row));
+            self.row_details().typed_headers = names;
         }
+    }
+
+    /// A number that identifies the [replay](crate::ops::Action::Replay) that made the message pending again, if one did. It is
+    /// the same at every attempt. A publisher must add it to any id by which its broker drops duplicates.
+    pub fn replay(&self) -> Option<u64> {
+        self.aggregate.row.as_ref()?.replay
+    }
+
+    /// Takes the time at which a scheduled row was first due, in the unit in which it is stored. A replay stores an odd time,
+    /// and the retry of a delayed message an even one. See `docs/adr/repairs.md`.
+    #[doc(hidden)]
+    pub fn set_first_due(&mut self, time: Option<i64>) {
+        let replay = time.map(i64::unsigned_abs).filter(|time| time % 2 == 1);
+        if replay != self.replay() {
+            self.row_details().replay = replay;
+        }
+    }
+
+    fn row_details(&mut self) -> &mut RowDetails {
+        Arc::make_mut(self.aggregate.row.get_or_insert_default())
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a relay reports about its routes, so that operators can find relays that route differently.
+//! What a relay reports about its routes, so that relays that route differently do not run together.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::hash::fnv1a;
 use crate::route::Route;
 
 /// It holds no pattern, because that of a header can be a secret.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RouteSummary {
     /// Empty for a relay with a single publisher.
     pub(crate) destinations: BTreeSet<String>,
@@ -34,6 +34,15 @@ impl RouteSummary {
             destinations: routes.iter().flat_map(destinations).cloned().collect(),
             digest: fnv1a(&json!(rules).to_string()),
         }
+    }
+
+    /// Whether both route alike. A single publisher is equivalent to one route that sends everything to one destination.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        let stands_for = |single: &Self, routed: &Self| {
+            let only = routed.destinations.first().map(|name| Self::new(&[Route::to(name)]));
+            single.destinations.is_empty() && only.as_ref() == Some(routed)
+        };
+        self == other || stands_for(self, other) || stands_for(other, self)
     }
 }
 

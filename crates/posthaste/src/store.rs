@@ -332,7 +332,7 @@ pub struct UpkeepRequest {
     pub lease: Duration,
     /// Retention period for processed records. `None` keeps them forever.
     pub keep_processed: Option<Duration>,
-    /// Retention period for idempotency keys. `None` keeps them forever.
+    /// Retention period for idempotency keys. `None` keeps them forever. A key stays while its message is pending or dead.
     pub keep_keys: Option<Duration>,
     /// Retention period for inbox entries. `None` keeps them forever. Ignored by stores without an inbox.
     pub keep_inbox: Option<Duration>,

@@ -42,7 +42,7 @@ pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) 
         transact(session, &[update], wait).await?;
     }
 
-    let mut progress = Progress::new(plan.unsent, "imported");
+    let mut progress = Progress::new(Some(plan.unsent), "imported");
     let result = catch_up(session, plan, wait, &mut progress).await;
     progress.finish();
     let imported = result?;

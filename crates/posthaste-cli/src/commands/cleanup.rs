@@ -18,8 +18,6 @@ use crate::outboxes::batch::Missing;
 use crate::outboxes::{Outbox, Outboxes};
 use crate::output::messages;
 
-const DEFAULT_LIMIT: usize = 10_000;
-
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -30,14 +28,14 @@ pub(crate) struct Args {
     /// How long to keep inbox entries: a duration or `forever`. Beside an outbox, they stay unless you give this option.
     ///
     /// The default, the variable and the file's value apply only to a database from `posthaste migrate --inbox-only`.
-    /// A longer --retention replaces the default. --limit does not apply to inbox entries.
+    /// A longer --retention or `retain` replaces the default. --limit does not apply to inbox entries.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_INBOX")]
     #[arg(default_value = "30d", value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
     keep_inbox: durations::OrForever,
 
-    /// Maximum number of messages to delete per run and outbox; 0 uses the default
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_LIMIT)]
-    limit: usize,
+    /// Maximum number of messages to delete per run and outbox; 0 uses the default [default: unlimited]
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
 
     /// Also delete dead messages
     #[arg(long, requires = "retention")]
@@ -75,12 +73,12 @@ With --json, each line has these fields. A run that cannot start has only error 
 Examples:
   posthaste cleanup --retention 168h
   posthaste cleanup --keep-inbox 30d --once
-  posthaste cleanup --retention 30d --include-dead --limit 100000 --once
+  posthaste cleanup --retention 30d --include-dead --once
   posthaste cleanup --retention 7d --check-every 10m --lock-name shop:cleanup";
 
 impl Args {
     fn limit(&self) -> usize {
-        if self.limit == 0 { DEFAULT_LIMIT } else { self.limit }
+        self.limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 }
 
@@ -131,17 +129,20 @@ async fn clean(
         run_output.fields = fields(&CleanerReport::default(), args);
     }
 
-    if let Some(period) = inbox_period(args, config).filter(|_| cleans_inbox) {
+    if let Some(period) = inbox_period(args, config)?.filter(|_| cleans_inbox) {
         let cleaned = clean_inbox(&database, period, args, stopped, run_output).await;
         result = result.and_then(|is_done| cleaned.map(|()| is_done));
     }
     result
 }
 
-/// How long inbox entries stay. The default never deletes them sooner than `--retention` suggests.
-fn inbox_period(args: &Args, config: &Configuration) -> Option<Duration> {
-    let period = args.keep_inbox.0;
-    if config.sources.is_set("keep_inbox") { period } else { period.max(args.retention) }
+/// How long inbox entries stay, unless that is forever. By default they outlast the messages that could be replayed.
+fn inbox_period(args: &Args, config: &Configuration) -> Result<Option<Duration>, Failure> {
+    if config.sources.is_set("keep_inbox") {
+        return Ok(args.keep_inbox.0);
+    }
+    let period = config.retain()?.unwrap_or_default().default_inbox_period();
+    Ok(period.map(|period| period.max(args.retention.unwrap_or_default())))
 }
 
 async fn clean_inbox(

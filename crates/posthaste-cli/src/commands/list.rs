@@ -51,7 +51,7 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 The oldest messages come first. If there are more, the last line on stderr ends with the cursor \
-for --after.
+for --after. The exit code is 1 if the search reaches --timeout, because its result is then incomplete.
 
 With --json, each line has: id, state, event_type, aggregate_type, aggregate_id, attempts, \
 enqueued_at, next_attempt_at, settled_at, last_error, idempotency_key. Absent values are null. A group has: error, \
@@ -91,7 +91,9 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         };
         let (pages, checked) = filter::in_each_outbox(outboxes, config, &filter, work).await?.finish();
         let pages: Vec<_> = pages.into_iter().filter_map(|(name, page)| Some((name, page?))).collect();
-        checked.and(print_page(&after.merge(&pages, limit, newest_first), json))
+        let page = after.merge(&pages, limit, newest_first);
+        checked.and(print_page(&page, json))?;
+        if page.timed_out { Err(Failure::silent()) } else { Ok(()) }
     })
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use posthaste::internal::partitions::{Keep, PartitionChanges, PartitionRequest};
+use posthaste::Retain;
+use posthaste::internal::partitions::{PartitionChanges, PartitionRequest};
 use serde_json::json;
 
 use super::CommandFuture;
@@ -25,12 +26,13 @@ pub(crate) struct Args {
     #[arg(allow_hyphen_values = true)]
     lookahead: Option<Duration>,
 
-    /// How long to keep a partition after it ends; 0 or `forever` drops none [default: 7d; MySQL: forever]
+    /// How long to keep a partition after it ends; 0 or `forever` drops none [default: the relays' `retain` if that is set, or
+    /// else forever]
     #[arg(long, value_name = "TIME", value_parser = retention)]
     #[arg(allow_hyphen_values = true)]
-    retention: Option<Keep>,
+    retention: Option<Retain>,
 
-    /// Also drop partitions that contain dead messages (always the case on MySQL)
+    /// Also drop partitions that contain dead messages
     #[arg(long)]
     include_dead: bool,
 
@@ -58,15 +60,15 @@ This command maintains an outbox that was created with `posthaste migrate --part
 Ctrl-C, unless --once is given. If several instances run, one works at a time. With --all-outboxes, it skips the \
 outboxes that have no partitions.
 
-A partition with a pending message is never dropped. On PostgreSQL, a partition with a dead letter is dropped only \
+A partition with a pending message is never dropped. A partition with a dead letter is dropped only \
 with --include-dead. The branches of an outbox with fan-out are not partitioned, so the command deletes their rows \
 after the same retention.
 
 To avoid blocking producers, a change is postponed if its lock is not granted within 300 ms (MySQL: 1 s). The \
 command tries again within a minute. With --once, it exits with code 1 instead.
 
-On MySQL, expired partitions are dropped under a short LOCK TABLES. If one of them contains a pending message, all \
-are kept. New partitions are split off the last partition, pmax. While pmax holds more than 10,000 rows or 16 MiB, \
+On MySQL, expired partitions are dropped under a short LOCK TABLES. \
+New partitions are split off the last partition, pmax. While pmax holds more than 10,000 rows or 16 MiB, \
 this needs --allow-blocking.
 
 With --json, each line has these fields:
@@ -94,10 +96,12 @@ const ALLOW_BLOCKING: &str =
 pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
         args.logs.start();
+        let retain = if args.retention.is_some() { args.retention } else { config.retain()? };
+        let retention = retain.filter(|retain| *retain != Retain::Forever).map(Retain::posthaste_period);
         // Cancelling is safe, because each change is atomic.
         let work = async |outbox: &Outbox, stopped: &Stopped, run_output: &mut RunOutput| {
             tokio::select! {
-                result = maintain(&outbox.target, &args, outboxes.is_many(), run_output) => result,
+                result = maintain(&outbox.target, &args, retention, outboxes.is_many(), run_output) => result,
                 () = stopped.wait() => Ok(true),
             }
         };
@@ -109,6 +113,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
 async fn maintain(
     target: &Target,
     args: &Args,
+    retention: Option<Duration>,
     is_one_of_many: bool,
     run_output: &mut RunOutput,
 ) -> Result<bool, Failure> {
@@ -140,7 +145,8 @@ async fn maintain(
     let request = PartitionRequest {
         period,
         lookahead: args.lookahead.filter(|lookahead| !lookahead.is_zero()),
-        retention: args.retention.unwrap_or(Keep::Default),
+        // With `retain = "delete"`, a partition expires when it ends. The stores refuse a period of zero.
+        retention: retention.map(|period| period.max(Duration::from_millis(1))),
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
         allow_blocking: args.allow_blocking,
@@ -212,11 +218,11 @@ fn postponed(report: &PartitionChanges) -> Failure {
         .hint("run it again")
 }
 
-fn retention(text: &str) -> Result<Keep, String> {
+fn retention(text: &str) -> Result<Retain, String> {
     if matches!(text, "forever" | "off") {
-        return Ok(Keep::Forever);
+        return Ok(Retain::Forever);
     }
     let duration =
         durations::parse_delay_or_zero(text).map_err(|error| format!("{error}; or use forever"))?;
-    Ok(if duration.is_zero() { Keep::Forever } else { Keep::For(duration) })
+    Ok(if duration.is_zero() { Retain::Forever } else { Retain::For(duration) })
 }

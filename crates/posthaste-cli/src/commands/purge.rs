@@ -27,12 +27,11 @@ pub(crate) struct Args {
     #[arg(long)]
     include_dead: bool,
 
-    /// Maximum number of messages per outbox.
+    /// Maximum number of messages per outbox [default: unlimited]
     ///
     /// The oldest matching messages are deleted first. With fan-out, each copy counts as one message.
-    #[arg(long, value_name = "N", default_value = "10000", value_parser = at_least_one)]
-    #[arg(allow_hyphen_values = true)]
-    limit: NonZeroUsize,
+    #[arg(long, value_name = "N", value_parser = at_least_one, allow_hyphen_values = true)]
+    limit: Option<NonZeroUsize>,
 
     #[command(flatten)]
     pub(crate) options: Options,
@@ -50,7 +49,7 @@ pending messages first, as in the last two examples.
 
 Examples:
   posthaste purge --older-than 7d --dry-run
-  posthaste purge --older-than 90d --include-dead --limit 1000000
+  posthaste purge --older-than 90d --include-dead
   posthaste cancel --aggregate customer/7
   posthaste purge --aggregate customer/7 --include-dead";
 
@@ -60,7 +59,7 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
         let mut repair = Repair::new(Action::Purge, filter.into());
         repair.older_than = older_than;
         repair.include_dead = include_dead;
-        repair.total_limit = Some(limit.get());
+        repair.total_limit = limit.map(NonZeroUsize::get);
         repair::execute(outboxes, &repair, &options, config).await
     })
 }

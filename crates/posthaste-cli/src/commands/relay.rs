@@ -5,7 +5,6 @@ mod destination;
 mod drain;
 mod endpoints;
 mod retries;
-mod sharing;
 mod source;
 mod tally;
 
@@ -24,7 +23,6 @@ pub(crate) use self::retries::describe_retries;
 use self::source::Configured;
 use super::CommandFuture;
 use crate::config::Configuration;
-use crate::confirm::is_interactive;
 use crate::destinations::STDOUT_TERMINATION;
 use crate::durations::human;
 use crate::failure::Failure;
@@ -48,12 +46,6 @@ pub(crate) fn run<'a>(outboxes: &'a Outboxes, args: Args, config: &'a Configurat
             }
             let outboxes = outboxes.with(settings.database_settings());
             let mut plan = Plan::new(settings, config)?;
-
-            // Ask before the signal handlers are installed, so that Ctrl-C ends the prompt.
-            if !args.yes && is_interactive() {
-                sharing::confirm(&outboxes, &plan, config).await?;
-            }
-
             plan.traces = Traces::start();
             let result = publish(outboxes, &plan, args.options(), drain.as_ref(), settings, config).await;
             plan.traces.finish().await;

@@ -9,7 +9,7 @@ pub(super) mod report;
 use std::num::NonZeroUsize;
 
 use indicatif::ProgressBar;
-use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped, StateFilter};
+use posthaste::ops::{Action, Filter, Operations, Plan, Repair, Skipped};
 use posthaste::{Purge, Route};
 
 use self::by_age::ByAge;
@@ -137,11 +137,11 @@ async fn prepare<'a>(
     repair: &'a Repair,
     options: &Options,
 ) -> Result<Job<'a>, Failure> {
-    if let (Action::Purge, Some(older_than), Some(limit)) =
-        (repair.action, repair.older_than, repair.total_limit)
+    if let (Action::Purge, Some(older_than)) = (repair.action, repair.older_than)
         && repair.filter.is_empty()
         && !options.needs_count()
     {
+        let limit = repair.total_limit.unwrap_or(usize::MAX);
         let purge = Purge { older_than, include_dead: repair.include_dead, limit };
         let work = Box::new(ByAge::new(database.admin.clone(), purge).await);
         return Ok(Job { report: Report::new(repair), work, admin: database.admin, failure: None });
@@ -151,8 +151,8 @@ async fn prepare<'a>(
     plan.skipped().iter().filter(|it| it.state.is_some() || scope::name().is_none()).for_each(note_skipped);
     plan.warnings().iter().for_each(|warning| warn(warning));
     filter::suggest_index(plan.suggested_index());
-    if plan.total() == plan.scheduled() {
-        suggest_failed(&database, repair).await;
+    if plan.total() == 0 && repair.action == Action::Redrive {
+        suggest_failed(&database, &repair.filter).await;
     }
     Ok(Job {
         report: Report::planned(repair, &plan),
@@ -162,12 +162,9 @@ async fn prepare<'a>(
     })
 }
 
-/// Points to the failed messages, after a redrive or retry has found no failure to repair.
-async fn suggest_failed(database: &Database, Repair { action, filter, .. }: &Repair) {
-    let is_broad =
-        filter.ids.is_empty() && !matches!(filter.state, Some(StateFilter::Failed | StateFilter::Scheduled));
-    if is_broad
-        && matches!(action, Action::Redrive | Action::Retry)
+/// Points to the failed messages, after a redrive has found no dead letter.
+async fn suggest_failed(database: &Database, filter: &Filter) {
+    if filter.ids.is_empty()
         && let Ok(failures) = Operations::new(database.admin.clone()).failure_summary().await
         && !failures.groups.is_empty()
     {

@@ -248,13 +248,8 @@ fn print_findings(output: &mut Output, health: &Health, problems: &[Problem]) ->
 /// Describes the relays that need another configuration.
 fn relay_warnings(problems: &[Problem]) -> impl Iterator<Item = String> {
     let is_about_relay = |problem: &&Problem| {
-        [
-            ProblemKind::NotMigrated,
-            ProblemKind::WaitingRelay,
-            ProblemKind::LeftoverRelay,
-            ProblemKind::DifferentRoutes,
-        ]
-        .contains(&problem.kind)
+        [ProblemKind::NotMigrated, ProblemKind::WaitingRelay, ProblemKind::DifferentRoutes]
+            .contains(&problem.kind)
     };
     problems.iter().filter(is_about_relay).map(|problem| to_warning(problem.finding.clone()))
 }

@@ -6,6 +6,7 @@ use std::io;
 
 use clap::{Arg, ArgMatches, Command};
 use posthaste::Finding;
+use posthaste::Retain;
 use posthaste::internal::text::is_invisible;
 use posthaste::ops::advice::{Placement, Selection};
 use posthaste_connect::pasted::unquote;
@@ -18,6 +19,8 @@ use super::keys::KEYS;
 use super::outboxes::{self, outbox_key};
 use super::routing::Routing;
 use super::sources::{Source, Sources};
+use crate::durations::parse_retain;
+use crate::failure::Failure;
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
@@ -43,6 +46,8 @@ pub(crate) struct Configuration {
     file_has_destinations: bool,
     /// The file's `relay.to`, which `sources` has only for the commands that take `--to`.
     to_in_file: Option<String>,
+    /// The same for `relay.retain`.
+    retain_in_file: Option<String>,
 }
 
 impl Configuration {
@@ -71,7 +76,16 @@ impl Configuration {
             is_file_implicit: file.is_some_and(|file| file.is_implicit),
             file_has_destinations,
             to_in_file,
+            retain_in_file: in_file.get("retain").cloned(),
         }
+    }
+
+    /// The relays' `retain`, if the environment or the file sets it. It is for the commands that lack that option.
+    pub(crate) fn retain(&self) -> Result<Option<Retain>, Failure> {
+        const VARIABLE: &str = "POSTHASTE_RETAIN";
+        let variable = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty());
+        let retain = variable.as_deref().or(self.retain_in_file.as_deref()).map(parse_retain);
+        retain.transpose().map_err(|reason| Failure::bad_input(format!("{VARIABLE}: {reason}")))
     }
 
     /// The options that make another command select the same outboxes.

@@ -121,9 +121,9 @@ mod tests {
     use crate::cli::Cli;
 
     /// Options that control one invocation and have no key.
-    const INVOCATION_OPTIONS: [&str; 13] = [
+    const INVOCATION_OPTIONS: [&str; 12] = [
         "once", "drain", "for_time", "verbose", "quiet", "help", "version", "config", "set", "route",
-        "outbox", "strict", "yes",
+        "outbox", "strict",
     ];
 
     #[test]

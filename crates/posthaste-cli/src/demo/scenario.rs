@@ -96,7 +96,7 @@ impl Scenario {
             producers.spawn_blocking(move || produce(&path, &outbox, parameters, producer, &stop));
         }
         let mut produced = Vec::new();
-        let mut progress = Progress::new(self.parameters.messages, "published");
+        let mut progress = Progress::new(Some(self.parameters.messages), "published");
         let mut last_settled = 0;
         let mut progressed_at = Instant::now();
         let mut ticks = interval(Duration::from_millis(20));

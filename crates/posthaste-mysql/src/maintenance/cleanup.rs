@@ -9,8 +9,6 @@ use crate::error::Failure;
 use crate::maintenance::lock::{check_lock_name, release_lock, take_lock};
 use crate::table::Table;
 
-/// The default maximum number of messages to delete per pass.
-const DEFAULT_LIMIT: usize = 10_000;
 /// The time limit for one pass.
 const MAX_DURATION: Duration = Duration::from_hours(1);
 const OPERATION: &str = "cleaning up";
@@ -22,14 +20,14 @@ const OPERATION: &str = "cleaning up";
 /// use posthaste_mysql::Cleanup;
 ///
 /// let cleanup = Cleanup::new(Duration::from_hours(168)).include_dead(true);
-/// assert_eq!(cleanup.limit, 10_000);
+/// assert!(cleanup.include_dead);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cleanup {
     /// How long to keep messages after they are processed or dead-lettered. Must be greater than zero.
     pub retention: Duration,
-    /// Maximum number of messages to delete per pass. Zero selects the default of 10,000.
+    /// Maximum number of messages to delete per pass. Default: zero, which sets no limit.
     pub limit: usize,
     /// Whether to delete dead letters too. Default: `false`.
     pub include_dead: bool,
@@ -41,17 +39,17 @@ pub struct Cleanup {
 impl Cleanup {
     /// Creates default settings for a retention period.
     pub fn new(retention: Duration) -> Self {
-        Self { retention, limit: DEFAULT_LIMIT, include_dead: false, lock_name: None }
+        Self { retention, limit: 0, include_dead: false, lock_name: None }
     }
 
-    /// Sets the maximum number of messages to delete per pass. Zero selects 10,000.
+    /// Sets the maximum number of messages to delete per pass. Zero sets no limit.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
     }
 
     pub(crate) fn effective_limit(&self) -> usize {
-        if self.limit == 0 { DEFAULT_LIMIT } else { self.limit }
+        if self.limit == 0 { usize::MAX } else { self.limit }
     }
 
     /// Sets whether to delete dead letters too.

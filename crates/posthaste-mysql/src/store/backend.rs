@@ -208,7 +208,8 @@ impl Backend for MySqlStore {
             Period::Month => Partition::Month,
         });
         plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
-        plan.retention = request.retention.or(plan.retention);
+        plan.retention = request.retention;
+        plan.include_dead = request.include_dead;
         plan.lock_name.clone_from(&request.lock_name);
         plan.allow_blocking = request.allow_blocking;
 

@@ -228,7 +228,7 @@ impl MySqlStore {
 
         // A plan accepts a retention of zero, and a cleaner does not.
         let cleaner = Cleaner::new(Arc::new(self.clone()), retention.max(Duration::from_millis(1)));
-        let copies = cleaner.include_dead(true).expire_copies(&AtomicBool::new(false)).await;
+        let copies = cleaner.include_dead(plan.include_dead).expire_copies(&AtomicBool::new(false)).await;
         Ok((report, copies))
     }
 

@@ -76,7 +76,7 @@ impl Store for MySqlStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.0.maintenance.run(request).await
+        self.0.maintenance.run(self, request).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {

@@ -49,12 +49,13 @@ impl Warnings {
         }
     }
 
-    /// Logs a lagging sequence, or all warnings if the server could not be reached before.
+    /// Logs all warnings if the server could not be reached before. Otherwise it checks the sequence, so that the next read
+    /// reports a lag that the reads have missed.
     pub(super) async fn log(&self) -> Result<(), Error> {
-        if !self.has_reported.load(Ordering::Relaxed) {
+        if self.has_reported.load(Ordering::Relaxed) {
+            self.sequence.check_lag().await?;
+        } else {
             self.log_once().await;
-        } else if let Some(warning) = self.sequence.check_lag().await? {
-            tracing::warn!("{}", to_warning(warning));
         }
         Ok(())
     }

@@ -69,7 +69,8 @@ FROM blocker
 UNION ALL
 SELECT 1::smallint, 0, seq, id, lane, event_type, aggregate_type, aggregate_id,
        CASE WHEN octet_length(payload) <= $11 THEN payload END, octet_length(payload), content_type,
-       CASE WHEN pg_column_size(headers) > 8 THEN headers::text END, idempotency_key, attempts, created_at, NULL, row_ctid
+       CASE WHEN pg_column_size(headers) > 8 THEN headers::text END, idempotency_key, attempts, created_at,
+       CASE WHEN isfinite(processed_at) THEN round(extract(epoch FROM processed_at) * 1000000)::bigint END, row_ctid
 FROM due
 UNION ALL
 {ready_rows:(t.aggregate_type, t.aggregate_id) NOT IN (SELECT unnest(types), unnest(ids) FROM blocked)}

@@ -4,7 +4,7 @@ SELECT 0::smallint AS kind, 0::bigint AS ord, NULL::bigint AS seq, NULL::uuid AS
        NULL AS aggregate_type, NULL AS aggregate_id, NULL::bytea AS payload, NULL::integer AS size, NULL AS content_type,
        NULL AS headers, NULL AS idempotency_key, NULL::integer AS attempts, NULL::timestamptz AS created_at,
        l.revision, NULL::tid AS row_ctid
-FROM {outbox_lane} l WHERE l.destination = 'default' AND l.revision <> 0
+FROM {outbox_lane} l WHERE l.destination = 'default' AND l.revision <> 0 AND l.lane >= 0
 UNION ALL
 SELECT 4::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
 FROM waiting, may_block WHERE exist OR blocks

@@ -51,6 +51,8 @@ mod column {
     pub(super) const ATTEMPTS: usize = 13;
     pub(super) const CREATED_AT: usize = 14;
     pub(super) const REVISION: usize = 15;
+    /// For a due record, the same column has the time at which it was first due.
+    pub(super) const FIRST_DUE: usize = REVISION;
     pub(super) const CTID: usize = 16;
 }
 
@@ -245,5 +247,6 @@ fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
 
     let headers = row.get::<_, Option<Text<'_>>>(column::HEADERS);
     record.set_stored_headers(headers.map_or(b"{}", |json| json.0));
+    record.set_first_due(row.get(column::FIRST_DUE));
     record
 }

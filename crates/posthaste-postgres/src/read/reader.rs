@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use posthaste::dialect::checks::to_warning;
 use posthaste::dialect::{DueSearch, Selection, fill_payloads, may_be_encoded, revision_in_epoch};
 use posthaste::{DueRecords, Error, Fetched, Key, Keys, MessageId, Page, Position};
 use tokio::time::Instant;
@@ -20,7 +19,7 @@ use super::schedule::{self, Cursor, Schedule};
 use super::watermark::LockSnapshot;
 use crate::connection::{Params, Purpose, Query, Session};
 use crate::error::Failure;
-use crate::schema::Sequence;
+use crate::schema::{Sequence, repeated};
 use crate::table::value::{limit, sequence, sequences, stored_lane};
 use crate::table::{Table, Timestamp, statements};
 
@@ -87,6 +86,8 @@ impl Reader {
             return Ok(Fetched::new(Page::default()));
         }
 
+        self.sequence.require_order().await?;
+
         let mut plan = Plan {
             selection,
             search: DueSearch::new(selection),
@@ -114,6 +115,9 @@ impl Reader {
             }
         };
 
+        // This read may be the first since the sequence was reset, or since a failover.
+        self.sequence.require_order().await?;
+
         let (mut fetched, deferred) = plan.search.finish(decoded.page);
         for progress in &mut fetched.page.reached {
             progress.firm = decoded.watermark.map(Position::from_sequence);
@@ -124,16 +128,18 @@ impl Reader {
         }
 
         self.ctids.insert(decoded.ctids);
-        self.check_duplicate_positions(&fetched.page);
-        Ok(fetched)
+        match self.duplicate_position(&fetched.page) {
+            Some(seq) => Err(self.sequence.hold(&repeated(seq)).await),
+            None => Ok(fetched),
+        }
     }
 
     /// A new connection may lead to a restarted server, so it invalidates what earlier reads have learned. A change
     /// between two running servers shows in each page.
     async fn read_session(&self) -> Result<Session, Error> {
         let session = self.table.session(Purpose::Read, OPERATION).await?;
-        if session.is_new_to(&self.generation) {
-            lock(&self.rewinds).restart();
+        if session.is_new_to(&self.generation) && lock(&self.rewinds).restart() {
+            self.sequence.distrust();
         }
         Ok(session)
     }
@@ -236,7 +242,9 @@ impl Reader {
             let mut rewinds = lock(&self.rewinds);
             read.evidence.check_sequence(snapshot.last_issued);
             let is_rewound = rewinds.detect(&read.evidence);
-            if takes_snapshot && !is_rewound {
+            if is_rewound {
+                self.sequence.distrust();
+            } else if takes_snapshot {
                 rewinds.tracker.record_snapshot(&snapshot, read.last_read, now);
             }
             rewinds.tracker.count_rows(read.rows);
@@ -250,22 +258,17 @@ impl Reader {
         self.table.finish(session, OPERATION, result)
     }
 
-    /// Remembers which message a page has at each position, and warns about two at the same position. This detects a
-    /// lagging sequence without any privilege on it.
-    fn check_duplicate_positions(&self, page: &Page) {
-        let mut rewinds = lock(&self.rewinds);
+    /// Remembers which message a page has at each position, and returns a position that has two. This detects a lagging
+    /// sequence without any privilege on it.
+    fn duplicate_position(&self, page: &Page) -> Option<i64> {
+        let returned = &mut lock(&self.rewinds).returned;
         for record in &page.records {
-            rewinds.returned.insert(record.position.major, record.id);
+            returned.insert(record.position.major, record.id);
         }
 
         let duplicate =
-            page.records.iter().find(|record| rewinds.returned.conflicts(record.position.major, record.id));
-        if let Some(record) = duplicate
-            && rewinds.may_warn(Instant::now())
-        {
-            let evidence = format!("two pending messages have seq {}", record.position.major);
-            tracing::warn!("{}", to_warning(self.sequence.lag_warning(&evidence)));
-        }
+            page.records.iter().find(|record| returned.conflicts(record.position.major, record.id));
+        duplicate.map(|record| record.position.major)
     }
 
     /// Loads the payloads that were left out because of their size.

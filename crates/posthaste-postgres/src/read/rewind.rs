@@ -6,17 +6,14 @@
 //! has already passed the watermark again, scans start a few positions early, which costs no further index descent.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use posthaste::dialect::ReturnedIds;
-use tokio::time::Instant;
 
 use super::watermark::WatermarkTracker;
 
 /// How many positions below the watermark are scanned again.
 pub(super) const OVERLAP: u8 = 16;
-/// Minimum time between two warnings about duplicate positions.
-const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A position up to which no row should appear any more, and the server's time when that became known.
 #[derive(Debug, Clone, Copy)]
@@ -80,17 +77,16 @@ pub(super) struct Rewinds {
     pub(super) epoch: u32,
     identity: Option<i64>,
     pub(super) watermark: Option<Watermark>,
-    warned_at: Option<Instant>,
 }
 
 impl Rewinds {
-    /// Discards the watermark, and starts a new epoch unless nothing was read in this one.
-    pub(super) fn restart(&mut self) {
-        if self.identity.take().is_some() {
-            self.epoch = self.epoch.wrapping_add(1);
-        }
+    /// Discards the watermark, and starts a new epoch unless nothing was read in this one. Returns whether it started one.
+    pub(super) fn restart(&mut self) -> bool {
+        let has_read = self.identity.take().is_some();
+        self.epoch = self.epoch.wrapping_add(has_read.into());
         self.watermark = None;
         self.tracker = WatermarkTracker::default();
+        has_read
     }
 
     /// Returns whether positions may have moved backwards, and if so starts a new epoch.
@@ -113,15 +109,6 @@ impl Rewinds {
                 _ => None,
             };
         }
-    }
-
-    /// Rate limit for warnings about duplicate positions.
-    pub(super) fn may_warn(&mut self, now: Instant) -> bool {
-        let is_due = self.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL);
-        if is_due {
-            self.warned_at = Some(now);
-        }
-        is_due
     }
 }
 

@@ -20,4 +20,4 @@ pub(crate) use lock::MigrationLock;
 pub(crate) use migrator::Schema;
 pub(crate) use restore::missing_wake_row;
 pub(crate) use row_security::RowSecurity;
-pub(crate) use sequence::Sequence;
+pub(crate) use sequence::{Sequence, repeated};

@@ -2,15 +2,19 @@
 //! sequences.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use posthaste::dialect::literal;
-use posthaste::{Error, Finding};
+use posthaste::dialect::checks::to_warning;
+use posthaste::{Error, ErrorKind, Finding};
 use tokio_postgres::types::Type;
 
 use crate::connection::Purpose;
+use crate::table::sql::dollar_quote;
 use crate::table::{Table, statements};
 
-statements! { last_issued, sequence_lag }
+statements! { last_issued, sequence_lag, sequence_history, sequence_hold, renumber }
+
+const OPERATION: &str = "checking the sequence";
 
 /// What the catalog says about a sequence.
 pub(crate) struct SequenceSettings {
@@ -33,11 +37,13 @@ impl SequenceSettings {
 pub(crate) struct Sequence {
     table: Arc<Table>,
     sql: Sql,
+    /// Whether the last check found no lag, and nothing has suggested one since.
+    is_trusted: AtomicBool,
 }
 
 impl Sequence {
     pub(crate) fn new(table: Arc<Table>) -> Self {
-        Self { sql: Sql::new(table.name()), table }
+        Self { sql: Sql::new(table.name()), table, is_trusted: AtomicBool::default() }
     }
 
     /// The statement that reads the last issued position. Its parameter is the table's name.
@@ -50,7 +56,7 @@ impl Sequence {
         let name = self.table.name().derived("");
         let params = [(&schema as _, Type::TEXT), (&name as _, Type::TEXT)];
         let sql = include_str!("sequence_settings.sql");
-        let row = self.table.query_one(Purpose::Other, "checking the sequence", sql, &params).await?;
+        let row = self.table.query_one(Purpose::Other, OPERATION, sql, &params).await?;
         Ok(SequenceSettings {
             name: row.get("name"),
             is_readable: row.get("is_readable"),
@@ -58,31 +64,73 @@ impl Sequence {
         })
     }
 
-    /// A warning if the sequence lags behind the table.
+    /// An error if the sequence lags behind the table, or has lagged since its last repair.
     pub(crate) async fn check_lag(&self) -> Result<Option<Finding>, Error> {
-        let operation = "checking the sequence";
-        let rows = self.table.query(Purpose::Other, operation, &self.sql.sequence_lag, &[]).await?;
-        let Some(row) = rows.first() else { return Ok(None) };
-        let name: &str = row.get("name");
-        let highest: i64 = row.get("highest");
-        // Only the sequence itself shows its value between a restart and its first use.
-        let sql = format!("SELECT last_value - (NOT is_called)::integer FROM {name}");
-        let issued: i64 = self.table.query_one(Purpose::Other, operation, &sql, &[]).await?.get(0);
-        Ok((issued < highest)
-            .then(|| self.lag_warning(&format!("it is at {issued}, and a message has seq {highest}"))))
+        let evidence = self.evidence_of_lag().await?;
+        self.is_trusted.store(evidence.is_none(), Ordering::SeqCst);
+        Ok(evidence.map(|evidence| self.lag_error(&evidence)))
+    }
+
+    /// Makes [`require_order`](Self::require_order) check the sequence again.
+    pub(crate) fn distrust(&self) {
+        self.is_trusted.store(false, Ordering::SeqCst);
+    }
+
+    /// Fails while the numbers may not be in the order of the messages.
+    pub(crate) async fn require_order(&self) -> Result<(), Error> {
+        if !self.is_trusted.load(Ordering::SeqCst)
+            && let Some(evidence) = self.evidence_of_lag().await?
+        {
+            return Err(self.hold(&evidence).await);
+        }
+        self.is_trusted.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Stops every relay that checks the sequence, until an operator has repaired it. Returns the error for this one.
+    pub(crate) async fn hold(&self, evidence: &str) -> Error {
+        self.distrust();
+        // After a failure, the next read tries again.
+        _ = self.table.execute(Purpose::Other, OPERATION, &self.sql.sequence_hold, &[]).await;
+        Error::new(ErrorKind::NeedsRepair, to_warning(self.lag_error(evidence)))
+    }
+
+    async fn evidence_of_lag(&self) -> Result<Option<String>, Error> {
+        if let Some(row) =
+            self.table.query(Purpose::Other, OPERATION, &self.sql.sequence_lag, &[]).await?.first()
+        {
+            let name: &str = row.get("name");
+            let highest: i64 = row.get("highest");
+            // Only the sequence itself shows its value between a restart and its first use.
+            let sql = format!("SELECT last_value - (NOT is_called)::integer FROM {name}");
+            let issued: i64 = self.table.query_one(Purpose::Other, OPERATION, &sql, &[]).await?.get(0);
+            if issued < highest {
+                return Ok(Some(format!("it is at {issued}, and a message has seq {highest}")));
+            }
+        }
+
+        let history =
+            self.table.query_one(Purpose::Other, OPERATION, &self.sql.sequence_history, &[]).await?;
+        Ok(match history.get::<_, Option<i64>>("repeated") {
+            Some(seq) => Some(repeated(seq)),
+            None => history.get::<_, bool>("is_held").then(|| "it has not been repaired since".to_owned()),
+        })
     }
 
     /// Describes a lag and its fix.
-    pub(crate) fn lag_warning(&self, evidence: &str) -> Finding {
+    fn lag_error(&self, evidence: &str) -> Finding {
         let table = self.table.name().qualified("");
         let message = format!(
-            "the sequence of {table} fell behind the table ({evidence}), so new messages can overtake older ones of \
-             their key"
+            "the sequence of {table} fell behind the table ({evidence}); relays publish nothing from it, because new \
+             messages could overtake older ones of their key"
         );
-        let fix = format!(
-            "run `SELECT setval(pg_get_serial_sequence({}, 'seq'), max(seq)) FROM {table}`",
-            literal(&table)
-        );
-        Finding::error("sequence", message, fix)
+        let body = self.sql.renumber.lines().map(str::trim).collect::<Vec<_>>().join(" ");
+        let quote = dollar_quote("", &body);
+        Finding::error("sequence", message, format!("as the table's owner, run `DO {quote} {body} {quote}`"))
     }
+}
+
+/// The evidence of two messages with the same number.
+pub(crate) fn repeated(seq: i64) -> String {
+    format!("two messages have seq {seq}")
 }

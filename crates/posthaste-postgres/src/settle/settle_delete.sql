@@ -15,7 +15,9 @@ WITH {fence:}, outcome AS MATERIALIZED (
         next_attempt_at = CASE o.outcome WHEN 2 THEN now() + o.wait * interval '1 microsecond' WHEN 4 THEN now()
                           WHEN 5 THEN t.next_attempt_at END,
         processed_at = CASE WHEN o.outcome IN (3, 4) THEN now()
-                            WHEN o.outcome = 2 AND t.last_error IS NULL THEN t.next_attempt_at ELSE t.processed_at END
+                            WHEN o.outcome = 2 AND t.last_error IS NULL AND t.processed_at IS DISTINCT FROM t.next_attempt_at
+                                THEN date_trunc('milliseconds', t.next_attempt_at)
+                            ELSE t.processed_at END
     FROM outcome o
     WHERE o.outcome <> 1 AND t.id = ANY (ARRAY[o.id]) AND t.seq = o.seq AND t.lane = o.lane AND t.status = 0
     RETURNING 1

@@ -205,7 +205,7 @@ impl Backend for PostgresStore {
             Period::Month => Partition::Month,
         });
         plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
-        plan.retention = request.retention.or(plan.retention);
+        plan.retention = request.retention;
         plan.include_dead = request.include_dead;
 
         let (report, copies) = self.maintain_tables(&plan, &AtomicBool::new(false)).await?;

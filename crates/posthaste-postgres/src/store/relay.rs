@@ -58,7 +58,7 @@ impl Store for PostgresStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.jobs().await?.maintenance.run(request).await
+        self.jobs().await?.maintenance.run(self, request).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {

@@ -54,7 +54,7 @@ struct Destination {
 pub(super) fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     match &snapshot.wait {
         Some(RelayWait::ForOperator(reason)) => return vec![reason.clone()],
-        Some(RelayWait::ForOtherRelays) => return Vec::new(),
+        Some(RelayWait::ForRelay(_)) => return Vec::new(),
         _ => {}
     }
     let mut reasons = Vec::new();
@@ -79,7 +79,7 @@ pub(super) fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
 
 /// Describes the unavailable destinations of a relay.
 pub(super) fn outages(snapshot: &Snapshot) -> Vec<String> {
-    if matches!(snapshot.wait, Some(RelayWait::ForOperator(_) | RelayWait::ForOtherRelays)) {
+    if snapshot.wait.is_some() {
         return Vec::new();
     }
 

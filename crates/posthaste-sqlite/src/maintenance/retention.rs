@@ -1,14 +1,17 @@
 //! Deletes the expired rows of the side tables.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use posthaste::internal::key_expiry::{Fate, KeyPage};
 use posthaste::internal::maintenance::{Deleted, Retention};
 use posthaste::{DEFAULT_DESTINATION, Error, RelayId};
 use rusqlite::params;
 
 use crate::connection::Purpose;
+use crate::fan_out::table_of;
 use crate::table::{Table, Transaction, statements};
 
 const OPERATION: &str = "running maintenance";
@@ -17,7 +20,7 @@ const MAINTENANCE_LANE: i64 = -1;
 /// How long a relay's row is kept after its lease has expired.
 const RELAY_RETENTION: Duration = Duration::from_hours(24);
 
-statements! { acquire_lease, purge_keys, purge_inbox, purge_relays }
+statements! { acquire_lease, expired_keys, unfinished_keys, delete_key, purge_inbox, purge_relays }
 
 /// Runs the retention statements.
 pub(crate) struct Deleter {
@@ -30,30 +33,40 @@ impl Deleter {
         Self { sql: Arc::new(Sql::new(table.name())), table }
     }
 
-    /// Runs a write transaction, which returns the number of changed rows.
-    async fn write(
+    /// Runs a write transaction.
+    async fn write<T: Send + 'static>(
         &self,
-        work: impl Fn(&Sql, &Transaction<'_>) -> rusqlite::Result<usize> + Send + 'static,
-    ) -> Result<usize, Error> {
+        work: impl Fn(&Sql, &Transaction<'_>) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
         let sql = self.sql.clone();
         let write = self.table.connections().run(Purpose::General, &self.table, move |table, session| {
             table.write(session, OPERATION, |tx| work(&sql, tx))
         });
         write.await
     }
+}
 
-    /// Runs a statement that deletes the expired rows among the `limit` oldest of a side table.
-    async fn delete_oldest(
-        &self,
-        statement: fn(&Sql) -> &str,
-        older_than: Duration,
-        limit: usize,
-    ) -> Result<Deleted, Error> {
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let rows =
-            self.write(move |sql, tx| tx.execute(statement(sql), [limit, tx.now.minus(older_than)])).await?;
-        Ok(Deleted { rows, locked: 0 })
+/// Decides the fate of each key of a page. `unfinished` has `unfinished_keys.sql` for the outbox and each branch.
+fn examine_keys(
+    sql: &Sql,
+    tx: &Transaction<'_>,
+    page: &KeyPage,
+    unfinished: &[String],
+) -> rusqlite::Result<Vec<(i64, Fate)>> {
+    let values = params![count(page.limit), tx.now.minus(page.older_than), page.from, count(page.skip)];
+    let expired: Vec<i64> = tx.all(&sql.expired_keys, values, |row| row.get(0))?;
+    let mut needed = HashSet::new();
+    for query in unfinished.iter().filter(|_| !expired.is_empty()) {
+        let query = format!("WITH expired AS MATERIALIZED (\n{}\n)\n{query}", sql.expired_keys);
+        needed.extend(tx.all(&query, values, |row| row.get::<_, i64>(0))?);
     }
+
+    let fate = |seq| if needed.contains(&seq) { Fate::Needed } else { Fate::Deleted };
+    Ok(expired.into_iter().map(|seq| (seq, fate(seq))).collect())
+}
+
+fn count(rows: usize) -> i64 {
+    i64::try_from(rows).unwrap_or(i64::MAX)
 }
 
 #[async_trait]
@@ -66,12 +79,37 @@ impl Retention for Deleter {
         Ok(changed.await? > 0)
     }
 
-    async fn purge_keys(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
-        self.delete_oldest(|sql| &sql.purge_keys, older_than, limit).await
+    async fn purge_keys(&self, page: KeyPage) -> Result<Vec<(i64, Fate)>, Error> {
+        let mut unfinished = vec![self.sql.unfinished_keys.clone()];
+        for destination in &page.branches {
+            unfinished.push(Sql::new(&table_of(self.table.name(), destination)?).unfinished_keys);
+        }
+
+        // Without the index on the keys, this reads every pending message. It therefore does not hold the write lock.
+        let older_than = page.older_than;
+        let sql = self.sql.clone();
+        let examined = self.table.connections().run(Purpose::General, &self.table, move |table, session| {
+            table.read(session, OPERATION, |tx| examine_keys(&sql, tx, &page, &unfinished))
+        });
+        let keys = examined.await?;
+
+        let unneeded: Vec<_> =
+            keys.iter().filter(|(_, fate)| *fate == Fate::Deleted).map(|(seq, _)| *seq).collect();
+        if !unneeded.is_empty() {
+            self.write(move |sql, tx| {
+                let mut delete = tx.prepare(&sql.delete_key)?;
+                unneeded.iter().try_for_each(|seq| delete.execute([*seq, tx.now.minus(older_than)]).map(drop))
+            })
+            .await?;
+        }
+        Ok(keys)
     }
 
     async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
-        self.delete_oldest(|sql| &sql.purge_inbox, older_than, limit).await
+        let delete = move |sql: &Sql, tx: &Transaction<'_>| {
+            tx.execute(&sql.purge_inbox, [count(limit), tx.now.minus(older_than)])
+        };
+        Ok(Deleted { rows: self.write(delete).await?, locked: 0 })
     }
 
     /// Also truncates the write-ahead log, because this is the last statement of a cleanup step.

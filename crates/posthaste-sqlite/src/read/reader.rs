@@ -176,7 +176,8 @@ mod column {
     pub(super) const CONTENT_TYPE: usize = 4;
     pub(super) const HEADERS: usize = 5;
     pub(super) const IDEMPOTENCY_KEY: usize = 6;
-    pub(super) const PAYLOAD: usize = 7;
+    pub(super) const STATUS_AT: usize = 7;
+    pub(super) const PAYLOAD: usize = 8;
 }
 
 fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result<Record> {
@@ -195,5 +196,6 @@ fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result
         held_back: false,
     };
     record.set_stored_headers(row.get_ref(column::HEADERS)?.as_bytes().unwrap_or(b"{}"));
+    record.set_first_due(Some(integer(row.get_ref(column::STATUS_AT)?)).filter(|time| *time < 0));
     Ok(record)
 }

@@ -52,7 +52,7 @@ CREATE TABLE IF NOT EXISTS main.{outbox_destination} (name);
 
 INSERT INTO temp.posthaste_refusal (reason)
 SELECT 'undelivered' FROM temp.posthaste_refusal WHERE is_branch
-    AND EXISTS (SELECT 1 FROM main.{outbox} WHERE status = 0 OR (status = -1 AND last_error IS NOT {cancelled}));
+    AND EXISTS (SELECT 1 FROM main.{outbox} WHERE status = 0 OR (status = -1 AND instr(last_error, {cancelled}) IS NOT 1));
 
 -- The branch of a recorded destination belongs to this outbox, even if another matches its name as well. The hash in its
 -- name is the 32-bit FNV-1a of the outbox in lower case, a zero byte and the destination. SQLite has no XOR.

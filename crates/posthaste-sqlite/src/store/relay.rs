@@ -70,7 +70,7 @@ impl Store for SqliteStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.jobs.maintenance.run(request).await
+        self.jobs.maintenance.run(self, request).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {

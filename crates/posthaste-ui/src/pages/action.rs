@@ -205,7 +205,7 @@ impl Proposal {
             @for skipped in plan.skipped() { (notice(Tone::Warn, format!("Message {} {}.", skipped.id, skipped.reason))) }
         };
         if plan.total() == 0 {
-            let body = html! { (notices) div.card { (empty("No eligible messages", "Their state may have changed since the page was loaded.")) } };
+            let body = html! { (notices) (warning_notices(cx, &plan.warnings())) div.card { (empty("No eligible messages", "Their state may have changed since the page was loaded.")) } };
             let body = html! {
                 (body)
                 @if self.change.ends_backoff() {
@@ -248,7 +248,7 @@ impl Proposal {
         let body = html! {
             form.card.padded.stack method="post" action=(cx.url(self.path(query))) {
                 p { (self.effect) }
-                @for warning in warnings { (notice(Tone::Warn, format!("Note: {}.", cx.app.settings.with_options(warning)))) }
+                (warning_notices(cx, warnings))
                 div.finding { small { "CLI equivalent" } (command(cx, &self.change.command())) }
                 div.row {
                     button.primary.danger[verb == "discard"] { (self.label) " " (object) }
@@ -259,6 +259,10 @@ impl Proposal {
         };
         Page::new("", format!("{} {object}?", self.label), body)
     }
+}
+
+fn warning_notices(cx: &Context, warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { (notice(Tone::Warn, format!("Note: {}.", cx.app.settings.with_options(warning)))) } }
 }
 
 /// A new confirmation page, for a form whose selection could not be reproduced.

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use posthaste::ops::ErrorGroup;
+use posthaste::ops::{CANCELLED, ErrorGroup};
 use posthaste::{Count, Error};
 
 use crate::context::Context;
@@ -67,6 +67,8 @@ async fn results(cx: &Context) -> Result<Page, Error> {
 }
 
 fn row(cx: &Context, group: &ErrorGroup, selection: &Query, capped: bool) -> Markup {
+    // A redrive takes cancelled messages only by their own state.
+    let selection = &selection.with("state", if group.error == CANCELLED { "cancelled" } else { "dead" });
     html! {
         tr {
             td {

@@ -158,7 +158,6 @@ fn problem_badge(problem: Problem) -> Markup {
         Problem::Slow => (Tone::Warn, "no response yet"),
         Problem::NotMigrated | Problem::Found(ProblemKind::NotMigrated) => (Tone::Bad, "not migrated"),
         Problem::Found(ProblemKind::WaitingRelay) => (Tone::Bad, "waiting relay"),
-        Problem::Found(ProblemKind::LeftoverRelay) => (Tone::Warn, "leftover relay"),
         Problem::Found(ProblemKind::DifferentRoutes) => (Tone::Warn, "different routes"),
         Problem::Found(ProblemKind::FailedMessages) => (Tone::Warn, "failed messages"),
         Problem::Found(ProblemKind::NoRelay) => (Tone::Bad, "no relay"),

@@ -59,7 +59,7 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
                 ProblemKind::NoRelay => (notice(Tone::Warn, html! {
                     strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command(&format!("posthaste {}", start_relay(stats)))) } "."
                 })),
-                ProblemKind::NotMigrated | ProblemKind::WaitingRelay | ProblemKind::LeftoverRelay | ProblemKind::DifferentRoutes => (notice(Tone::Warn, format!("Warning: {}.", to_warning(problem.finding)))),
+                ProblemKind::NotMigrated | ProblemKind::WaitingRelay | ProblemKind::DifferentRoutes => (notice(Tone::Warn, format!("Warning: {}.", to_warning(problem.finding)))),
                 ProblemKind::Unrouted => (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." })),
                 ProblemKind::Lag | ProblemKind::UnknownLag | ProblemKind::Unserved => (notice(Tone::Warn, format!("Warning: {}.", problem.finding.message))),
                 // The banner, the counts and the table of destinations show the other kinds.

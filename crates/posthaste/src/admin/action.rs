@@ -5,7 +5,7 @@
 #[non_exhaustive]
 pub enum Action {
     /// Turns pending messages into dead letters with the error [`CANCELLED`](super::CANCELLED). Their keys continue without
-    /// them, and a redrive restores them, due immediately. A message that a relay has already read may still be delivered.
+    /// them, and a redrive restores them. A message that a relay has already read may still be delivered.
     Cancel,
     /// Ends the delay or backoff of pending messages. They keep their attempt count and their place in the key's order.
     Retry,
@@ -13,9 +13,10 @@ pub enum Action {
     ///
     /// They are published in their original order per key, before the key's newer pending messages. A newer message can
     /// come first if a relay has already read it, or between two batches; pause the destination to prevent that.
-    /// A broker or [`Inbox`](crate::Inbox) that still remembers the id treats the message as a duplicate.
+    /// An [`Inbox`](crate::Inbox) that still remembers the id treats the message as a duplicate.
     Replay,
-    /// Makes dead messages pending again, with no attempts and at their original position.
+    /// Makes dead messages pending again, with no attempts and at their original position. A message that was cancelled before
+    /// it was due keeps its due time.
     Redrive,
     /// Deletes dead messages.
     Discard,

@@ -269,6 +269,13 @@ pub struct RelayInfo {
     pub unrouted: u64,
 }
 
+impl RelayInfo {
+    /// Its name, or its id if it has none.
+    pub(crate) fn display_name(&self) -> &str {
+        if self.name.is_empty() { &self.id } else { &self.name }
+    }
+}
+
 /// A destination that a relay has served.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DestinationInfo {
@@ -293,7 +300,7 @@ pub struct ListFilter {
     pub limit: usize,
 }
 
-/// Which dead messages to redrive or discard.
+/// Which dead messages to redrive or discard. A redrive takes a cancelled message only by its id.
 #[derive(Debug, Clone)]
 pub enum DeadSelection {
     /// The messages with these ids.

@@ -55,7 +55,7 @@ pub(super) fn recorded_destination(name: &str) -> &str {
 /// in a URL's path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AddressHash {
-    pub(super) system: u32,
+    pub(crate) system: u32,
     whole: u32,
 }
 

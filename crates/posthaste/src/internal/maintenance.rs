@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::key_expiry::{Fate, KeyPage, KeyPass};
 pub use super::sweep::Deleted;
 use super::sweep::{SettledRows, SweepState, Sweeper};
 use super::text::human;
 use crate::admin::{Purge, PurgeReport, Purged};
 use crate::error::Error;
-use crate::store::{RelayId, UpkeepReport, UpkeepRequest};
+use crate::fan_out::marked;
+use crate::store::{RelayId, Store, UpkeepReport, UpkeepRequest};
 
 pub(crate) const DEFAULT_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// The rows of each kind that one batch of a cleanup deletes, by default.
@@ -46,8 +48,9 @@ pub trait Retention: Sync {
     /// Acquires or renews the maintenance lease. Returns `false` if another relay holds it.
     async fn acquire_lease(&self, relay: RelayId, duration: Duration) -> Result<bool, Error>;
 
-    /// Deletes expired idempotency keys.
-    async fn purge_keys(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error>;
+    /// Deletes the idempotency keys of a page that no pending or dead message has. Returns the position and the fate of each
+    /// key. It reads the outbox before the branches, so that it misses no message that moves meanwhile.
+    async fn purge_keys(&self, page: KeyPage) -> Result<Vec<(i64, Fate)>, Error>;
 
     /// Deletes expired inbox entries.
     async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error>;
@@ -67,6 +70,7 @@ pub struct Maintenance<R> {
     /// The processed messages.
     pub processed: Sweeper,
     progress: Mutex<Progress>,
+    keys: Mutex<KeyPass>,
     /// Set if the last purge found no more processed messages, and reached its limit among the dead letters.
     exhausted: Mutex<Option<Exhausted>>,
 }
@@ -94,6 +98,7 @@ impl<R: Retention> Maintenance<R> {
             retention,
             processed: Sweeper::new(processed),
             progress: Mutex::default(),
+            keys: Mutex::default(),
             exhausted: Mutex::default(),
         }
     }
@@ -102,7 +107,7 @@ impl<R: Retention> Maintenance<R> {
     ///
     /// # Errors
     /// The first error of a statement.
-    pub async fn run(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+    pub async fn run(&self, outbox: &dyn Store, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         let store = &self.retention;
         if !store.acquire_lease(request.relay, request.lease).await? {
             return Ok(UpkeepReport::default());
@@ -111,10 +116,15 @@ impl<R: Retention> Maintenance<R> {
             Some(age) => self.sweep(request, age).await?,
             None => (Deleted::default(), true),
         };
-        let keys = match request.keep_keys {
-            Some(age) => store.purge_keys(age, request.limit).await?,
-            None => Deleted::default(),
+        let expired_keys = match request.keep_keys {
+            Some(age) => {
+                let branches = marked(&outbox.paused().await?);
+                let page = self.keys().page(age, request.limit, branches);
+                store.purge_keys(page).await?
+            }
+            None => Vec::new(),
         };
+        let keys = self.keys().advance(&expired_keys);
         let inbox = match request.keep_inbox {
             Some(age) => store.purge_inbox(age, request.limit).await?,
             None => Deleted::default(),
@@ -123,7 +133,7 @@ impl<R: Retention> Maintenance<R> {
         let purged = messages.rows;
         let keys_purged = keys.rows;
         let inbox_purged = inbox.rows;
-        let is_full = purged.max(keys_purged).max(inbox_purged) >= request.limit;
+        let is_full = purged.max(expired_keys.len()).max(inbox_purged) >= request.limit;
         let more = request.limit > 0 && (is_full || !is_complete);
         if !more {
             self.end_cleanup();
@@ -207,6 +217,11 @@ impl<R: Retention> Maintenance<R> {
     fn end_cleanup(&self) {
         let mut progress = self.progress();
         progress.rests = progress.rests.saturating_sub(1);
+        self.keys().end_cleanup();
+    }
+
+    fn keys(&self) -> MutexGuard<'_, KeyPass> {
+        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
@@ -227,8 +242,8 @@ mod tests {
             Ok(true)
         }
 
-        async fn purge_keys(&self, _: Duration, _: usize) -> Result<Deleted, Error> {
-            Ok(Deleted::default())
+        async fn purge_keys(&self, _: KeyPage) -> Result<Vec<(i64, Fate)>, Error> {
+            Ok(Vec::new())
         }
 
         async fn purge_inbox(&self, _: Duration, _: usize) -> Result<Deleted, Error> {
@@ -255,7 +270,7 @@ mod tests {
         };
         let mut purged = 0;
         loop {
-            let report = maintenance.run(&request).await.unwrap();
+            let report = maintenance.run(&crate::MemoryStore::new(1), &request).await.unwrap();
             purged += report.purged;
             if !report.more {
                 return purged;

@@ -9,6 +9,7 @@ pub mod escape;
 pub mod facts;
 pub mod grants;
 pub mod history;
+pub mod key_expiry;
 pub mod lease_watch;
 pub mod maintenance;
 pub mod ops;

@@ -1,7 +1,7 @@
 //! The parts of operators' calls that do not depend on the database.
 
 pub use crate::admin::Overdue;
-use crate::admin::{Count, Mode, State, Stats, unknown_destination};
+use crate::admin::{Action, CANCELLED, Count, DeadSelection, Mode, State, Stats, unknown_destination};
 use crate::error::Error;
 
 /// The state of a row with this value in its `status` column.
@@ -132,6 +132,25 @@ pub fn rows_to_examine(cap: Option<u64>) -> i64 {
 /// The count of `processed` messages among `examined` rows.
 pub fn processed_count(cap: Option<u64>, processed: i64, examined: i64) -> Count {
     capped(processed.unsigned_abs(), examined >= rows_to_examine(cap), cap.unwrap_or(u64::MAX))
+}
+
+/// The last error as operators see it. A cancelled message's row can also have its due time there.
+pub fn shown_error(stored: String) -> String {
+    if is_cancellation(&stored) { CANCELLED.to_owned() } else { stored }
+}
+
+fn is_cancellation(stored: &str) -> bool {
+    stored.strip_prefix(CANCELLED).is_some_and(|rest| rest.is_empty() || rest.starts_with(", due at "))
+}
+
+/// Whether a selection includes a dead letter that has any of its ids. A redrive takes a cancelled message only by its id.
+pub fn selects_dead(selection: &DeadSelection, action: Action, event_type: &str, stored_error: &str) -> bool {
+    let is_eligible = action != Action::Redrive || !is_cancellation(stored_error);
+    match selection {
+        DeadSelection::Ids(_) => true,
+        DeadSelection::EventType(glob) => is_eligible && glob.matches(event_type),
+        DeadSelection::All => is_eligible,
+    }
 }
 
 /// The progress of a redrive, discard or purge through the pages of dead letters. `P` is a row's position.

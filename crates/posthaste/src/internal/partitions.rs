@@ -11,33 +11,14 @@ pub enum Period {
     Month,
 }
 
-/// How long a partition is kept after it ends.
-#[derive(Debug, Clone, Copy)]
-pub enum Keep {
-    /// The default of the store.
-    Default,
-    Forever,
-    For(Duration),
-}
-
-impl Keep {
-    /// The retention period, or `None` if nothing expires.
-    pub fn or(self, default: Option<Duration>) -> Option<Duration> {
-        match self {
-            Self::Default => default,
-            Self::Forever => None,
-            Self::For(period) => Some(period),
-        }
-    }
-}
-
 /// The options of `posthaste partitions`.
 #[derive(Debug, Clone)]
 pub struct PartitionRequest {
     pub period: Period,
     /// `None` selects the default of the store.
     pub lookahead: Option<Duration>,
-    pub retention: Keep,
+    /// How long a partition is kept after it ends. `None` drops none.
+    pub retention: Option<Duration>,
     pub include_dead: bool,
     pub lock_name: Option<String>,
     pub allow_blocking: bool,

@@ -60,7 +60,7 @@ impl LiveRelay {
             unsettled: list(&json["unsettled"]).filter_map(read_unsettled).collect(),
             retry_cap: millis(&json["retry_cap_ms"]),
             is_stopping: json["stopping"] == true,
-            has_routes: json["routes"] == true,
+            kinds: Deserialize::deserialize(&json["kinds"]).ok().flatten(),
             routing: Deserialize::deserialize(&json["routing"]).ok().flatten(),
             retention: json["retention_ms"].as_u64().map(|millis| match millis {
                 u64::MAX => Duration::MAX,
@@ -113,7 +113,7 @@ impl Encoder {
         json!({
             "lease_ms": to_millis(lease),
             "stopping": report.is_stopping,
-            "routes": report.has_routes,
+            "kinds": report.kinds,
             "routing": report.routing,
             "retention_ms": report.retention.map(to_millis),
             "retry_cap_ms": to_millis(report.retry_cap),

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::MemoryStore;
 use super::ops::{repair, scan};
-use super::row::{Row, RowKey, Status};
+use super::row::{Row, Status};
 use super::table::Table;
 use crate::admin::{
     Admin, Count, DeadSelection, Expiry, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Purge,
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::health::StoredReport;
 use crate::id::MessageId;
 use crate::internal::backend;
-use crate::internal::ops::{Counts, Waiting};
+use crate::internal::ops::{Counts, Waiting, selects_dead};
 use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use crate::ops::{self, Action};
 use crate::support::FanOutSupport;
@@ -63,11 +63,11 @@ impl Admin for MemoryStore {
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        Ok(self.change_dead(selection, mode, Table::redrive))
+        Ok(self.change_dead(Action::Redrive, selection, mode))
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        Ok(self.change_dead(selection, mode, Table::remove))
+        Ok(self.change_dead(Action::Discard, selection, mode))
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
@@ -172,11 +172,13 @@ pub(super) fn counts(table: &Table, cap: Option<u64>, now: SystemTime) -> Counts
 
 impl MemoryStore {
     /// Changes the selected dead rows, oldest first, and returns their number. A dry run has no limit.
-    fn change_dead(&self, selection: &DeadSelection, mode: Mode, change: fn(&mut Table, RowKey)) -> u64 {
-        let is_selected = |row: &Row| match selection {
-            DeadSelection::Ids(ids) => ids.contains(&row.record.id),
-            DeadSelection::EventType(glob) => glob.matches(&row.record.event_type),
-            DeadSelection::All => true,
+    fn change_dead(&self, action: Action, selection: &DeadSelection, mode: Mode) -> u64 {
+        let is_selected = |row: &Row| {
+            if let DeadSelection::Ids(ids) = selection {
+                return ids.contains(&row.record.id);
+            }
+            let error = row.last_error.as_deref().unwrap_or_default();
+            selects_dead(selection, action, &row.record.event_type, error)
         };
         let mut table = self.table();
         let mut row_keys = table.oldest_first(|row| row.status == Status::Dead && is_selected(row));
@@ -184,7 +186,12 @@ impl MemoryStore {
             row_keys.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }
         if mode != Mode::DryRun {
-            row_keys.iter().for_each(|row_key| change(&mut table, *row_key));
+            for &row_key in &row_keys {
+                match action {
+                    Action::Redrive => table.redrive(row_key, self.clock.now()),
+                    _ => table.remove(row_key),
+                }
+            }
             self.waker.wake();
         }
         row_keys.len() as u64

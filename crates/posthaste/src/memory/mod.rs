@@ -12,7 +12,7 @@ mod row;
 mod store;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -120,6 +120,18 @@ impl MemoryStore {
         let row_keys = table.oldest_first(|_| true);
         let blockers = table.blockers();
         row_keys.iter().map(|row_key| table.details(&table.rows[row_key], &blockers, now)).collect()
+    }
+
+    /// The idempotency keys of the pending and dead messages, including those in branches.
+    fn unfinished_keys(&self) -> BTreeSet<String> {
+        let branches = self.branches.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut keys = BTreeSet::new();
+        for store in [self].into_iter().chain(branches.values()) {
+            let table = store.table();
+            let unfinished = table.rows.values().filter(|row| row.status != row::Status::Processed);
+            keys.extend(unfinished.filter_map(|row| row.record.idempotency_key.clone()));
+        }
+        keys
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

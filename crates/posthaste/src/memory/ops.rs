@@ -46,6 +46,7 @@ pub(super) fn repair(table: &mut Table, action: Action, target: &Target, now: Sy
     let is_delayed = row.next_attempt_at > Some(now);
     match (action, row.status) {
         (Action::Cancel, Status::Pending) => {
+            row.first_due = row.next_attempt_at.filter(|_| row.is_withdrawable(now));
             row.status = Status::Dead;
             row.next_attempt_at = None;
             row.settled_at = Some(now);
@@ -64,10 +65,12 @@ pub(super) fn repair(table: &mut Table, action: Action, target: &Target, now: Sy
             row.next_attempt_at = Some(now);
             row.settled_at = None;
             row.record.attempts = 0;
+            let nanos = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+            row.record.set_first_due(i64::try_from(nanos | 1).ok());
             row.last_error = None;
             table.increment_revision(row_key.0);
         }
-        (Action::Redrive, Status::Dead) => table.redrive(row_key),
+        (Action::Redrive, Status::Dead) => table.redrive(row_key, now),
         (Action::Discard, Status::Dead) | (Action::Purge, Status::Processed) => table.remove(row_key),
         _ => return false,
     }

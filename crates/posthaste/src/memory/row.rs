@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use crate::admin::{MessageInfo, State};
+use crate::admin::{CANCELLED, MessageInfo, State};
 use crate::internal::truncate::truncate_error;
 use crate::record::{Key, Lane, Position, Record};
 use crate::store::Outcome;
@@ -21,7 +21,7 @@ pub(super) struct Row {
     pub(super) status: Status,
     /// For a pending row, when it is due. For a dead row, since when it has parked its key.
     pub(super) next_attempt_at: Option<SystemTime>,
-    /// When a delayed or replayed row was due before its first retry.
+    /// When a delayed or replayed row was due before its first retry, or a scheduled row before it was cancelled.
     pub(super) first_due: Option<SystemTime>,
     /// When it was processed or dead-lettered.
     pub(super) settled_at: Option<SystemTime>,
@@ -48,6 +48,10 @@ impl Row {
     /// Whether it waits for a retry, which may be due.
     pub(super) fn has_failed(&self) -> bool {
         self.status == Status::Pending && self.next_attempt_at.is_some() && self.last_error.is_some()
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.status == Status::Dead && self.last_error.as_deref() == Some(CANCELLED)
     }
 
     /// Pending, scheduled and due. It may still be blocked by an earlier row.

@@ -81,6 +81,7 @@ impl Store for MemoryStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+        let needed_keys = self.unfinished_keys();
         let mut table = self.table();
         let now = self.clock.now();
         let limit = request.limit;
@@ -91,7 +92,10 @@ impl Store for MemoryStore {
         let purged =
             request.keep_processed.map_or(0, |keep| table.purge(Status::Processed, keep, limit, now));
         let keys_purged = request.keep_keys.map_or(0, |keep| {
-            table.keys.extract_if(.., |_, enqueued_at| is_older(*enqueued_at, keep, now)).take(limit).count()
+            let has_expired = |key: &String, enqueued_at: &mut _| {
+                is_older(*enqueued_at, keep, now) && !needed_keys.contains(key)
+            };
+            table.keys.extract_if(.., has_expired).take(limit).count()
         });
         let more = purged.max(keys_purged) >= limit;
         Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged: 0, more })

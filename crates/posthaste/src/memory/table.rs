@@ -131,12 +131,17 @@ impl Table {
         }
     }
 
-    pub(super) fn redrive(&mut self, row_key: RowKey) {
+    pub(super) fn redrive(&mut self, row_key: RowKey, now: SystemTime) {
         self.unpark(row_key);
         self.increment_revision(row_key.0);
         if let Some(row) = self.rows.get_mut(&row_key) {
+            if let Some(due) = row.first_due.filter(|_| row.is_cancelled()) {
+                row.next_attempt_at = Some(due).filter(|due| *due > now);
+                row.last_error = None;
+            }
             row.status = Status::Pending;
             row.record.attempts = 0;
+            row.record.set_first_due(None);
             row.settled_at = None;
         }
     }

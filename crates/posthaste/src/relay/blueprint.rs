@@ -13,13 +13,13 @@ use super::group::{Member, RelayGroup};
 use super::premise::Premise;
 use super::routing::Routing;
 use super::settings::Settings;
-use super::single::Mode;
 use crate::branching::{Branch, Branching};
 use crate::fan_out::{COPIER, Directory};
 use crate::record::Origin;
 use crate::retry::RetryPolicy;
 use crate::route::Route;
 use crate::route_summary::RouteSummary;
+use crate::setup::{Kind, Kinds, Setup};
 use crate::store::Store;
 
 /// One transaction runs while the next batch waits for the connection.
@@ -40,6 +40,8 @@ pub(super) struct Blueprint {
     pub(super) hooks: Arc<Hooks>,
     pub(super) origin: Origin,
     pub(super) group: Option<RelayGroup>,
+    /// Whether it runs for a limited time, and so fails instead of waiting for another relay or an operator.
+    pub(super) is_job: bool,
 }
 
 impl Blueprint {
@@ -54,6 +56,11 @@ impl Blueprint {
 
     pub(super) fn served(&self) -> impl Iterator<Item = &Destination> {
         self.destinations.iter().filter(|destination| destination.publisher.is_some())
+    }
+
+    /// What the other relays of the outbox compare with their own.
+    pub(super) fn setup(&self) -> Setup {
+        Setup { routing: Some(RouteSummary::new(&self.routes)), kinds: kinds(self.served()) }
     }
 
     /// Whether the destination is defined here, but other relays publish to it.
@@ -99,10 +106,7 @@ impl Blueprint {
     ) -> Vec<Arc<Shared>> {
         let grouped = Self { group: Some(self.group.clone().unwrap_or_default()), ..self.clone() };
         let premise = Arc::new(premise);
-        let mut parts = Vec::new();
-        if premise.mode() != Some(Mode::BranchOnly) {
-            parts.push(grouped.copying(source, branches, premise.clone()));
-        }
+        let mut parts = vec![grouped.copying(source, branches, premise.clone())];
         for destination in self.served() {
             let name = &destination.name;
             let Some(branch) = branches.get(name) else { continue };
@@ -153,17 +157,25 @@ impl Blueprint {
         let settings = self.settings.clone();
         let has_origin = self.origin.name.is_some() || shared_destination.is_some();
         let outbox = has_origin.then(|| Arc::new(Origin { shared_destination, ..self.origin.clone() }));
+        let setup = if role.is_branch() {
+            Setup { routing: None, kinds: kinds(&destinations) }
+        } else {
+            self.setup()
+        };
         let (destinations, publishers) =
             destinations.into_iter().filter_map(|one| one.resolve(&settings)).unzip();
-        let route_summary = RouteSummary::new(&self.routes);
         let config = Config {
             settings,
             destinations,
             routing,
-            route_summary,
+            setup,
             outbox,
             member: Member::new(self.group.clone()),
         };
         Arc::new(Shared::new(config, store, publishers, self.hooks.clone(), role))
     }
+}
+
+fn kinds<'a>(served: impl IntoIterator<Item = &'a Destination>) -> Kinds {
+    served.into_iter().map(|it| (it.name.clone(), Kind::of(it.address().as_deref()))).collect()
 }

@@ -56,6 +56,7 @@ impl Relay {
             parent: None,
             replaced: Vec::new(),
             is_quiet: false,
+            is_job: false,
         }
     }
 
@@ -78,7 +79,7 @@ impl Relay {
     }
 
     /// Runs until `shutdown` completes. It then finishes and settles what is in flight, within the drain timeout, and
-    /// releases its lanes. Failed database calls are retried.
+    /// releases its lanes. Failed database calls are retried. It waits while a live relay has other routes or destinations.
     ///
     /// # Errors
     /// Only at start-up, and only if waiting cannot help: the tables are missing or have another version, or the user
@@ -105,7 +106,8 @@ impl Relay {
     /// It also ends if the database rejects a settle for the whole drain timeout; see [`Summary::unsettled`].
     ///
     /// # Errors
-    /// As [`run_until`](Self::run_until).
+    /// As [`run_until`](Self::run_until), and [`RelayConflict`](crate::ErrorKind::RelayConflict) if a live relay has other routes
+    /// or destinations.
     ///
     /// # Cancel safety
     /// As [`run_until`](Self::run_until).
@@ -116,7 +118,7 @@ impl Relay {
     /// Runs one round: acquires free lanes, publishes and settles up to 2,048 messages, and releases the lanes.
     ///
     /// # Errors
-    /// As [`run_until`](Self::run_until).
+    /// As [`drain`](Self::drain).
     ///
     /// # Cancel safety
     /// As [`run_until`](Self::run_until).
@@ -148,6 +150,7 @@ pub struct RelayBuilder {
     /// A warning for each value that a later call has replaced.
     replaced: Vec<String>,
     is_quiet: bool,
+    is_job: bool,
 }
 
 impl RelayBuilder {
@@ -370,19 +373,23 @@ impl RelayBuilder {
     pub fn retain(mut self, retain: Retain) -> Self {
         self.settings.retain = retain;
         self.settings.is_retain_explicit = true;
+        if !self.settings.is_keep_inbox_explicit {
+            self.settings.keep_inbox = retain.default_inbox_period();
+        }
         self
     }
 
-    /// How long idempotency keys are kept. Default: 30 days.
+    /// How long idempotency keys are kept. A key also stays while its message is pending or dead. Default: 30 days.
     pub fn keep_idempotency_keys(mut self, duration: Duration) -> Self {
         self.settings.keep_keys = duration;
         self
     }
 
     /// Retention period for inbox entries. `None` keeps them forever. It must cover the latest possible redelivery,
-    /// including redrives, or the consumer treats the duplicate as new. Default: 30 days.
+    /// including redrives, or the consumer treats the duplicate as new. Default: 30 days, or a longer [`retain`](Self::retain).
     pub fn keep_inbox(mut self, duration: Option<Duration>) -> Self {
         self.settings.keep_inbox = duration;
+        self.settings.is_keep_inbox_explicit = true;
         self
     }
 
@@ -455,6 +462,13 @@ impl RelayBuilder {
         self
     }
 
+    /// Makes [`Relay::run_until`] fail like [`Relay::drain`] where it would wait for another relay or an operator.
+    #[doc(hidden)]
+    pub fn posthaste_job(mut self, is_job: bool) -> Self {
+        self.is_job = is_job;
+        self
+    }
+
     /// Omits the warnings of [`build`](Self::build), for a program that has given them already.
     #[doc(hidden)]
     pub fn posthaste_quiet(mut self) -> Self {
@@ -501,6 +515,7 @@ impl RelayBuilder {
             group,
             is_one_of_several,
             parent,
+            is_job,
             ..
         } = self;
         if let Some(name) = &publisher_name {
@@ -545,7 +560,7 @@ impl RelayBuilder {
 
         let hooks = Arc::new(hooks);
         let blueprint =
-            Blueprint { store, destinations, routes, publisher_name, settings, hooks, origin, group };
+            Blueprint { store, destinations, routes, publisher_name, settings, hooks, origin, group, is_job };
         if !blueprint.required_branches().is_empty() && blueprint.store.fan_out().is_none() {
             return Err(Error::invalid_input(
                 "the routes need fan-out, which the relay's store does not support",

@@ -8,7 +8,7 @@ use super::routing::Routing;
 use super::settings::Settings;
 use crate::record::{Origin, Record};
 use crate::retry::RetryPolicy;
-use crate::route_summary::RouteSummary;
+use crate::setup::Setup;
 
 #[derive(Debug)]
 pub(crate) struct Config {
@@ -16,8 +16,8 @@ pub(crate) struct Config {
     /// The destinations that the relay serves; never empty. Everything else refers to them by index.
     pub(super) destinations: Vec<DestinationConfig>,
     pub(super) routing: Routing,
-    /// The routes of the whole relay, of which this may be one part.
-    pub(super) route_summary: RouteSummary,
+    /// What the relay reports to the other relays of this table.
+    pub(super) setup: Setup,
     /// What records say about their outbox and branch, if anything.
     pub(super) outbox: Option<Arc<Origin>>,
     pub(super) member: Member,
@@ -37,7 +37,7 @@ impl Config {
             settings,
             destinations: vec![destination],
             routing: Routing::default(),
-            route_summary: RouteSummary::new(&[]),
+            setup: Setup::default(),
             outbox: None,
             member: Member::default(),
         }

@@ -13,7 +13,7 @@ pub struct RelayHandle {
 }
 
 struct State {
-    /// The part for the outbox, if there is one, and then those for its branches. Never empty.
+    /// The part for the outbox, and then those for its branches. Never empty.
     parts: Vec<Arc<Shared>>,
     /// The totals of the parts that were replaced.
     earlier: Summary,
@@ -125,7 +125,7 @@ impl RelayHandle {
 
         let state = self.state();
         match &state.wait {
-            Some(Wait::ForOtherRelays) => {
+            Some(Wait::ForRelay(_)) => {
                 snapshot.ready = true;
                 snapshot.store_error = None;
             }

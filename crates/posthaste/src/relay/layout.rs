@@ -6,24 +6,32 @@ use std::sync::Arc;
 use super::blueprint::Blueprint;
 use super::destination::Destination;
 use super::driver::Shared;
-use super::engine::protocol::Goal;
 use super::premise::Premise;
-use super::single::{Mode, Single};
+use super::single::Single;
 use super::snapshot::Wait;
 use crate::admin::Stats;
 use crate::branching::{Branch, Branching};
 use crate::error::Error;
 use crate::fan_out::{AddressHash, Branches, Directory, marked, marker, record};
+use crate::health::StoredReport;
+use crate::internal::backend;
 use crate::support::FanOutSupport;
 
 /// What a relay does next.
 pub(super) enum Layout {
-    /// It runs these parts, of which the outbox's is the first if there is one. With an empty list, it has nothing to do.
+    /// It runs these parts, of which the outbox's is the first.
     Parts(Vec<Arc<Shared>>),
     Wait(Wait),
 }
 
-pub(super) async fn choose(blueprint: &Blueprint, goal: Goal) -> Result<Layout, Error> {
+pub(super) async fn choose(blueprint: &Blueprint) -> Result<Layout, Error> {
+    let peers = blueprint.store.live_reports().await?;
+    let setup = blueprint.setup();
+    setup.check_sinks(&peers)?;
+    if let Some(rival) = setup.rivals(&peers).next() {
+        return wait_for(blueprint, rival.display_name()).await;
+    }
+
     let marked = marked(&blueprint.store.paused().await?);
     if marked.is_empty() && blueprint.required_branches().is_empty() {
         return Ok(Layout::Parts(vec![blueprint.direct(Premise::default())]));
@@ -35,10 +43,19 @@ pub(super) async fn choose(blueprint: &Blueprint, goal: Goal) -> Result<Layout, 
 
     let stats = source.stats(Some(1)).await?;
     if blueprint.is_single() {
-        without_routes(blueprint, source, marked, &stats, goal).await
+        without_routes(blueprint, source, marked, stats, &peers).await
     } else {
         with_routes(blueprint, source, marked, Directory::new(&stats)).await.map(Layout::Parts)
     }
+}
+
+/// Waits for a live relay. A waiting relay renews no lease, so it must shorten that of a dead relay itself if the database's
+/// clock has stepped back.
+async fn wait_for(blueprint: &Blueprint, relay: &str) -> Result<Layout, Error> {
+    if let Some(backend) = backend::of_store(&*blueprint.store) {
+        backend.shorten_leases(blueprint.settings.lease).await?;
+    }
+    Ok(Layout::Wait(Wait::ForRelay(relay.to_owned())))
 }
 
 async fn with_routes(
@@ -67,36 +84,35 @@ async fn without_routes(
     blueprint: &Blueprint,
     source: Arc<dyn Branching>,
     marked: BTreeSet<String>,
-    stats: &Stats,
-    goal: Goal,
+    stats: Stats,
+    peers: &[StoredReport],
 ) -> Result<Layout, Error> {
-    let directory = Directory::new(stats);
+    let directory = Directory::new(&stats);
     let address = blueprint.served().find_map(Destination::address);
     let identity = directory.identify(address.as_deref(), blueprint.publisher_name.as_deref())?;
     let single = Single::new(source.clone(), identity, &marked, &blueprint.settings);
-    single.shorten_leases(&stats.relays).await?;
-    let mode = single.mode(&stats.relays);
-    if let Some(obstacle) = single.obstacle(mode).await? {
+    let mut relays = stats.relays;
+    blueprint.setup().remove_yielding(&mut relays, peers);
+
+    single.check_rivals(&relays).await?;
+    if let Some(blocker) = single.blocker(&relays) {
+        return wait_for(blueprint, blocker.display_name()).await;
+    }
+    if let Some(obstacle) = single.obstacle().await? {
         let reason = match &blueprint.publisher_name {
             Some(name) => format!("the outbox has no destination named {name}; {obstacle}"),
             None => obstacle,
         };
         return Ok(Layout::Wait(Wait::ForOperator(reason)));
     }
-    single.check_rivals(&stats.relays).await?;
-
-    // A drain is not complete until the other relays have moved the ready messages.
-    let awaits_move = goal == Goal::Drain && stats.ready.count > 0;
-    match mode {
-        Mode::Standby | Mode::BranchOnly if awaits_move => return Ok(Layout::Wait(Wait::ForOtherRelays)),
-        Mode::Standby if goal == Goal::UntilStopped => return Ok(Layout::Wait(Wait::ForOtherRelays)),
-        Mode::Standby => return Ok(Layout::Parts(Vec::new())),
-        _ => {}
-    }
 
     let named = single.own_branch().map(|name| blueprint.routed_to(name));
-    let premise = Premise::new(marked, Some((single, mode)));
+    let premise = Premise::new(marked, Some(single));
     let Some(named) = named else { return Ok(Layout::Parts(vec![blueprint.direct(premise)])) };
+    // Only the name shows whether another relay without routes serves the same destination.
+    if let Some(rival) = named.setup().rivals(peers).next() {
+        return wait_for(blueprint, rival.display_name()).await;
+    }
     let branches = open_branches(&named, &source, premise.marked()).await?;
     Ok(Layout::Parts(named.fanned_out(source, &branches, &directory, premise)))
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::single::{Mode, Single, Verdict};
+use super::single::{Single, Verdict};
 use crate::error::{Error, ErrorKind};
 use crate::fan_out::{Tables, marked, mover_id};
+use crate::health::StoredReport;
+use crate::setup::Setup;
 use crate::store::{RelayId, Store};
 
 /// The state of the outbox for which a relay's parts were built. They are built again when it no longer holds.
@@ -13,9 +15,11 @@ use crate::store::{RelayId, Store};
 pub(super) struct Premise {
     /// The destinations that had a branch.
     marked: BTreeSet<String>,
-    single: Option<(Single, Mode)>,
+    single: Option<Single>,
     is_outdated: AtomicBool,
     has_restored_markers: AtomicBool,
+    /// Whether a fetch has found records since the last check.
+    has_found_records: AtomicBool,
     /// How often the relay has got a lease after it had none. Other relays do not wait for it in such a gap.
     gaps: AtomicU64,
     /// How many of the gaps a later check has covered.
@@ -23,7 +27,7 @@ pub(super) struct Premise {
 }
 
 impl Premise {
-    pub(super) fn new(marked: BTreeSet<String>, single: Option<(Single, Mode)>) -> Self {
+    pub(super) fn new(marked: BTreeSet<String>, single: Option<Single>) -> Self {
         Self { marked, single, ..Self::default() }
     }
 
@@ -31,15 +35,9 @@ impl Premise {
         &self.marked
     }
 
-    /// The mode of a relay without routes, if the outbox has branches.
-    pub(super) fn mode(&self) -> Option<Mode> {
-        self.single.as_ref().map(|(_, mode)| *mode)
-    }
-
     /// The branch into which a relay without routes moves every message, if it does.
     pub(super) fn only_branch(&self) -> Option<&str> {
-        let (single, mode) = self.single.as_ref()?;
-        single.own_branch().filter(|_| *mode == Mode::ThroughBranch)
+        self.single.as_ref()?.own_branch()
     }
 
     /// A new id for the relay.
@@ -56,7 +54,11 @@ impl Premise {
         self.gaps.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Whether another relay may have moved messages that precede those in the outbox.
+    pub(super) fn note_records(&self) {
+        self.has_found_records.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether another relay may have moved messages that precede those in the outbox, or started with another setup.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.verified_gaps.load(Ordering::SeqCst) < self.gaps.load(Ordering::SeqCst)
     }
@@ -78,14 +80,34 @@ impl Premise {
         Ok(())
     }
 
+    /// The live relays that this one may have to give way to. An idle relay without a sink needs no query for that.
+    async fn peers(&self, outbox: &dyn Store, setup: &Setup) -> Result<Vec<StoredReport>, Error> {
+        let has_found_records = self.has_found_records.swap(false, Ordering::SeqCst);
+        if has_found_records || self.is_in_doubt() || setup.has_sink() || self.single.is_some() {
+            outbox.live_reports().await
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    /// Whether this relay must stop for another.
+    ///
+    /// Each relay stores its lease before it reads those of the others. So of two rivals that start at once, at least one sees
+    /// the other before it publishes. A relay that has passed that check stops only for a rival that does not wait.
+    fn must_give_way(&self, setup: &Setup, peers: &[StoredReport]) -> bool {
+        let has_precedence = |rival: &StoredReport| self.is_in_doubt() || rival.report.kinds.is_none();
+        setup.check_sinks(peers).is_err() || setup.rivals(peers).any(has_precedence)
+    }
+
     /// Reads and returns the paused destinations, and checks the premise.
-    pub(super) async fn verify(&self, outbox: &dyn Store) -> Result<Vec<String>, Error> {
+    pub(super) async fn verify(&self, outbox: &dyn Store, setup: &Setup) -> Result<Vec<String>, Error> {
         let gaps = self.gaps.load(Ordering::SeqCst);
         self.restore_markers(outbox).await?;
         let paused = outbox.paused().await?;
+        let peers = self.peers(outbox, setup).await?;
         let verdict = match &self.single {
-            _ if marked(&paused) != self.marked => Verdict::Outdated,
-            Some((single, mode)) => single.verify(*mode, self.is_in_doubt()).await?,
+            _ if marked(&paused) != self.marked || self.must_give_way(setup, &peers) => Verdict::Outdated,
+            Some(single) => single.verify(setup, &peers, self.is_in_doubt()).await?,
             None => Verdict::Holds,
         };
         match verdict {

@@ -16,12 +16,16 @@ use super::layout::{self, Layout};
 use super::premise::Premise;
 use super::snapshot::{Summary, Wait};
 use super::stranded::StrandedWatch;
-use crate::error::Error;
+use crate::error::{Advise, Error, ErrorKind};
 use crate::internal::backend;
+use crate::internal::escape::printable;
 use crate::store::RelayId;
 
 /// The longest time between two attempts to build the parts.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A waiting relay must write its row more often than `status` forgets it.
+const MAX_GROUP_RETRY_DELAY: Duration = Duration::from_secs(10);
+const DIFFERENCE: &str = "because its routes or destinations differ";
 
 /// Runs a relay. A future is compiled in each crate that polls it, so this one is boxed to compile it here, once.
 #[inline(never)]
@@ -32,7 +36,8 @@ pub(super) fn run(
 ) -> BoxFuture<'static, Result<Summary, Error>> {
     Box::pin(async move {
         // A relay that requires no branch learns of existing ones from its first poll for pauses, before it publishes.
-        let mut needs_parts = !blueprint.required_branches().is_empty();
+        let mut needs_parts =
+            !blueprint.required_branches().is_empty() || sees_conflict(&handle.parts()[0]).await;
         loop {
             if needs_parts && !build_parts(&blueprint, &handle, goal).await? {
                 return Ok(handle.summary());
@@ -68,24 +73,32 @@ pub(super) fn run(
             }
             span.in_scope(|| tracing::info!("starting again with the outbox's current branches and relays"));
             handle.replace(vec![blueprint.direct(Premise::default())]);
+            // Two rivals that start at once can both give way. Different pauses let one of them go first.
+            let pause = retry_delay(&blueprint).mul_f64(parts[0].random().f64() / 4.0);
+            unless_stopped(&handle.parts()[0], tokio::time::sleep(pause)).await;
             needs_parts = true;
         }
     })
 }
 
-/// Waits until the relay can run, and gives the handle its parts. Returns `false` if the relay was stopped meanwhile, or has
-/// nothing to do.
+/// Whether the relay must wait or exit before it takes a lease. After an error here, its first poll for pauses finds out.
+async fn sees_conflict(part: &Shared) -> bool {
+    let store = part.store.clone();
+    let peers = unless_stopped(part, store_call(async move { store.live_reports().await })).await;
+    peers.and_then(Result::ok).is_some_and(|peers| part.config.setup.has_conflict(&peers))
+}
+
+/// Waits until the relay can run, and gives the handle its parts. Returns `false` if the relay was stopped meanwhile.
 async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goal) -> Result<bool, Error> {
     let idle = handle.parts().swap_remove(0);
     let mut announcement = Announcement::new(&*blueprint.store, &blueprint.settings.name);
+    let is_job = blueprint.is_job || goal != Goal::UntilStopped;
     let building = async {
         loop {
             let own = blueprint.clone();
-            match store_call(async move { layout::choose(&own, goal).await }).await {
+            match store_call(async move { layout::choose(&own).await }).await {
                 Ok(Layout::Parts(parts)) => return Ok(parts),
-                Ok(Layout::Wait(Wait::ForOperator(reason))) if goal != Goal::UntilStopped => {
-                    return Err(Error::invalid_input(reason));
-                }
+                Ok(Layout::Wait(wait)) if is_job => return Err(refuse_to_wait(wait)),
                 Ok(Layout::Wait(wait)) => {
                     announcement.refresh().await;
                     if handle.set_wait(Some(wait.clone())) {
@@ -98,41 +111,60 @@ async fn build_parts(blueprint: &Arc<Blueprint>, handle: &RelayHandle, goal: Goa
                     idle.store_failed("lease", &error);
                 }
             }
-            tokio::time::sleep(MAX_RETRY_DELAY.min(blueprint.settings.lease / 10)).await;
+            tokio::time::sleep(retry_delay(blueprint)).await;
         }
     };
-    let mut stop = idle.stop_requests();
-    let parts = tokio::select! {
-        biased;
-        _ = stop.wait_for(|stop| *stop != Stop::No) => Ok(Vec::new()),
-        parts = building.instrument(idle.span()) => parts,
-    };
+    let parts = unless_stopped(&idle, building.instrument(idle.span())).await;
     handle.set_wait(None);
     announcement.withdraw().await;
-    let parts = parts?;
-    if parts.is_empty() {
-        return Ok(false);
-    }
+
+    let Some(parts) = parts.transpose()? else { return Ok(false) };
     handle.replace(parts);
     Ok(true)
 }
 
-/// Lets the stores warn about their setup, unless the relay is stopped first.
-async fn log_warnings(parts: &[Arc<Shared>]) {
-    let stores: Vec<_> = parts.iter().filter_map(|part| backend::of_store(&*part.store)).collect();
-    let logging = join_all(stores.iter().map(|store| store.log_warnings()));
-    let mut stop = parts[0].stop_requests();
+/// The time between two attempts to build the parts. In a group it follows `idle_poll`, which grows with the number of outboxes.
+fn retry_delay(blueprint: &Blueprint) -> Duration {
+    let delay = MAX_RETRY_DELAY.min(blueprint.settings.lease / 10);
+    match blueprint.group {
+        Some(_) => blueprint.settings.idle_poll.clamp(delay, MAX_GROUP_RETRY_DELAY),
+        None => delay,
+    }
+}
+
+/// Runs `work`, unless the relay is stopped first.
+async fn unless_stopped<T>(part: &Shared, work: impl Future<Output = T>) -> Option<T> {
+    let mut stop = part.stop_requests();
     tokio::select! {
         biased;
-        _ = logging => {}
-        _ = stop.wait_for(|stop| *stop != Stop::No) => {}
+        _ = stop.wait_for(|stop| *stop != Stop::No) => None,
+        result = work => Some(result),
     }
+}
+
+/// Lets the stores warn about their setup.
+async fn log_warnings(parts: &[Arc<Shared>]) {
+    let stores: Vec<_> = parts.iter().filter_map(|part| backend::of_store(&*part.store)).collect();
+    unless_stopped(&parts[0], join_all(stores.iter().map(|store| store.log_warnings()))).await;
 }
 
 fn log_wait(wait: &Wait) {
     match wait {
-        Wait::ForOtherRelays => tracing::info!("waiting while relays with routes take the outbox's messages"),
+        Wait::ForRelay(name) => {
+            tracing::warn!("waiting until the relay {} has stopped, {DIFFERENCE}", printable(name))
+        }
         Wait::ForOperator(reason) => tracing::warn!("this relay publishes nothing for now: {reason}"),
+    }
+}
+
+fn refuse_to_wait(wait: Wait) -> Error {
+    match wait {
+        Wait::ForRelay(name) => {
+            let problem = format!("this job cannot run beside the relay {name}, {DIFFERENCE}");
+            Error::new(ErrorKind::RelayConflict, problem)
+                .with_specific_fix("give it that relay's configuration, or stop that relay first")
+        }
+        Wait::ForOperator(reason) => Error::invalid_input(reason),
     }
 }
 

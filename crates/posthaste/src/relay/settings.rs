@@ -18,6 +18,8 @@ pub enum DeadPolicy {
     Park,
 }
 
+const MIN_INBOX_PERIOD: Duration = Duration::from_hours(30 * 24);
+
 /// Retention policy for processed records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retain {
@@ -40,6 +42,12 @@ impl Retain {
         }
     }
 
+    /// How long inbox entries stay by default, unless that is forever. They outlast every message that can be replayed.
+    #[doc(hidden)]
+    pub fn default_inbox_period(self) -> Option<Duration> {
+        (self != Self::Forever).then(|| self.posthaste_period().max(MIN_INBOX_PERIOD))
+    }
+
     /// The time after which a cleanup deletes processed records, if it does.
     pub(super) fn cleanup_period(self) -> Option<Duration> {
         match self {
@@ -57,6 +65,7 @@ impl Default for Retain {
 }
 
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub(super) struct Settings {
     pub(super) name: String,
     pub(super) max_in_flight: usize,
@@ -80,6 +89,7 @@ pub(super) struct Settings {
     pub(super) is_retain_explicit: bool,
     pub(super) keep_keys: Duration,
     pub(super) keep_inbox: Option<Duration>,
+    pub(super) is_keep_inbox_explicit: bool,
     pub(super) upkeep_every: Duration,
     pub(super) seed: Option<u64>,
     pub(super) limits: Limits,
@@ -143,7 +153,8 @@ impl Default for Settings {
             retain: Retain::default(),
             is_retain_explicit: false,
             keep_keys: Duration::from_hours(30 * 24),
-            keep_inbox: Some(Duration::from_hours(30 * 24)),
+            keep_inbox: Retain::default().default_inbox_period(),
+            is_keep_inbox_explicit: false,
             upkeep_every: Duration::from_mins(1),
             seed: None,
             limits: Limits::divided_by(1),

@@ -2,46 +2,32 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::settings::{DeadPolicy, Settings};
 use crate::admin::RelayInfo;
 use crate::branching::Branching;
 use crate::error::Error;
 use crate::fan_out::{COPIER, Identity, is_mover, refuse_rival};
-use crate::internal::backend;
-
-/// A lease that ends this soon is not worth another query.
-const MAX_UNCHECKED_LEASE: Duration = Duration::from_mins(1);
+use crate::health::StoredReport;
+use crate::setup::Setup;
 
 fn fills_branches(relay: &RelayInfo) -> bool {
     relay.destinations.iter().any(|name| name == COPIER)
 }
 
-/// What a relay without routes does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
-    /// It moves every message into its own branch, and publishes that.
-    ThroughBranch,
-    /// It publishes its own branch. It leaves the outbox to other relays, whose routes may list more destinations.
-    BranchOnly,
-    /// It publishes from the outbox.
-    Direct,
-    /// It publishes nothing, because another relay fills branches and none is known to be its own.
-    Standby,
-}
-
 /// The result of [`Single::verify`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The mode applies while the relay keeps its lease and the other relays stay the same.
+    /// The relay may publish while it keeps its lease and the other relays stay the same.
     Holds,
-    /// The mode applies now. But a relay has lost its lease, and its last move may still commit.
+    /// It may publish now. But a relay has lost its lease, and its last move may still commit.
     HoldsForNow,
     Outdated,
 }
 
 /// A relay without routes in an outbox with branches.
+///
+/// If it has a branch of its own, it moves every message into that and publishes it. Otherwise it publishes from the outbox.
 #[derive(Clone)]
 pub(super) struct Single {
     source: Arc<dyn Branching>,
@@ -49,7 +35,6 @@ pub(super) struct Single {
     /// The branches that may be its own.
     candidates: Vec<String>,
     on_dead: DeadPolicy,
-    lease: Duration,
 }
 
 impl Single {
@@ -60,7 +45,7 @@ impl Single {
         settings: &Settings,
     ) -> Self {
         let candidates = marked.iter().filter(|name| identity.may_be(name)).cloned().collect();
-        Self { source, identity, candidates, on_dead: settings.on_dead, lease: settings.lease }
+        Self { source, identity, candidates, on_dead: settings.on_dead }
     }
 
     /// The name of its destination, if that is known and has a branch.
@@ -68,33 +53,19 @@ impl Single {
         self.candidates.first().filter(|_| matches!(self.identity, Identity::Known(_))).map(String::as_str)
     }
 
-    pub(super) fn mode(&self, relays: &[RelayInfo]) -> Mode {
-        let live = || relays.iter().filter(|relay| relay.lease_left.is_some());
+    /// A live relay that does not handle the branches as this one does. This one waits for it.
+    pub(super) fn blocker<'a>(&self, relays: &'a [RelayInfo]) -> Option<&'a RelayInfo> {
+        let mut live = relays.iter().filter(|relay| relay.lease_left.is_some());
         match self.own_branch() {
-            Some(_) if live().all(is_mover) => Mode::ThroughBranch,
-            Some(_) => Mode::BranchOnly,
-            None if live().any(fills_branches) => Mode::Standby,
-            None => Mode::Direct,
+            Some(_) => live.find(|relay| !is_mover(relay)),
+            None => live.find(|relay| fills_branches(relay)),
         }
-    }
-
-    /// Makes sure that a dead relay's lease expires while this relay renews none on the outbox.
-    pub(super) async fn shorten_leases(&self, relays: &[RelayInfo]) -> Result<(), Error> {
-        if relays.iter().any(|relay| relay.lease_left > Some(MAX_UNCHECKED_LEASE))
-            && let Some(backend) = backend::of_store(&*self.source)
-        {
-            backend.shorten_leases(self.lease).await?;
-        }
-        Ok(())
     }
 
     /// Why the relay needs an operator to identify its destination, if it does.
-    pub(super) async fn obstacle(&self, mode: Mode) -> Result<Option<String>, Error> {
+    pub(super) async fn obstacle(&self) -> Result<Option<String>, Error> {
         let Some(fix) = self.identity.fix() else { return Ok(None) };
-        let cause = match mode {
-            Mode::Standby => Some("another relay uses branches".to_owned()),
-            _ => self.backlog().await?,
-        };
+        let cause = self.backlog().await?;
         Ok(cause.map(|cause| format!("{cause}, and this relay cannot tell which branch is its own; {fix}")))
     }
 
@@ -123,17 +94,20 @@ impl Single {
         Ok(None)
     }
 
-    /// Checks that a running relay is still in the right mode. `may_have_moved` is whether another relay may have moved
-    /// messages since the last check.
-    pub(super) async fn verify(&self, mode: Mode, may_have_moved: bool) -> Result<Verdict, Error> {
-        let relays = self.source.relays().await?;
-        if self.mode(&relays) != mode {
+    /// Checks that a running relay may continue. `may_have_moved` is whether another relay may have moved messages since the
+    /// last check.
+    pub(super) async fn verify(
+        &self,
+        setup: &Setup,
+        peers: &[StoredReport],
+        may_have_moved: bool,
+    ) -> Result<Verdict, Error> {
+        let mut relays = self.source.relays().await?;
+        setup.remove_yielding(&mut relays, peers);
+        if self.blocker(&relays).is_some() {
             return Ok(Verdict::Outdated);
         }
-        if mode == Mode::BranchOnly {
-            self.shorten_leases(&relays).await?;
-        }
-        if mode != Mode::Direct || !may_have_moved || self.candidates.is_empty() {
+        if self.own_branch().is_some() || !may_have_moved || self.candidates.is_empty() {
             return Ok(Verdict::Holds);
         }
         Ok(match self.backlog().await? {

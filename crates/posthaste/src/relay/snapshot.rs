@@ -53,13 +53,13 @@ pub struct Snapshot {
     pub wait: Option<Wait>,
 }
 
-/// Why a relay without routes publishes nothing from an outbox with branches.
+/// Why a relay takes no lanes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Wait {
-    /// Other relays take the messages. This one is ready to replace them.
-    ForOtherRelays,
-    /// It cannot tell which branch is its own. The text has the fix.
+    /// The live relay with this name has other routes or destinations. This one is ready to replace it.
+    ForRelay(String),
+    /// It has no routes, and cannot tell which branch is its own. The text has the fix.
     ForOperator(String),
 }
 

@@ -26,7 +26,7 @@ impl Reporter for Stderr {
     }
 
     fn progress(&self, total: u64, label: &'static str) -> Box<dyn FnMut(u64) + Send> {
-        let mut progress = (!self.quiet).then(|| Progress::new(total, label));
+        let mut progress = (!self.quiet).then(|| Progress::new(Some(total), label));
         Box::new(move |done| progress.iter_mut().for_each(|progress| progress.set(done)))
     }
 }

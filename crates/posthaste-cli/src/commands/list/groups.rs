@@ -63,7 +63,10 @@ pub(super) async fn run(
         let dead = dead.iter().flat_map(|(_, it)| &it.items).map(|group| &group.error);
         suggest_settings(failed.iter().flat_map(|(_, it)| &it.groups).map(|group| &group.error).chain(dead));
     }
-    checked.and(printed)
+    checked.and(printed)?;
+
+    let is_incomplete = dead.iter().any(|(_, it)| it.timed_out) || failed.iter().any(|(_, it)| it.is_partial);
+    if is_incomplete { Err(Failure::silent()) } else { Ok(()) }
 }
 
 fn print_dead(rankings: &[Labelled<Ranking<ErrorGroup>>], limit: usize, json: bool) -> Result<(), Failure> {

@@ -29,10 +29,6 @@ pub(crate) struct Args {
     #[arg(long, help_heading = EXIT)]
     strict: bool,
 
-    /// Do not ask before stdout or null takes messages from another relay. Without a terminal, the command never asks
-    #[arg(long, short, help_heading = STARTUP)]
-    pub(super) yes: bool,
-
     #[command(flatten)]
     pub(crate) settings: RelayArgs,
 }
@@ -278,21 +274,24 @@ struct RetryArgs {
     /// Give a duration, `forever`, or `delete` to delete each message as soon as it is published. With `forever`, --drain and
     /// --once delete nothing, not even expired idempotency keys.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETAIN")]
-    #[arg(default_value = "7d", value_parser = retain, allow_hyphen_values = true)]
+    #[arg(default_value = "7d", value_parser = durations::parse_retain, allow_hyphen_values = true)]
     retain: Retain,
 
     #[arg(skip)]
     retain_is_set: bool,
 
-    /// How long to keep idempotency keys. During this time, a message with the same key is a duplicate
+    /// How long to keep idempotency keys. During this time, a message with the same key is a duplicate.
+    ///
+    /// A key also stays while its message is pending or dead.
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_IDEMPOTENCY_KEYS")]
     #[arg(default_value = "30d", value_parser = durations::parse, allow_hyphen_values = true)]
     keep_idempotency_keys: Duration,
 
-    /// How long to keep the inbox entries with which consumers detect duplicates: a duration or `forever`
+    /// How long to keep the inbox entries with which consumers detect duplicates: a duration or `forever` [default: 30d, or a
+    /// longer --retain]
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_INBOX")]
-    #[arg(default_value = "30d", value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
-    keep_inbox: durations::OrForever,
+    #[arg(value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
+    keep_inbox: Option<durations::OrForever>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -414,7 +413,8 @@ impl RelayArgs {
 
     /// How long inbox entries are kept, unless that is forever.
     pub(crate) fn keep_inbox(&self) -> Option<Duration> {
-        self.failures.keep_inbox.0
+        let chosen = self.failures.keep_inbox.as_ref();
+        chosen.map_or_else(|| self.failures.retain.default_inbox_period(), |period| period.0)
     }
 
     /// The settings that affect database connections.
@@ -480,7 +480,7 @@ impl RelayArgs {
             .retry(self.retry(&DestinationArgs::default()))
             .on_dead(self.on_dead())
             .keep_idempotency_keys(failures.keep_idempotency_keys)
-            .keep_inbox(failures.keep_inbox.0)
+            .keep_inbox(self.keep_inbox())
     }
 }
 
@@ -489,17 +489,6 @@ fn host_and_process() -> String {
     match std::fs::read_to_string("/proc/sys/kernel/hostname") {
         Ok(host) if !host.trim().is_empty() => format!("{}:{process}", host.trim()),
         _ => format!("pid {process}"),
-    }
-}
-
-fn retain(text: &str) -> Result<Retain, String> {
-    match text {
-        "forever" => Ok(Retain::Forever),
-        "delete" => Ok(Retain::DeleteOnSettle),
-        _ => match durations::parse(text) {
-            Ok(time) => Ok(Retain::For(time)),
-            Err(error) => Err(format!("{error}; or use `forever` or `delete`")),
-        },
     }
 }
 

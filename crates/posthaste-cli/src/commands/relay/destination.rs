@@ -13,7 +13,7 @@ use super::args::RelayArgs;
 use crate::config::{Configuration, Destination, DestinationArgs, Recipe, Routes, nearest};
 use crate::database::Database;
 use crate::destinations::{AVAILABLE, CONNECTED};
-use crate::destinations::{Config, Kind, Null, STDOUT_TERMINATION, is_sink, is_stdout};
+use crate::destinations::{Config, Kind, Null, STDOUT_TERMINATION, is_stdout};
 use crate::failure::Failure;
 use crate::outboxes::Outboxes;
 use crate::traces::Traces;
@@ -34,14 +34,6 @@ pub(crate) struct Plan {
     has_outboxes: bool,
     /// The export of spans. It is off until the `relay` command starts it.
     pub(super) traces: Traces,
-}
-
-/// Describes an outbox for which this relay has a sink, which is a destination of the kind `stdout` or `null`.
-pub(super) struct Sinks {
-    /// The kind of the first sink.
-    pub(super) kind: &'static str,
-    /// The real destinations in the outbox's routes. The sink takes none of their messages.
-    pub(super) real: Vec<String>,
 }
 
 struct Planned {
@@ -181,18 +173,6 @@ impl Plan {
             "no route leads from the outbox {outbox} to a destination that this relay serves"
         ))
         .hint("add a [[routes]] table that matches it"))
-    }
-
-    pub(super) fn has_sink(&self) -> bool {
-        self.served().any(|planned| is_sink(planned.kind))
-    }
-
-    /// Describes the sinks of an outbox. Returns `None` if this relay publishes it only to real destinations.
-    pub(super) fn sinks(&self, outbox: &str) -> Option<Sinks> {
-        let sink = self.used_by(outbox).find(|planned| planned.is_served() && is_sink(planned.kind))?;
-        let is_real = |it: &&Planned| !is_sink(it.kind) && (it.is_served() || self.routes.is_named(&it.name));
-        let real = self.used_by(outbox).filter(is_real).map(|planned| planned.name.clone()).collect();
-        Some(Sinks { kind: sink.kind.name, real })
     }
 
     /// Checks that every named outbox has a route.

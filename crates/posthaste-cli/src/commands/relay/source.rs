@@ -11,7 +11,6 @@ use posthaste_runtime::internal::{Opened, Source};
 use super::args::RelayArgs;
 use super::destination::Served;
 use super::drain::Drain;
-use super::sharing;
 use crate::config::Configuration;
 use crate::database::Target;
 use crate::failure::Failure;
@@ -130,9 +129,6 @@ impl Source for Configured<'_> {
         if let Some(drain) = self.drain {
             let routes = self.config.routing.routes.of(name);
             opened = drain.add(name, opened, routes).await?;
-        }
-        if let Some(sinks) = self.served.plan.sinks(name) {
-            opened = sharing::watch(opened, sinks, self.settings.name(), outboxes).await;
         }
         self.has_opened.store(true, Ordering::Relaxed);
         Ok(opened)

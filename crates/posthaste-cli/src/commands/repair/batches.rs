@@ -19,13 +19,17 @@ use crate::shutdown::StopRequests;
 
 #[async_trait(?Send)]
 impl Batches for Plan {
-    fn remaining(&self) -> u64 {
-        self.total() - self.done()
+    fn count(&self) -> Option<u64> {
+        Some(self.total())
+    }
+
+    fn is_done(&self) -> bool {
+        self.is_finished()
     }
 
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {
         // Dead messages come last, in batches of their own.
-        let is_dead = self.remaining() <= self.dead();
+        let is_dead = self.total() - self.done() <= self.dead();
         let before = self.done();
         let changed = self.apply_batch(max_rows).await?;
         report.add(changed, if is_dead { changed } else { 0 });
@@ -42,7 +46,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let each = jobs.outcomes.iter_mut().filter_map(|it| Some((&it.name, it.result.as_mut().ok()?)));
     let jobs: Vec<_> = each.collect();
-    let total = jobs.iter().fold(0_u64, |total, (_, job)| total.saturating_add(job.work.remaining()));
+    let total = jobs.iter().map(|(_, job)| job.work.count()).sum();
     let mut requests = StopRequests::listen()?;
     let (rows, period) = pace(options.rate);
     let mut ticks = interval(period);
@@ -52,7 +56,7 @@ pub(super) async fn run(
     let mut done = 0_u64;
     let mut backoff_ended = false;
     for (name, Job { report, work, admin, failure }) in jobs {
-        while result.is_ok() && failure.is_none() && work.remaining() > 0 {
+        while result.is_ok() && failure.is_none() && !work.is_done() {
             progress.set(done);
             tokio::select! {
                 biased;
@@ -63,7 +67,7 @@ pub(super) async fn run(
                 },
             }
         }
-        report.complete = work.remaining() == 0;
+        report.complete = work.is_done();
         match failure {
             Some(failure) if is_many => diagnostic("error", &format!("{name}: {}", failure.text())),
             // A failing target's backoff is not stored with its messages, so it has to be ended separately.
@@ -76,13 +80,14 @@ pub(super) async fn run(
     result
 }
 
-fn interrupted(action: Action, done: u64, total: u64) -> Failure {
+fn interrupted(action: Action, done: u64, total: Option<u64>) -> Failure {
     let hint = if action == Action::Replay {
         "running it again also replays the messages that have been republished meanwhile"
     } else {
         "run the command again to continue"
     };
-    Failure::failed(format!("stopped after {done} of {}", messages(total))).hint(hint)
+    let count = total.map_or_else(|| messages(done), |total| format!("{done} of {}", messages(total)));
+    Failure::failed(format!("stopped after {count}")).hint(hint)
 }
 
 /// The size of a batch, and the time from the start of one to the next.

@@ -61,8 +61,12 @@ async fn freed_keys(admin: Arc<dyn Admin>, purge: &Purge) -> Vec<String> {
 
 #[async_trait(?Send)]
 impl Batches for ByAge {
-    fn remaining(&self) -> u64 {
-        (self.purge.limit + self.left_in_round()) as u64
+    fn count(&self) -> Option<u64> {
+        None
+    }
+
+    fn is_done(&self) -> bool {
+        self.purge.limit == 0 && self.left_in_round() == 0
     }
 
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error> {

@@ -48,8 +48,10 @@ pub(super) struct Job<'a> {
 /// Work that is done one transaction at a time.
 #[async_trait(?Send)]
 pub(super) trait Batches {
-    /// An upper bound on the messages that are left.
-    fn remaining(&self) -> u64;
+    /// The number of messages that it changes, if they were counted.
+    fn count(&self) -> Option<u64>;
+
+    fn is_done(&self) -> bool;
 
     /// Changes at most `max_rows` messages, and adds them to the report. Returns how many it has dealt with.
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<u64, Error>;

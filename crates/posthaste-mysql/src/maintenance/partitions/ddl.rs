@@ -11,7 +11,7 @@ use crate::error::Failure;
 use crate::maintenance::lock::{check_lock_name, release_lock, take_lock};
 use crate::options::Partition;
 use crate::schema::Catalog;
-use crate::table::value::{Literal, limit};
+use crate::table::value::{Literal, int, limit};
 use crate::table::{Table, statements};
 
 const OPERATION: &str = "maintaining partitions";
@@ -101,7 +101,7 @@ async fn maintain_in(
     }
     let expired = existing.expired(plan);
     if !expired.is_empty() {
-        drop_expired(table, session, expired, &mut report).await?;
+        drop_expired(table, session, plan, expired, &mut report).await?;
     }
     Ok(report)
 }
@@ -135,12 +135,13 @@ async fn split(
 async fn drop_expired(
     table: &Table,
     session: &mut Session,
-    expired: Vec<String>,
+    plan: &PartitionPlan,
+    mut expired: Vec<String>,
     report: &mut PartitionReport,
 ) -> Result<(), Failure> {
     // A first check without the lock avoids blocking producers needlessly.
-    report.kept = unfinished(table, session, &expired).await?;
-    if !report.kept.is_empty() {
+    report.kept = take_needed(table, session, plan, &mut expired).await?;
+    if expired.is_empty() {
         return Ok(());
     }
     let locked = session.query(&format!("LOCK TABLES {} WRITE", table.name)).await;
@@ -148,8 +149,9 @@ async fn drop_expired(
         report.postponed.push("drop".to_owned());
         return Ok(());
     }
-    report.kept = unfinished(table, session, &expired).await?;
-    if report.kept.is_empty() {
+
+    report.kept.extend(take_needed(table, session, plan, &mut expired).await?);
+    if !expired.is_empty() {
         let names: Vec<_> = expired.iter().map(|name| MySqlTable::quote(name)).collect();
         session.query(&format!("ALTER TABLE {} DROP PARTITION {}", table.name, names.join(", "))).await?;
         report.dropped = expired;
@@ -158,21 +160,24 @@ async fn drop_expired(
     Ok(())
 }
 
-/// The partitions that contain a row that is neither processed nor dead.
-async fn unfinished(
+/// Removes from the list, and returns, the partitions that contain a row that must stay.
+async fn take_needed(
     table: &Table,
     session: &mut Session,
-    partitions: &[String],
+    plan: &PartitionPlan,
+    partitions: &mut Vec<String>,
 ) -> Result<Vec<String>, Failure> {
-    let mut kept = Vec::new();
-    for name in partitions {
-        let partition = Literal::raw(MySqlTable::quote(name));
-        let sql = Sql::new(&table.name).partition_has_pending.bind(&[("partition", partition)]);
+    let mut needed = Vec::new();
+    for name in partitions.iter() {
+        let values =
+            [("partition", Literal::raw(MySqlTable::quote(name))), ("include_dead", int(plan.include_dead))];
+        let sql = Sql::new(&table.name).partition_has_pending.bind(&values);
         if first(&session.rows(&sql).await?, "pending")? {
-            kept.push(name.clone());
+            needed.push(name.clone());
         }
     }
-    Ok(kept)
+    partitions.retain(|name| !needed.contains(name));
+    Ok(needed)
 }
 
 async fn partitions(table: &Table, catalog: &Catalog, session: &mut Session) -> Result<Partitions, Failure> {

@@ -29,6 +29,8 @@ pub struct PartitionPlan {
     pub lookahead: Duration,
     /// How long to keep a partition after its range ends. Default: `None`, which keeps it forever.
     pub retention: Option<Duration>,
+    /// Whether partitions that contain dead letters may be dropped. Default: `false`.
+    pub include_dead: bool,
     /// The name of the advisory lock that prevents concurrent runs, 1 to 64 characters. Default:
     /// `outbox:partitions:<table>`.
     pub lock_name: Option<String>,
@@ -45,7 +47,14 @@ impl PartitionPlan {
             Partition::Month => 90,
         };
         let lookahead = Duration::from_hours(ahead * 24);
-        Self { every, lookahead, retention: None, lock_name: None, allow_blocking: false }
+        Self {
+            every,
+            lookahead,
+            retention: None,
+            include_dead: false,
+            lock_name: None,
+            allow_blocking: false,
+        }
     }
 
     /// Sets how far in advance to create partitions.
@@ -57,6 +66,12 @@ impl PartitionPlan {
     /// Sets how long to keep a partition after its range ends. `None` keeps it forever.
     pub fn retention(mut self, retention: Option<Duration>) -> Self {
         self.retention = retention;
+        self
+    }
+
+    /// Sets whether partitions that contain dead letters may be dropped.
+    pub fn include_dead(mut self, on: bool) -> Self {
+        self.include_dead = on;
         self
     }
 
@@ -82,7 +97,7 @@ pub struct PartitionReport {
     pub created: Vec<String>,
     /// Partitions dropped.
     pub dropped: Vec<String>,
-    /// Expired partitions that contain unfinished messages. If there are any, no partition is dropped.
+    /// Expired partitions that contain pending messages, or dead letters that must stay.
     pub kept: Vec<String>,
     /// Changes postponed because of a lock timeout, `create` or `drop`, or [`BLOCKING_SPLIT`](Self::BLOCKING_SPLIT).
     pub postponed: Vec<String>,

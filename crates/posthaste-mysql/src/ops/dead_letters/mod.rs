@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::internal::maintenance::Deleted;
-use posthaste::internal::ops::DeadLetterPager;
-use posthaste::{DeadSelection, Error, Glob, Lane, Mode};
+use posthaste::internal::ops::{DeadLetterPager, selects_dead};
+use posthaste::{DeadSelection, Error, Lane, Mode};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, get, get_uuid};
@@ -28,7 +28,8 @@ pub(crate) async fn purge(
 ) -> Result<Deleted, Error> {
     let condition = Literal::raw(is_older_than(older_than));
     let mode = Mode::UpTo(max_rows as u64);
-    let pager = change_matching(repairer, "purging", &condition, None, mode, Change::Purge).await?;
+    let pager =
+        change_matching(repairer, "purging", &condition, &DeadSelection::All, mode, Change::Purge).await?;
     Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
 }
 
@@ -40,12 +41,11 @@ pub(crate) async fn apply(
     mode: Mode,
 ) -> Result<u64, Error> {
     let operation = if matches!(change, Change::Redrive) { "redriving" } else { "discarding" };
-    let (condition, glob) = match selection {
-        DeadSelection::Ids(ids) => (Literal::raw(has_id_in(ids)), None),
-        DeadSelection::EventType(glob) => (Literal::raw("TRUE"), Some(glob)),
-        DeadSelection::All => (Literal::raw("TRUE"), None),
+    let condition = match selection {
+        DeadSelection::Ids(ids) => Literal::raw(has_id_in(ids)),
+        _ => Literal::raw("TRUE"),
     };
-    Ok(change_matching(repairer, operation, &condition, glob, mode, change).await?.changed)
+    Ok(change_matching(repairer, operation, &condition, selection, mode, change).await?.changed)
 }
 
 /// Changes the matching dead letters, oldest first.
@@ -53,7 +53,7 @@ async fn change_matching(
     repairer: &Repairer,
     operation: &str,
     condition: &Literal,
-    glob: Option<&Glob>,
+    selection: &DeadSelection,
     mode: Mode,
     change: Change,
 ) -> Result<DeadLetterPager<Uuid>, Error> {
@@ -66,14 +66,26 @@ async fn change_matching(
         let rows = table.query(Purpose::Other, operation, &sql.bind(&values)).await?;
         let page = rows.iter().map(decode).collect::<Result<Vec<_>, _>>();
         let page = page.map_err(|failure| table.error(operation, failure))?;
-        let batch =
-            pager.batch(page, PAGE_SIZE, |(_, event_type)| glob.is_none_or(|glob| glob.matches(event_type)));
-        let batch: Vec<_> = batch.into_iter().map(|(id, (lane, _))| (id, lane)).collect();
+        let batch = pager.batch(page, PAGE_SIZE, |letter| {
+            selects_dead(selection, change.action(), &letter.event_type, &letter.error)
+        });
+        let batch: Vec<_> = batch.into_iter().map(|(id, letter)| (id, letter.lane)).collect();
         pager.changed += repairer.change_batch(operation, &batch, condition, change).await?;
     }
     Ok(pager)
 }
 
-fn decode(row: &Row) -> Result<(Uuid, (Lane, String)), Failure> {
-    Ok((get_uuid(row, "id")?, (lane(get(row, "lane")?), lossy(get(row, "event_type")?))))
+struct DeadLetter {
+    lane: Lane,
+    event_type: String,
+    error: String,
+}
+
+fn decode(row: &Row) -> Result<(Uuid, DeadLetter), Failure> {
+    let letter = DeadLetter {
+        lane: lane(get(row, "lane")?),
+        event_type: lossy(get(row, "event_type")?),
+        error: get::<Option<_>>(row, "last_error")?.map_or_default(lossy),
+    };
+    Ok((get_uuid(row, "id")?, letter))
 }

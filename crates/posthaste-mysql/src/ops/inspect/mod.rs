@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mysql_async::Row;
 use posthaste::dialect::{headers_from_json, key_from_bytes};
-use posthaste::internal::ops::state;
+use posthaste::internal::ops::{shown_error, state};
 use posthaste::{Error, MessageDetails, MessageId, MessageInfo};
 use uuid::Uuid;
 
@@ -65,7 +65,7 @@ pub(super) fn decode_info(row: &Row) -> Result<MessageInfo, Failure> {
         enqueued_at: system_time(get(row, "created")?),
         next_attempt_at: time("waits_until")?,
         settled_at: time("settled")?,
-        last_error: get::<Option<_>>(row, "last_error")?.map(lossy),
+        last_error: get::<Option<_>>(row, "last_error")?.map(lossy).map(shown_error),
     })
 }
 

@@ -40,7 +40,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    fn action(self) -> Action {
+    pub(super) fn action(self) -> Action {
         match self {
             Self::Redrive => Action::Redrive,
             Self::Discard => Action::Discard,

@@ -98,6 +98,7 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
         held_back: false,
     };
     record.set_stored_headers(headers.as_deref().unwrap_or(b"{}"));
+    record.set_first_due(take(&mut row, column::record::FIRST_DUE)?);
 
     let mut decoded = PendingRow {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },

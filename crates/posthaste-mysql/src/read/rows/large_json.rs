@@ -39,7 +39,8 @@ impl LargeJson {
         Self { table: table.clone(), sql: Sql::new(&table.name) }
     }
 
-    /// Completes the marked records of a page. One that cannot be read is dead-lettered and reported as gone.
+    /// Completes the marked records of a page. One that cannot be read is dead-lettered, and parks its key. It is reported
+    /// as gone, and so are the later records of that key, which the lane's new revision makes the relay read again.
     pub(crate) async fn reload_truncated(
         &self,
         session: &mut Session,
@@ -54,13 +55,17 @@ impl LargeJson {
                     let revise = self.table.sql.bump_revisions.bind(&[("lanes", int(record.lane.0))]);
                     session.query(&format!("START TRANSACTION;{revise};{dead};COMMIT")).await?;
                     tracing::error!(id = %record.id, %error, "message dead-lettered");
-                    unreadable.push(record.id);
+                    unreadable.push((record.id, record.key().cloned(), record.position));
                 }
                 result => result?,
             }
         }
 
-        page.gone.extend(page.records.extract_if(.., |record| unreadable.contains(&record.id)));
+        for (id, key, position) in unreadable {
+            let is_blocked =
+                |record: &Record| key.is_some() && record.key() == key.as_ref() && record.position > position;
+            page.gone.extend(page.records.extract_if(.., |record| record.id == id || is_blocked(record)));
+        }
         Ok(page)
     }
 

@@ -16,7 +16,7 @@ const DAY_MILLIS: i64 = 86_400_000;
 /// use posthaste_postgres::{Partition, PartitionPlan};
 ///
 /// let plan = PartitionPlan::new(Partition::Day).lookahead(Duration::from_secs(30 * 86_400));
-/// assert_eq!(plan.retention, Some(Duration::from_secs(7 * 86_400)));
+/// assert_eq!(plan.retention, None);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -25,7 +25,7 @@ pub struct PartitionPlan {
     pub every: Partition,
     /// How far in advance to create partitions. Default: 30 days.
     pub lookahead: Duration,
-    /// How long to keep a partition after its range ends. `None` keeps it forever. Default: 7 days.
+    /// How long to keep a partition after its range ends. Default: `None`, which keeps it forever.
     pub retention: Option<Duration>,
     /// Whether partitions that contain dead letters may be dropped. Default: `false`.
     pub include_dead: bool,
@@ -40,7 +40,7 @@ impl PartitionPlan {
         Self {
             every,
             lookahead: 30 * day,
-            retention: Some(7 * day),
+            retention: None,
             include_dead: false,
             check_every: Duration::from_hours(1),
         }

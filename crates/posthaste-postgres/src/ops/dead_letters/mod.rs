@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use posthaste::internal::maintenance::Deleted;
-use posthaste::internal::ops::DeadLetterPager;
+use posthaste::internal::ops::{DeadLetterPager, selects_dead};
 use posthaste::ops::Action;
 use posthaste::{DeadSelection, Error, Mode, Waker};
 use tokio_postgres::Row;
@@ -69,23 +69,24 @@ async fn change_matching(
 ) -> Result<DeadLetterPager<i64>, Error> {
     let older_than = age.map(|age| age.older_than);
     let keep_parked = age.is_some_and(|age| age.keep_parked);
-    let (ids, glob): (Option<Vec<_>>, _) = match selection {
-        DeadSelection::Ids(ids) => (Some(ids.iter().map(|id| *id.as_uuid()).collect()), None),
-        DeadSelection::EventType(glob) => (None, Some(glob)),
-        DeadSelection::All => (None, None),
+    let ids: Option<Vec<_>> = match selection {
+        DeadSelection::Ids(ids) => Some(ids.iter().map(|id| *id.as_uuid()).collect()),
+        _ => None,
     };
+    let takes_every_row =
+        action != Action::Redrive && !keep_parked && !matches!(selection, DeadSelection::EventType(_));
     let sql = Sql::new(table.name()).dead_page;
     let age = older_than.map(micros);
     let mut pager = DeadLetterPager::new(i64::MIN, mode);
     while let Some(after) = pager.after() {
-        let size = if glob.is_some() || keep_parked { PAGE_ROWS } else { PAGE_ROWS.min(pager.remaining()) };
+        let size = if takes_every_row { PAGE_ROWS.min(pager.remaining()) } else { PAGE_ROWS };
         let params: Params<'_> =
             &[(&after, Type::INT8), (&limit(size), Type::INT8), (&ids, Type::UUID_ARRAY), (&age, Type::INT8)];
         let rows = table.query(Purpose::Other, operation, &sql, params).await?;
         let page = rows.into_iter().map(|row| (row.get("seq"), row)).collect();
         let batch = pager.batch(page, size, |row| {
             !(keep_parked && row.get("parks_key"))
-                && glob.is_none_or(|glob| glob.matches(&text(row.get("event_type"))))
+                && selects_dead(selection, action, &text(row.get("event_type")), &text(row.get("last_error")))
         });
         if !batch.is_empty() {
             let targets = ids_and_lanes(&batch, action);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use posthaste::dialect::headers_from_json;
-use posthaste::internal::ops::state;
+use posthaste::internal::ops::{shown_error, state};
 use posthaste::{Error, MessageDetails, MessageId, MessageInfo};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -33,7 +33,7 @@ pub(super) fn to_info(row: &Row) -> MessageInfo {
         enqueued_at: time(row.get("created_at")),
         next_attempt_at: row.get::<_, Option<_>>("next_attempt_at").map(time),
         settled_at: row.get::<_, Option<_>>("processed_at").map(time),
-        last_error: row.get::<_, Option<_>>("last_error").map(text),
+        last_error: row.get::<_, Option<_>>("last_error").map(text).map(shown_error),
     }
 }
 

@@ -4,6 +4,9 @@
 -- Locks lanes and then rows, as a settle does. Retried and replayed rows are scheduled for now, so that they block
 -- their keys. Relays whose ids are version 4 UUIDs keep their buffer when the revision changes, so a cancellation
 -- fences them.
+--
+-- A replay stores an odd microsecond as the row's first due time, by which relays tell it from earlier deliveries.
+-- A cancelled row that was scheduled keeps its due time in its error, for redrive.sql.
 WITH lane AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
 ), picked AS MATERIALIZED (
@@ -14,15 +17,20 @@ WITH lane AS MATERIALIZED (
            ELSE t.status = 0 AND t.next_attempt_at IS NOT NULL
                 AND (t.next_attempt_at > now() OR $5 AND t.last_error IS NOT NULL) END) IS TRUE
     ORDER BY t.id FOR UPDATE OF t
+), replay AS (
+    SELECT date_trunc('milliseconds', now()) - interval '1 microsecond' AS at
 ), changed AS (
     UPDATE {outbox} t SET
         -- A recorded repair also sets the history here.
         status = CASE $3 WHEN 'cancel' THEN -1 ELSE 0 END,
         attempts = CASE $3 WHEN 'replay' THEN 0 ELSE t.attempts END,
-        last_error = CASE $3 WHEN 'cancel' THEN $4 WHEN 'retry' THEN t.last_error END,
-        next_attempt_at = CASE WHEN $3 <> 'cancel' THEN now() END,
-        processed_at = CASE $3 WHEN 'cancel' THEN now() WHEN 'retry' THEN t.processed_at END
-    FROM picked p WHERE t.id = ANY (ARRAY[p.id])
+        last_error = CASE WHEN $3 = 'retry' THEN t.last_error
+                          WHEN $3 = 'cancel' AND t.next_attempt_at > now() AND t.attempts = 0 AND t.last_error IS NULL
+                              THEN $4 || ', due at ' || (to_jsonb(ARRAY[t.next_attempt_at]) ->> 0)
+                          WHEN $3 = 'cancel' THEN $4 END,
+        next_attempt_at = CASE $3 WHEN 'retry' THEN now() WHEN 'replay' THEN replay.at END,
+        processed_at = CASE $3 WHEN 'cancel' THEN now() WHEN 'retry' THEN t.processed_at ELSE replay.at END
+    FROM picked p, replay WHERE t.id = ANY (ARRAY[p.id])
     RETURNING p.lane, p.may_be_buffered
 ), revised AS (
     UPDATE {outbox_lane} l SET

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use posthaste::internal::history::repair_event;
+use posthaste::internal::ops::selects_dead;
 use posthaste::ops::Action;
 use posthaste::{DeadSelection, Error, MessageId, Mode};
 
@@ -16,7 +17,7 @@ use crate::table::{DEAD, Table, Transaction, statements};
 /// The maximum number of rows changed in one transaction.
 const MAX_BATCH: u64 = 10_000;
 
-statements! { list_dead, event_type, redrive, discard }
+statements! { list_dead, describe, redrive, discard }
 
 pub(crate) struct DeadLetters {
     table: Arc<Table>,
@@ -41,7 +42,7 @@ impl DeadLetters {
             let selection = selection.clone();
             let found = connections.run(Purpose::General, self, move |this, session| {
                 this.table.read(session, "counting dead messages", |tx| {
-                    this.find(tx, &selection, i64::MIN, u64::MAX)
+                    this.find(tx, action, &selection, i64::MIN, u64::MAX)
                 })
             });
             return Ok(found.await?.len() as u64);
@@ -53,7 +54,7 @@ impl DeadLetters {
             let batch_size = (limit - total).min(MAX_BATCH);
             let batch = connections.run(Purpose::General, self, move |this, session| {
                 this.table.write(session, "changing dead messages", |tx| {
-                    let found = this.find(tx, &selection, after, batch_size)?;
+                    let found = this.find(tx, action, &selection, after, batch_size)?;
                     this.change(tx, action, &found).map(|()| found)
                 })
             });
@@ -96,27 +97,25 @@ impl DeadLetters {
     fn find(
         &self,
         tx: &Transaction<'_>,
+        action: Action,
         selection: &DeadSelection,
         after: i64,
         limit: u64,
     ) -> rusqlite::Result<Vec<i64>> {
-        let glob = match selection {
-            DeadSelection::Ids(ids) => return self.find_by_id(tx, ids, after, limit),
-            DeadSelection::EventType(glob) => Some(glob),
-            DeadSelection::All => None,
-        };
+        if let DeadSelection::Ids(ids) = selection {
+            return self.find_by_id(tx, ids, after, limit);
+        }
         let mut statement = tx.prepare(&self.sql.list_dead)?;
-        let mut event_type = tx.prepare(&self.sql.event_type)?;
+        let mut describe = tx.prepare(&self.sql.describe)?;
         let mut rows = statement.query([after])?;
         let mut found = Vec::new();
         while (found.len() as u64) < limit
             && let Some(row) = rows.next()?
         {
             let seq = row.get(0)?;
-            let is_selected = match glob {
-                Some(glob) => event_type.query_row([seq], |row| Ok(glob.matches(&text(row.get_ref(0)?))))?,
-                None => true,
-            };
+            let is_selected = describe.query_row([seq], |row| {
+                Ok(selects_dead(selection, action, &text(row.get_ref(0)?), &text(row.get_ref(1)?)))
+            })?;
             if is_selected {
                 found.push(seq);
             }

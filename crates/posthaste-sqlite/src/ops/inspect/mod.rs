@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use posthaste::internal::history::HistoryEntry;
+use posthaste::internal::ops::shown_error;
 use posthaste::ops::Entry;
 use posthaste::{Error, MessageDetails, MessageId, MessageInfo, State};
 use rusqlite::Row;
@@ -169,6 +170,6 @@ fn decode_info(row: &Row<'_>) -> rusqlite::Result<MessageInfo> {
         enqueued_at: time::from_millis(integer(row.get_ref("created_at")?)),
         next_attempt_at: (due_at != ValueRef::Null).then(|| time::from_millis(integer(due_at))),
         settled_at: None,
-        last_error: optional_text(row.get_ref("last_error")?),
+        last_error: optional_text(row.get_ref("last_error")?).map(shown_error),
     })
 }

@@ -11,7 +11,6 @@ use crate::ops::command::format_aggregate;
 use crate::ops::finding::{Cause, Finding};
 use crate::ops::search::filter::Filter;
 use crate::ops::status::health::{Health, resume, unsettled};
-use crate::ops::status::leftover::display_name;
 use crate::ops::status::problems::start_relay;
 use crate::{
     Admin, DEFAULT_DESTINATION, DestinationInfo, Error, MessageId, MessageInfo, Route, State, Stats,
@@ -74,7 +73,8 @@ pub(crate) struct Context<'a> {
 impl<'a> Context<'a> {
     pub(crate) async fn load(admin: &Branches, routes: &'a [Route]) -> Result<Self, Error> {
         let mut stats = admin.stats(Some(0)).await?;
-        let waiting_relay = stats.relays.iter().find(|relay| is_waiting(relay)).map(display_name);
+        let waiting_relay =
+            stats.relays.iter().find(|relay| is_waiting(relay)).map(|it| it.display_name().to_owned());
         stats.relays.retain(|relay| relay.lease_left.is_some());
         // A relay for the default destination takes every message, whatever the routes say.
         let is_default = |destination: &DestinationInfo| destination.name == DEFAULT_DESTINATION;

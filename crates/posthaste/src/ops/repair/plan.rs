@@ -55,7 +55,7 @@ pub struct Plan {
     skipped: Vec<Skipped>,
     in_flight: u64,
     still_blocked: u64,
-    /// For a retry, the messages that have not failed. For a cancellation, those that their producer has delayed.
+    /// The messages that their producer has delayed.
     scheduled: u64,
     is_by_id: bool,
     /// The state that the filter names.
@@ -132,7 +132,7 @@ impl Plan {
         Ok(warnings)
     }
 
-    /// Warnings about the messages that a purge keeps or frees, or that a replay for one destination cannot reach.
+    /// Warnings about the messages that a purge keeps or frees, or that another repair leaves out.
     async fn effects_on_others(
         &self,
         others: &[Table],
@@ -148,6 +148,9 @@ impl Plan {
                     warnings.extend(parked.warning(table, outbox.unwrap_or(table), limits).await);
                 }
                 warnings
+            }
+            (Action::Retry | Action::Redrive, tables) if self.total() == 0 => {
+                Vec::from_iter(omissions::withheld(tables, limits, repair).await)
             }
             (Action::Replay, [own]) if repair.filter.destination.is_some() && own.destination().is_some() => {
                 Vec::from_iter(omissions::only_in_other_branches(own, others, routes, limits, repair).await)
@@ -234,10 +237,7 @@ impl Plan {
         self.targets.push(Selected::new(self.action, &entry));
         self.dead += usize::from(entry.info.state == State::Dead);
         self.in_flight += u64::from(self.action == Action::Cancel && entry.info.state == State::Ready);
-        self.scheduled += u64::from(match self.action {
-            Action::Retry => !entry.has_failed(),
-            _ => entry.is_scheduled(),
-        });
+        self.scheduled += u64::from(entry.is_scheduled());
         if let Some(blocker) = entry.blocked_by.filter(|_| self.action == Action::Retry || !entry.is_delayed)
         {
             *blocked.entry(blocker).or_default() += 1;
@@ -349,7 +349,7 @@ impl Plan {
         }
         if self.action == Action::Replay && !self.targets.is_empty() {
             warnings.extend([
-                "replayed messages keep their ids, so a broker or inbox that remembers them drops them as duplicates",
+                "replayed messages keep their ids, so a consumer's inbox that remembers them drops them as duplicates",
                 "consumers receive them after newer messages that were already published or may be in flight",
             ].map(str::to_owned));
         }
@@ -371,13 +371,7 @@ impl Plan {
             _ => "--state backlog",
         };
         Some(match (self.action, others) {
-            (Action::Retry, _) if self.state == Some(StateFilter::Scheduled) => {
-                format!("this sends {scheduled} early")
-            }
-            (Action::Retry, _) => format!(
-                "this sends {scheduled} early, and retries {}; to retry only failed messages, select them with --state failed",
-                counted(others, "failed message")
-            ),
+            (Action::Retry, _) => format!("this sends {scheduled} early"),
             (_, 0) => format!("this cancels {scheduled}, and none in the backlog"),
             _ => format!(
                 "this cancels {scheduled}, and {} in the backlog; to keep the scheduled ones, use {due_states}",

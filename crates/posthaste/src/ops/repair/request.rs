@@ -14,7 +14,8 @@ use crate::ops::search::scanner::Scanner;
 pub struct Repair {
     /// The change.
     pub action: Action,
-    /// The messages. An empty filter selects all to which the action applies.
+    /// The messages. An empty filter selects all to which the action applies. A retry takes a scheduled message, and a redrive
+    /// a cancelled one, only if the filter has its id or names that state.
     pub filter: Filter,
     /// The maximum number of messages in the outbox, and in each of its branches. The oldest are selected.
     pub limit: Option<usize>,
@@ -40,6 +41,7 @@ impl Repair {
             return Err(Error::invalid_input("older_than must be greater than zero"));
         }
         match self.filter.state {
+            None if self.retries_if_due() => Ok(vec![StateFilter::Failed]),
             None => Ok(self.eligible().collect()),
             Some(state) if self.eligible().any(|eligible| eligible.status() == state.status()) => {
                 Ok(vec![state])
@@ -66,10 +68,25 @@ impl Repair {
 
     /// Whether it also retries the failed messages that are due. They may be waiting for a failing target.
     pub(super) fn retries_if_due(&self) -> bool {
-        self.action == Action::Retry && self.filter.state == Some(StateFilter::Failed)
+        let is_for_failed =
+            self.filter.state.map_or(self.filter.ids.is_empty(), |state| state == StateFilter::Failed);
+        self.action == Action::Retry && is_for_failed
+    }
+
+    /// The messages that it leaves out, because someone has chosen not to send them now, and the filter does not name them.
+    pub(super) fn withheld(&self) -> Option<StateFilter> {
+        let state = match self.action {
+            Action::Retry => StateFilter::Scheduled,
+            Action::Redrive => StateFilter::Cancelled,
+            _ => return None,
+        };
+        (self.filter.ids.is_empty() && self.filter.state != Some(state)).then_some(state)
     }
 
     pub(super) fn applies_to(&self, entry: &Entry) -> bool {
+        if self.withheld().is_some_and(|state| state.posthaste_matches(entry)) {
+            return false;
+        }
         if self.retries_if_due() && entry.has_failed() {
             return true;
         }

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use super::failures::Failures;
 use super::lag::{Lag, lag};
-use super::leftover;
 use super::reading::{Reading, sample_uncommitted};
 use crate::error_cause::ErrorCause;
 use crate::fan_out::{COPIER, FanOutSupport, Table, Tables};
@@ -45,8 +44,6 @@ pub struct Health {
     pub error: Option<String>,
     /// The destinations without a relay that none of the ready messages can be waiting for.
     pub(super) unneeded: Vec<String>,
-    /// The names of the relays without routes that run beside relays with fan-out. [`Health::of`] sets it.
-    pub(super) leftover_relays: Vec<String>,
     /// Whether the outbox or a branch lacks the addition `relay-health`. [`Health::of`] sets it.
     pub(super) lacks_report_column: bool,
 }
@@ -210,8 +207,7 @@ impl Health {
         };
         let health = Self::with_reports(stats, reports.await);
         let unneeded = [unneeded(stats, tables), reading.unused.clone()].concat();
-        let leftover_relays = leftover::find(tables, &table_reports);
-        Self { unneeded, leftover_relays, lacks_report_column, table_reports, lag: reading.lag, ..health }
+        Self { unneeded, lacks_report_column, table_reports, lag: reading.lag, ..health }
     }
 
     fn with_reports(stats: &Stats, reports: Result<Vec<StoredReport>, Error>) -> Self {
@@ -237,7 +233,6 @@ impl Health {
             error: None,
             uncommitted: None,
             unneeded: Vec::new(),
-            leftover_relays: Vec::new(),
             lacks_report_column: false,
         }
     }

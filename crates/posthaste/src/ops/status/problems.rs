@@ -1,11 +1,10 @@
 //! What is wrong with an outbox. `status`, `doctor` and the dashboard all present this list.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::health::{DeliveryState, DestinationHealth, Health, diagnosis, resume, unsettled};
 use super::lag::MAX_LAG;
-use super::leftover::display_name;
-use super::route_mismatch;
 use crate::fan_out::COPIER;
 use crate::internal::relay_health;
 use crate::internal::text::human;
@@ -36,7 +35,6 @@ pub enum ProblemKind {
     NotMigrated,
     NoRelay,
     WaitingRelay,
-    LeftoverRelay,
     DifferentRoutes,
     Unavailable,
     Unsettled,
@@ -123,8 +121,8 @@ impl<'a> Problems<'a> {
 
         let start = format!("start one: `posthaste {}`", start_relay(stats));
         if !has_relay && let Some(relay) = stats.relays.iter().find(|relay| is_waiting(relay)) {
-            let message = format!("the relay {} runs, but publishes nothing", display_name(relay));
-            let fix = "restart it with the routes, or with --to-name as its log advises";
+            let message = format!("the relay {} runs, but publishes nothing", relay.display_name());
+            let fix = "if that lasts, restart it with the routes, or with --to-name as its log advises";
             self.add(ProblemKind::WaitingRelay, "waiting relay", warning(&message, fix));
         } else if !has_relay {
             self.add(ProblemKind::NoRelay, "no relay", warning("no relay is running", &start));
@@ -137,18 +135,22 @@ impl<'a> Problems<'a> {
             );
         }
 
-        for name in &health.leftover_relays {
-            let message = format!(
-                "the relay {name} runs with --to beside relays with fan-out. While those are stopped, it can send new \
-                 messages to its own destination only"
-            );
-            let fix = "stop it, or restart it with the same routes";
-            self.add(ProblemKind::LeftoverRelay, "leftover relay", warning(&message, fix));
+        self.check_waiting_relays();
+    }
+
+    /// Names the relays that wait for the live ones, as they do during a rollout of new routes.
+    fn check_waiting_relays(&mut self) {
+        let waiting = names(self.stats.relays.iter().filter(|relay| is_waiting(relay)));
+        let live = names(self.live_relays());
+        if waiting.is_empty() || live.is_empty() {
+            return;
         }
 
-        if let Some(finding) = route_mismatch::find(stats, &health.reports, &health.leftover_relays) {
-            self.add(ProblemKind::DifferentRoutes, "different routes", finding);
-        }
+        let message = format!(
+            "relays with other routes or destinations ({waiting}) wait for the running relays ({live})"
+        );
+        let fix = "stop those whose configuration is outdated, because a waiting relay takes over once the others have stopped";
+        self.add(ProblemKind::DifferentRoutes, "different routes", Finding::warning("routes", message, fix));
     }
 
     fn check_destination(&mut self, destination: &DestinationHealth) {
@@ -244,6 +246,11 @@ impl<'a> Problems<'a> {
             self.add(ProblemKind::Unrouted, "unrouted messages", finding);
         }
     }
+}
+
+fn names<'a>(relays: impl Iterator<Item = &'a RelayInfo>) -> String {
+    let names: BTreeSet<_> = relays.map(RelayInfo::display_name).collect();
+    Vec::from_iter(names).join(", ")
 }
 
 fn total(Count { count, capped }: Count) -> String {

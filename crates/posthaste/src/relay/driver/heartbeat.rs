@@ -164,7 +164,7 @@ impl Heartbeat {
         }
     }
 
-    /// After a time without a lease, checks the branches again, because other relays may have begun to fill one.
+    /// After a time without a lease, checks the premise again, because other relays have not waited for this one.
     async fn check_for_gap(&self, shared: &Shared) {
         let until = self.grant.borrow().until;
         if until.is_some_and(|until| until >= Instant::now()) {

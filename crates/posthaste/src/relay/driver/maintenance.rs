@@ -58,7 +58,7 @@ pub(in crate::relay) async fn clean(
             tracing::warn!(
                 deleted,
                 "retention is behind: this run's cleanup reached its limit; later runs continue it, or run \
-                 `posthaste cleanup` with a high --limit"
+                 `posthaste cleanup`"
             );
             return;
         }

@@ -18,10 +18,11 @@ const INTERVAL: Duration = Duration::from_millis(750);
 pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
     let store = shared.role.parent().unwrap_or(&shared.store).clone();
     let premise = &shared.role.premise;
-    let to_verify = shared.role.is_first().then(|| premise.clone());
+    let to_verify = (!shared.role.is_branch()).then(|| premise.clone());
+    let config = shared.config.clone();
     let call = async move {
         match to_verify {
-            Some(premise) => premise.verify(&*store).await,
+            Some(premise) => premise.verify(&*store, &config.setup).await,
             None => store.paused().await,
         }
     };
@@ -33,7 +34,7 @@ pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
             shared.request_stop(Stop::Gracefully);
         }
         // A relay without routes obeys a pause of `default` under the name of its branch too.
-        if premise.mode().is_some() && paused.iter().any(|name| name == DEFAULT_DESTINATION) {
+        if premise.only_branch().is_some() && paused.iter().any(|name| name == DEFAULT_DESTINATION) {
             paused.extend(shared.branch_name().map(str::to_owned));
         }
         Ok(paused)
@@ -45,8 +46,10 @@ pub(super) async fn poll(shared: &Shared) -> Result<(), Error> {
 /// Records that a fetch has found records, and makes up for any skipped poll.
 ///
 /// # Errors
-/// A required poll failed. The records must not be published, because earlier messages of their keys may be in a branch.
+/// A required poll failed. The records must not be published, because earlier messages of their keys may be in a branch,
+/// or a relay with another setup may be running.
 pub(super) async fn catch_up(shared: &Shared) -> Result<(), Error> {
+    shared.role.premise.note_records();
     let has_skipped = shared.pauses.end_idle_intervals() > 1 && intervals_per_idle_poll(shared) > 1;
     if !shared.role.is_branch() && shared.role.premise.is_in_doubt() {
         return poll(shared).await;

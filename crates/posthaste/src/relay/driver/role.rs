@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::record::Lane;
 use crate::relay::premise::Premise;
-use crate::relay::single::Mode;
 use crate::store::{Leases, Outcome, Settlement, Store};
 
 pub(crate) struct Role {
@@ -34,7 +33,7 @@ impl Role {
         Self { premise, table: Table::Branch(outbox) }
     }
 
-    pub(super) fn is_branch(&self) -> bool {
+    pub(in crate::relay) fn is_branch(&self) -> bool {
         self.parent().is_some()
     }
 
@@ -44,11 +43,6 @@ impl Role {
             Table::Outbox { .. } => None,
             Table::Branch(outbox) => Some(outbox),
         }
-    }
-
-    /// Whether this part does what a relay needs only once: it verifies the premise, and counts the pending messages.
-    pub(super) fn is_first(&self) -> bool {
-        !self.is_branch() || self.premise.mode() == Some(Mode::BranchOnly)
     }
 
     pub(super) fn is_copier(&self, dest: usize) -> bool {

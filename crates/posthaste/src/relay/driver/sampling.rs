@@ -13,7 +13,7 @@ const MAX_COUNT: u64 = 100_000;
 pub(super) async fn run(shared: Arc<Shared>) {
     let Some(sampling) = &shared.hooks.sampling else { return };
     // The outbox's samples include its branches.
-    if !shared.role.is_first() {
+    if shared.role.is_branch() {
         return;
     }
 

@@ -21,6 +21,7 @@ use crate::relay::config::Config;
 use crate::relay::engine::protocol::Status;
 use crate::relay::events::{Event, Hooks};
 use crate::relay::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};
+use crate::setup::Kind;
 use crate::store::{Outcome, SettleReport, SettleRequest, Settlement, Store};
 
 /// A relay whose loop has not run for this long is not ready.
@@ -142,7 +143,7 @@ impl Shared {
         ))
     }
 
-    pub(super) fn random(&self) -> fastrand::Rng {
+    pub(crate) fn random(&self) -> fastrand::Rng {
         let seed = self.config.settings.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
         fastrand::Rng::with_seed(seed)
     }
@@ -265,9 +266,8 @@ impl Shared {
             outage.retry_in = outage.retry_in.saturating_sub(age);
         };
 
-        report.has_routes = self.role.is_branch() && self.role.premise.mode().is_none();
-        // A relay without routes has a made-up route while it publishes through a branch.
-        report.routing = self.role.premise.mode().is_none().then(|| self.config.route_summary.clone());
+        report.routing.clone_from(&self.config.setup.routing);
+        report.kinds = Some(self.config.setup.kinds.clone());
         report.retention = Some(self.config.settings.retain.posthaste_period());
         report.retry_cap =
             self.config.destinations.iter().map(|it| it.retries.cap()).max().unwrap_or_default();
@@ -277,7 +277,7 @@ impl Shared {
             let address = self.publishers[dest].posthaste_address();
             destination.address = address.as_deref().map(crate::internal::address::of_publisher);
             destination.has_event_type_targets = self.config.destinations[dest].has_event_type_targets();
-            destination.is_sink = Some(matches!(address.as_deref(), Some("stdout:" | "null:")));
+            destination.is_sink = Some(Kind::of(address.as_deref()) == Kind::Sink);
             destination.in_flight =
                 observations.status.destinations.get(dest).map_or(0, |status| status.in_flight);
 

@@ -45,6 +45,21 @@ pub(super) async fn kept_by_purge(tables: &[Table], limits: Limits, repair: &Rep
     warnings
 }
 
+/// A warning if the filter matches messages that the repair takes only on request.
+pub(super) async fn withheld(tables: &[Table], limits: Limits, repair: &Repair) -> Option<String> {
+    let state = repair.withheld()?;
+    let filter = Filter { state: Some(state), ..repair.filter.clone() };
+    for table in tables {
+        let reader = Reader::of(table, Limits { time: ADVICE_TIME, ..limits });
+        if has_any(reader, &filter, |_| true).await.unwrap_or(false) {
+            return Some(format!(
+                "{state} messages are left out; select them by id, or with --state {state}"
+            ));
+        }
+    }
+    None
+}
+
 /// Narrows a filter to the messages from before a time. Returns `None` if no message can match then.
 fn enqueued_before(filter: &Filter, time: Option<SystemTime>) -> Option<Filter> {
     let narrowed = Filter { until: filter.until.into_iter().chain(time).min(), ..filter.clone() };
