@@ -23,7 +23,6 @@ from posthaste_client import DuplicateKey, InvalidMessage, Outbox
 from posthaste_client.celery import enqueue_task, enqueue_task_async
 
 BROKER = os.environ["POSTHASTE_TEST_RABBITMQ"]
-DESTINATION = f"{BROKER}?typed_headers=true&header_properties=correlation_id,priority,reply_to"
 
 
 @pytest.fixture
@@ -83,7 +82,7 @@ def test_the_broker_gets_what_apply_async_sends(db, connection, task, broker_que
 
     assert enqueue_task(connection, task, *call, **options) == "task-1"
     connection.commit()
-    db.drain(DESTINATION)
+    db.drain(BROKER)
     relayed = broker_queue.get(no_ack=True)
 
     assert relayed.decode() == direct.decode()
@@ -112,7 +111,7 @@ def test_a_worker_runs_retries_and_links_committed_tasks(db, connection, app, br
     enqueue_task(connection, ship, ["a\0"], link=report.s())
     enqueue_task(connection, ship.s(None).on_error(report.si("failed")))
     connection.commit()
-    db.drain(DESTINATION)
+    db.drain(BROKER)
 
     with start_worker(app, perform_ping_check=False, shutdown_timeout=120):
         assert {reports.get(timeout=120) for _ in range(2)} == {"shipped a\0", "failed"}
@@ -155,7 +154,7 @@ def test_routes_defaults_and_an_overridden_apply_async_apply(connection, app, ta
 def test_the_applications_correlation_header_is_kept(db, connection, task, broker_queue):
     enqueue_task(connection, task, headers={"Correlation-ID": "request-1", "x-outbox-attempt": 3})
     connection.commit()
-    db.drain(DESTINATION)
+    db.drain(BROKER)
     assert broker_queue.get(no_ack=True).headers["Correlation-ID"] == "request-1"
 
 

@@ -2,6 +2,7 @@
 
 import io
 import os
+import subprocess
 import sys
 
 import pytest
@@ -13,6 +14,9 @@ from sqlalchemy import Column, Integer, MetaData, Table
 from support import KINDS, on, repeats, run
 
 from posthaste_client.sqlalchemy import attach_outbox
+
+APP = "posthaste_client.django"
+APP_CONFIG = f"{APP}.apps.PosthasteConfig"
 
 DJANGO_TESTS = """
 from django.db import connection, transaction
@@ -106,6 +110,22 @@ def test_django(db, tmp_path):
 
     manage("migrate", "posthaste", "zero")
     assert db.tables() == {"django_migrations"}
+
+
+@pytest.mark.parametrize(
+    ("shared", "tenant"),
+    [([APP], [APP]), ([APP_CONFIG], [APP_CONFIG]), ([APP], [APP_CONFIG]), ([APP], []), ([], [APP_CONFIG])],
+)
+def test_django_refuses_the_app_in_both_lists_of_django_tenants(tmp_path, shared, tenant):
+    settings = {"INSTALLED_APPS": shared or tenant, "SHARED_APPS": shared, "TENANT_APPS": tenant}
+    (tmp_path / "settings.py").write_text(f"globals().update({settings!r})")
+
+    command = [sys.executable, "-m", "django", "check", "--settings=settings"]
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=600)
+
+    expected = (1, True) if shared and tenant else (0, False)
+    assert (result.returncode, "posthaste.E001" in result.stderr) == expected, result.stderr
 
 
 @on("postgres", *repeats("mysql", "sqlite"))

@@ -3,11 +3,13 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
+from celery import Celery
 from flask import Flask
 from flask_sqlalchemy import SQLAlchemy
-from sqlalchemy import String, Update, create_engine, event, update
+from sqlalchemy import NullPool, String, Update, create_engine, event, update
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import (
     DeclarativeBase,
@@ -15,12 +17,15 @@ from sqlalchemy.orm import (
     MappedAsDataclass,
     Session,
     mapped_column,
+    object_session,
     scoped_session,
     sessionmaker,
 )
+from sqlalchemy.util import await_only
 from support import SERVERS, new_database, on
 
 from posthaste_client import AsyncOutbox, Inbox, Message, NoTransaction, Outbox, PosthasteError
+from posthaste_client.celery import enqueue_task
 
 outbox = Outbox()
 
@@ -130,24 +135,93 @@ def test_a_listener_cannot_enqueue_before_the_update(db):
             session.commit()
 
 
-@pytest.mark.parametrize("moment", ["before", "after"])
-@pytest.mark.parametrize("action", ["insert", "update", "delete"])
-def test_a_listener_before_the_row_lock_gets_one_warning(db, caplog, request, moment, action):
-    def announce(mapper, connection, order):
-        outbox.enqueue(connection, "e", aggregate=("order", order.id))
+@pytest.fixture
+def listen(request):
+    """Adds a listener to `Order` that gets the connection and the order."""
 
-    event.listen(Order, f"{moment}_{action}", announce)
-    request.addfinalizer(lambda: event.remove(Order, f"{moment}_{action}", announce))
-    with Session(db.engine) as session, session.begin():
-        for order in [Order(id=1), Order(id=2)]:
-            session.add(order)
-            session.flush()
-            order.state = "paid"
-            session.flush()
-            session.delete(order)
+    def add(name, function):
+        def listener(mapper, connection, order):
+            function(connection, order)
 
-    assert db.count("outbox") == 2
-    assert caplog.text.count(f"enqueue in after_{action}") == int(moment == "before" and action != "insert")
+        event.listen(Order, name, listener)
+        request.addfinalizer(lambda: event.remove(Order, name, listener))
+
+    return add
+
+
+def insert_update_and_delete(session):
+    session.add(order := Order(id=1))
+    session.flush()
+    order.state = "paid"
+    session.flush()
+    session.delete(order)
+    session.commit()
+
+
+@pytest.mark.parametrize("name", ["before_insert", "after_insert", "after_update", "after_delete"])
+def test_a_listener_without_a_concurrent_writer_can_enqueue(db, listen, name):
+    listen(name, lambda connection, order: outbox.enqueue(connection, "e", aggregate=("order", order.id)))
+    with Session(db.engine) as session:
+        insert_update_and_delete(session)
+    assert db.count("outbox") == 1
+
+
+def enqueue_through_helpers(connection, depth):
+    return enqueue_through_helpers(connection, depth - 1) if depth else outbox.enqueue(connection, "e")
+
+
+def enqueue_a_task(connection, order):
+    with Celery(broker="memory://") as app:
+        enqueue_task(connection, app.signature("add"))
+
+
+ENQUEUES = {
+    "connection": lambda connection, order: outbox.enqueue(connection, "e", aggregate=("order", order.id)),
+    "session": lambda connection, order: outbox.enqueue(object_session(order), "e"),
+    "second session": lambda connection, order: outbox.enqueue(Session(connection), "e"),
+    "driver": lambda connection, order: outbox.enqueue(connection.connection.driver_connection, "e"),
+    "batch": lambda connection, order: outbox.enqueue_all(connection, [Message("e"), Message("e")]),
+    "helpers": lambda connection, order: enqueue_through_helpers(connection, depth=50),
+    "task": enqueue_a_task,
+}
+
+
+@pytest.mark.parametrize("form", ENQUEUES)
+@pytest.mark.parametrize("action", ["update", "delete"])
+def test_a_listener_before_the_row_lock_is_refused_before_it_inserts(db, listen, action, form):
+    def announce(connection, order):
+        with pytest.raises(PosthasteError, match=f"enqueue in after_{action}"):
+            ENQUEUES[form](connection, order)
+        outcomes.append("refused")
+
+    outcomes = []
+    listen(f"before_{action}", announce)
+    with Session(db.engine) as session:
+        insert_update_and_delete(session)
+    assert (outcomes, db.count("outbox")) == (["refused"], 0)
+
+
+ASYNC_ENQUEUES = {
+    "blocking": lambda session: outbox.enqueue(session.sync_session, "e"),
+    "awaited": lambda session: await_only(AsyncOutbox().enqueue(session, "e")),
+    "awaited batch": lambda session: await_only(AsyncOutbox().enqueue_all(session, [Message("e"), Message("e")])),
+}
+
+
+@pytest.mark.parametrize("form", ASYNC_ENQUEUES)
+@pytest.mark.parametrize("name", ["before_update", "before_delete", "after_update"])
+def test_the_listeners_of_an_async_session_follow_the_same_rule(db, listen, name, form):
+    is_early = name.startswith("before")
+
+    async def change():
+        engine = create_async_engine(db.url_for("aiosqlite"), poolclass=NullPool)
+        async with AsyncSession(engine) as session:
+            listen(name, lambda connection, order: ASYNC_ENQUEUES[form](session))
+            await session.run_sync(insert_update_and_delete)
+
+    with pytest.raises(PosthasteError, match=f"in {name}") if is_early else nullcontext():
+        asyncio.run(change())
+    assert (db.count("outbox") == 0) == is_early
 
 
 def test_a_new_mapped_dataclass_has_its_id(db):

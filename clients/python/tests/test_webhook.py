@@ -49,7 +49,7 @@ def test_the_inbox_rows_name_the_outbox_and_do_not_depend_on_batches(db):
             assert [Inbox().first_time(connection, "example", event) for event in events] == [is_new, is_new]
 
     rows = db.sql("SELECT consumer, message_id FROM outbox_inbox ORDER BY consumer")
-    assert rows == [("example/a_outbox", "1.0 é%2E"), ("example/b_outbox", "1.0 é%2E")]
+    assert rows == [("example/a_outbox", "a_outbox:1.0 é%2E"), ("example/b_outbox", "b_outbox:1.0 é%2E")]
 
 
 @pytest.mark.parametrize(

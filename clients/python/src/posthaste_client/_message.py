@@ -58,7 +58,7 @@ class CheckedMessage(NamedTuple):
 
 
 class JsonText(str):
-    """A header's value that is already JSON. It is stored with its type, for RabbitMQ's `typed_headers`."""
+    """A header's value that is already JSON. It is stored with its type, which the relay keeps for a Celery task."""
 
 
 def updated_values(messages: Iterable[CheckedMessage]) -> list[UpdatedValue]:

@@ -13,6 +13,7 @@ from .._message import CheckedMessage, updated_values
 from .._script import Operation, Script, T
 from . import django, mysql, postgres, sqlalchemy, sqlalchemy_async, sqlite
 from .base import Adapter, AsyncAdapter
+from .sqlalchemy_listeners import refuse_early_listener
 
 _ADAPTERS: dict[str, Callable[[Any], Adapter]] = {
     "sqlalchemy.Session": sqlalchemy.Session,
@@ -66,6 +67,8 @@ def run(
     kind, connection = _identify(handle)
     if kind not in _ADAPTERS:
         raise TypeError(f"{kind} is asynchronous; use AsyncOutbox, AsyncInbox or enqueue_task_async")
+    if messages:
+        refuse_early_listener()
 
     adapter = _ADAPTERS[kind](connection)
     if flush and isinstance(adapter, sqlalchemy.Session):
@@ -76,7 +79,7 @@ def run(
         adapter.load_payloads(messages)
 
     outcome = _run_script(adapter, operation(adapter.dialect), before_statement)
-    if messages and isinstance(adapter, sqlalchemy.Connection):
+    if messages and isinstance(adapter, sqlalchemy.Session):
         adapter.watch(messages)
     return outcome
 
@@ -98,6 +101,9 @@ async def run_async(
 ) -> T:
     """`run` for asynchronous drivers."""
     kind, connection = _identify(handle)
+    if messages:
+        refuse_early_listener()
+
     if kind in _ASYNC_SQLALCHEMY:
         for value in updated_values(messages):
             value.before_waiting()

@@ -10,7 +10,7 @@ from .._updates import load_updated
 from . import mysql, postgres, sqlite
 from .base import autocommit_error, dialect_named, text_rows, with_placeholders
 from .sqlalchemy_binds import writing_bind
-from .sqlalchemy_warnings import never_failing, warn_if_dropped, warn_in_early_listener
+from .sqlalchemy_warnings import never_failing, warn_if_dropped
 
 
 class Connection:
@@ -25,12 +25,6 @@ class Connection:
             if started is not None:
                 started.close()
             raise autocommit_error("use a connection whose isolation level is not AUTOCOMMIT")
-
-    @never_failing
-    def watch(self, messages: Sequence[CheckedMessage]) -> None:
-        """Warns if messages that were just enqueued can be reordered or lost."""
-        if any(message.aggregate_id for message in messages):
-            warn_in_early_listener(self._connection)
 
     def _is_transactional(self) -> bool:
         """Asks the driver, because SQLAlchemy reports a transaction even in autocommit mode."""
@@ -80,6 +74,5 @@ class Session(Connection):
 
     @never_failing
     def watch(self, messages: Sequence[CheckedMessage]) -> None:
-        if self._session._flushing:
-            super().watch(messages)
+        """Warns if messages that were just enqueued are dropped later."""
         warn_if_dropped(self._session, self._connection, messages[0].event_type, is_borrowed=self._is_borrowed)

@@ -1,9 +1,9 @@
-"""Logs the mistakes with SQLAlchemy that reorder or lose a message without an error."""
+"""Logs the mistakes with SQLAlchemy that lose a message without an error."""
 
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from itertools import chain, islice
+from itertools import chain
 from types import FrameType
 from typing import Any, ParamSpec
 from weakref import WeakKeyDictionary, WeakSet
@@ -12,9 +12,6 @@ from .._log import warn
 
 _P = ParamSpec("_P")
 
-# A listener gets a plain connection, so only the functions that call it reveal its event.
-_LISTENER_CALLERS = {"_organize_states_for_save": "update", "_organize_states_for_delete": "delete"}
-_MAX_LISTENER_DEPTH = 20
 # These receive an exception as an argument. The last is Flask's.
 _CLEANUP_FUNCTIONS = frozenset({"__exit__", "__aexit__", "do_teardown_appcontext"})
 
@@ -30,22 +27,6 @@ def never_failing(function: Callable[_P, None]) -> Callable[_P, None]:
             function(*arguments, **options)
 
     return guarded
-
-
-def warn_in_early_listener(connection: Any) -> None:
-    """Warns once for each model and database connection."""
-    for frame in islice(_callers(), _MAX_LISTENER_DEPTH):
-        action = _LISTENER_CALLERS.get(frame.f_code.co_name)
-        # A new object has no identity, and no concurrent writer.
-        if action is None or not getattr(frame.f_locals.get("state"), "has_identity", False):
-            continue
-
-        model = frame.f_locals["state"].class_
-        warned = connection.info.setdefault("posthaste_warned", set())
-        if (model, action) not in warned:
-            warned.add((model, action))
-            text = "in before_%s of %s, no row lock orders concurrent events yet; enqueue in after_%s"
-            warn(text, action, model.__name__, action)
 
 
 def warn_if_dropped(session: Any, connection: Any, event_type: str, *, is_borrowed: bool) -> None:

@@ -108,7 +108,7 @@ def _as_property(header: str) -> str:
 
 
 def _check_value(field: str, value: object, depth: int) -> None:
-    """Checks that a value passes through JSON and the relay's `typed_headers` unchanged."""
+    """Checks that a value passes through JSON and the relay's typed headers unchanged."""
     match value:
         case str():
             _fields.text(field, value)
@@ -132,7 +132,7 @@ def _check_value(field: str, value: object, depth: int) -> None:
 
 
 def _properties(arguments: Mapping[str, Any]) -> dict[str, str]:
-    """The headers for the relay's `header_properties`. `expires` needs none, because the worker enforces it."""
+    """The headers from which the relay sets properties. `expires` needs none, because the worker enforces it."""
     names = ("correlation_id", "reply_to")
     properties = {name: _fields.key(name, arguments[name]) for name in names if arguments.get(name)}
     if properties.get("reply_to") == "amq.rabbitmq.reply-to":
