@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use posthaste::{Finding, PublishError};
-use redis::{Cmd, FromRedisValue, InfoDict, Value};
+use redis::{Cmd, FromRedisValue, Value};
 
 use crate::RedisOptions;
 use crate::connection::{Connection, describe, is_key_forbidden};
 use crate::entry::begin_xadd;
 
-const CHECK: &str = "destination";
+pub(crate) const CHECK: &str = "destination";
 const REPLICA: &str = "the server is a read-only replica (READONLY); use the address of the primary";
 /// How many names of a templated stream are tried on a cluster node, which may own the slots of only some.
 const CLUSTER_SAMPLES: usize = 32;
@@ -57,33 +57,7 @@ pub(crate) async fn run(
         findings.push(Finding::info(CHECK, message, fix));
     }
     connection.wait(connection.replication.start(), options).await?;
-    findings.extend(check_replicas(connection, options.replicas).await);
     Ok(findings)
-}
-
-/// Checks that `wait` covers all replicas. A failover can promote any replica, so an entry is safe only once all of
-/// them have it.
-async fn check_replicas(connection: &Connection, wait: u16) -> Option<Finding> {
-    let info = match connection.query::<InfoDict>(redis::cmd("INFO").arg("replication")).await {
-        Ok(info) => info,
-        Err(error) => {
-            let message =
-                format!("cannot verify that wait ({wait}) covers every replica: {}", describe(&error));
-            return Some(Finding::info(
-                CHECK,
-                message,
-                "grant the user `+info`; publishing does not need it",
-            ));
-        }
-    };
-    info.get::<u16>("connected_slaves").filter(|replicas| *replicas > wait).map(|replicas| {
-        let noun = if replicas == 1 { "replica" } else { "replicas" };
-        let message = format!(
-            "wait is {wait}, but the server has {replicas} {noun}; a failover, even a planned one, can lose messages \
-             that count as published"
-        );
-        Finding::warning(CHECK, message, format!("set wait={replicas}; delivery then pauses while a replica is down"))
-    })
 }
 
 /// Sends `XADD` with the id 0-0, which is never valid. Redis notices that only after it has checked the ACL, the cluster

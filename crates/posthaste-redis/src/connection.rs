@@ -20,9 +20,13 @@ use tokio::time::{Instant, timeout};
 
 use crate::RedisOptions;
 use crate::options::DEFAULT_PORT;
-use crate::replication::{Replication, Start};
+use crate::replicas::KnownReplicas;
+use crate::replication::{Outcome, Replication, Start};
+use crate::survey::{Survey, count_replicas, is_wait_on_replica};
 
 const MAX_AGE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
+/// A proxy may refuse `INFO` or `WAIT` by closing the connection. A single closed connection can also be a network fault.
+const SURVEY_TRIES: usize = 2;
 
 /// The address of a connection, and the order in which it has a place.
 struct Node {
@@ -39,10 +43,37 @@ pub(crate) struct Connection {
     /// Whether `MULTI` and `EXEC` worked when the connection was opened.
     pub(crate) has_transactions: bool,
     pub(crate) replication: Replication,
+    /// `None` if `wait` is set, or if asking about replicas closes the connection.
+    survey: Option<Survey>,
 }
 
 impl Connection {
-    pub(crate) async fn open(options: &RedisOptions, order: &AddressOrder) -> Result<Self, String> {
+    pub(crate) async fn open(
+        options: &RedisOptions,
+        order: &AddressOrder,
+        known: &KnownReplicas,
+    ) -> Result<Self, String> {
+        let tries = if options.replicas.is_none() { SURVEY_TRIES } else { 0 };
+        for _ in 0..tries {
+            let mut connection = Self::connect_and_try_transaction(options, order).await?;
+            match count_replicas(&mut connection.client, known).await {
+                Ok(count) => {
+                    connection.survey = Some(Survey::start(connection.client.clone(), known.clone(), count));
+                    return Ok(connection);
+                }
+                Err(error) if error.code().is_some() => {
+                    return Err(format!("Redis is unavailable: {}", describe(&error)));
+                }
+                Err(_) => {}
+            }
+        }
+        Self::connect_and_try_transaction(options, order).await
+    }
+
+    async fn connect_and_try_transaction(
+        options: &RedisOptions,
+        order: &AddressOrder,
+    ) -> Result<Self, String> {
         let mut connection = Self::connect(options, order).await?;
         if options.batch_size == 1 {
             return Ok(connection);
@@ -114,6 +145,7 @@ impl Connection {
             is_discarded: AtomicBool::new(false),
             has_transactions: false,
             replication: Replication::default(),
+            survey: None,
         };
         // Without a login, a command as long as XADD gets a protocol error instead of NOAUTH.
         connection.ping().await?;
@@ -127,6 +159,10 @@ impl Connection {
     /// Makes later publishes use a new connection.
     pub(crate) fn discard(&self) {
         self.is_discarded.store(true, Ordering::Relaxed);
+        // The next connection may lead to another primary, whose reports must not mix with these.
+        if let Some(survey) = &self.survey {
+            survey.stop();
+        }
     }
 
     /// Discards the connection unless it is new. A server that answers but refuses writes may be a primary that has
@@ -148,6 +184,7 @@ impl Connection {
         match error.code() {
             // These are the answers of a replica to a write.
             Some("READONLY" | "MASTERDOWN" | "MOVED") => self.leave_node(),
+            _ if is_wait_on_replica(error) => self.leave_node(),
             _ => self.discard(),
         }
     }
@@ -186,18 +223,26 @@ impl Connection {
         Some(value)
     }
 
-    /// Waits until the configured number of replicas have every write that was answered before this call.
+    /// The number of replicas that must acknowledge an entry.
+    fn required_replicas(&self, options: &RedisOptions) -> u16 {
+        options.replicas.or_else(|| self.survey.as_ref().map(Survey::required)).unwrap_or(0)
+    }
+
+    /// Waits until the required replicas have every write that was answered before this call.
     pub(crate) async fn wait(&self, start: Start, options: &RedisOptions) -> Result<(), PublishError> {
-        if options.replicas == 0 {
+        if self.required_replicas(options) == 0 {
             return Ok(());
         }
+
         let send = || async {
+            let required = self.required_replicas(options);
             // Zero would block forever.
             let millis = options.wait_limit().as_millis().max(1).to_string();
-            let reply = self.query(redis::cmd("WAIT").arg(options.replicas).arg(millis)).await;
-            reply.map_err(|error| self.unavailable(&error))
+            let reply = self.query(redis::cmd("WAIT").arg(required).arg(millis)).await;
+            let acknowledged = reply.map_err(|error| self.unavailable(&error))?;
+            Ok(Outcome { required, acknowledged })
         };
-        self.replication.wait(start, options.replicas, send).await
+        self.replication.wait(start, send).await
     }
 }
 

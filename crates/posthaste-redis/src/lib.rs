@@ -7,7 +7,7 @@
 //! use posthaste::Relay;
 //! use posthaste_redis::{RedisOptions, RedisPublisher};
 //!
-//! let publisher = RedisPublisher::new(RedisOptions::new("redis://localhost", "events")?.wait(2));
+//! let publisher = RedisPublisher::new(RedisOptions::new("redis://localhost", "events")?);
 //! Relay::recommended(store).publisher(publisher).build()?.drain().await?;
 //! # Ok(())
 //! # }
@@ -16,11 +16,14 @@
 mod append;
 mod check;
 mod connection;
+mod durability;
 mod entry;
 mod kind;
 mod options;
 mod publisher;
+mod replicas;
 mod replication;
+mod survey;
 
 pub use kind::KIND;
 pub use options::RedisOptions;

@@ -26,7 +26,8 @@ pub struct RedisOptions {
     pub(crate) create_stream: bool,
     pub(crate) maxlen: Option<NonZeroU32>,
     pub(crate) maxlen_approximate: bool,
-    pub(crate) replicas: u16,
+    /// `None` means the replicas that the primary reports.
+    pub(crate) replicas: Option<u16>,
     wait_timeout: Option<Duration>,
     pub(crate) max_message_bytes: usize,
     pub(crate) batch_size: usize,
@@ -90,7 +91,7 @@ impl RedisOptions {
             create_stream: true,
             maxlen: None,
             maxlen_approximate: false,
-            replicas: 0,
+            replicas: None,
             wait_timeout: None,
             max_message_bytes: DEFAULT_MAX_MESSAGE_BYTES,
             batch_size: DEFAULT_BATCH_SIZE,
@@ -110,9 +111,6 @@ impl RedisOptions {
             .try_set_some(parameters.take_integer("batch_size")?, Self::batch_size)?
             .set_some(parameters.take_delay("batch_linger")?, Self::batch_linger);
         parameters.deny_unknown("docs/redis.md")?;
-        if options.wait_timeout.is_some() && options.replicas == 0 {
-            return Err(invalid("wait_timeout requires wait, the number of replicas"));
-        }
         Ok(options)
     }
 
@@ -155,13 +153,14 @@ impl RedisOptions {
         Self { maxlen_approximate, ..self }
     }
 
-    /// Sets how many replicas must acknowledge each entry. With fewer than all, a failover can lose entries. Default: 0.
+    /// Sets how many replicas must acknowledge each entry. With fewer than all, a failover can lose entries.
+    /// Default: those that the primary reports, including any that has been absent for less than a minute.
     #[must_use]
     pub fn wait(self, replicas: u16) -> Self {
-        Self { replicas, ..self }
+        Self { replicas: Some(replicas), ..self }
     }
 
-    /// Limits [`wait`](Self::wait), to at most three quarters of the publish timeout. Default: one quarter.
+    /// Limits the [wait](Self::wait) for replicas, to at most three quarters of the publish timeout. Default: one quarter.
     #[must_use]
     pub fn wait_timeout(self, timeout: Duration) -> Self {
         Self { wait_timeout: Some(timeout), ..self }
@@ -203,7 +202,8 @@ impl RedisOptions {
         Ok(self)
     }
 
-    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    /// Sets the published id by a template, such as `billing:{message_id}`. Default: the idempotency key, or else the id.
+    /// With several outboxes, the default is `{outbox}:{message_id}`.
     ///
     /// # Errors
     /// The template is invalid, or has neither `{message_id}` nor `{id}`.

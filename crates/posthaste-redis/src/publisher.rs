@@ -14,7 +14,8 @@ use crate::append::Appender;
 use crate::connection::Connection;
 use crate::entry::Entry;
 use crate::options::DEFAULT_PORT;
-use crate::{RedisOptions, check};
+use crate::replicas::KnownReplicas;
+use crate::{RedisOptions, check, durability};
 
 /// Redis closes the connection when a command exceeds one of these, which would look like an outage.
 const SERVER_LIMITS: [&str; 2] = ["proto-max-bulk-len", "client-query-buffer-limit"];
@@ -23,8 +24,9 @@ const MIN_SERVER_LIMIT: usize = 1024 * 1024;
 /// Queued commands count towards `client-query-buffer-limit`. A larger entry is sent alone.
 const MAX_BATCH_BYTES: usize = MIN_SERVER_LIMIT / 4;
 
-/// Appends records to Redis streams. A record is published once Redis has replied to `XADD`, and to `WAIT` if
-/// configured. Consecutive records of a key are appended in one transaction. Clones share one pipelined connection.
+/// Appends records to Redis streams. A record is published once Redis has replied to `XADD`, and its replicas have
+/// [acknowledged](RedisOptions::wait) the entry. Consecutive records of a key are appended in one transaction. Clones
+/// share one pipelined connection.
 ///
 /// # Cancel safety
 /// A dropped publish may still be appended. It does not affect others.
@@ -34,6 +36,7 @@ pub struct RedisPublisher(Arc<Shared>);
 struct Shared {
     options: RedisOptions,
     address_order: AddressOrder,
+    known_replicas: KnownReplicas,
     connection: LazyConnection<Connection>,
     unroutable: UnroutablePolicy,
 }
@@ -48,6 +51,7 @@ impl RedisPublisher {
         Self(Arc::new(Shared {
             options,
             address_order: AddressOrder::default(),
+            known_replicas: KnownReplicas::default(),
             connection: LazyConnection::default(),
             unroutable,
         }))
@@ -59,7 +63,7 @@ impl RedisPublisher {
     /// Every publish would fail, for example because the server is a replica, the key is not a stream or an ACL forbids
     /// `XADD`. Or Redis does not reply within the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        self.diagnose().await.map(drop)
+        self.run(|connection| async move { check::run(&connection, &self.0.options).await }).await.map(drop)
     }
 
     /// Runs an operation within the publish timeout, and discards a connection that exceeds it.
@@ -68,7 +72,7 @@ impl RedisPublisher {
         operation: impl FnOnce(Arc<Connection>) -> F,
     ) -> Result<T, PublishError> {
         let deadline = Instant::now() + self.0.options.publish_timeout;
-        let open = || Connection::open(&self.0.options, &self.0.address_order);
+        let open = || Connection::open(&self.0.options, &self.0.address_order, &self.0.known_replicas);
         let connect = self.0.connection.get(Connection::is_usable, open);
         let connection = timeout_at(deadline, connect).await.map_err(|_| self.timeout_error())??;
         timeout_at(deadline, operation(connection.clone())).await.unwrap_or_else(|_| {
@@ -173,7 +177,13 @@ impl Publisher for RedisPublisher {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        self.run(|connection| async move { check::run(&connection, &self.0.options).await }).await
+        let options = &self.0.options;
+        self.run(|connection| async move {
+            let mut findings = check::run(&connection, options).await?;
+            findings.extend(durability::check(&connection, options).await);
+            Ok(findings)
+        })
+        .await
     }
 
     async fn close(&self) {

@@ -10,8 +10,21 @@ pub(crate) struct Replication {
     started: AtomicU64,
     completed: AtomicU64,
     is_working: AtomicBool,
-    /// The replica count that the last `WAIT` returned. Locked while one runs.
-    acknowledged: Mutex<u16>,
+    /// The outcome of the last `WAIT`. Locked while one runs.
+    last: Mutex<Outcome>,
+}
+
+/// The numbers of replicas that a `WAIT` asked for and got.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Outcome {
+    pub(crate) required: u16,
+    pub(crate) acknowledged: u16,
+}
+
+impl Outcome {
+    fn is_success(self) -> bool {
+        self.acknowledged >= self.required
+    }
 }
 
 /// The number of the last `WAIT` that had completed when a publish began.
@@ -28,29 +41,29 @@ impl Replication {
         self.is_working.load(Ordering::Relaxed)
     }
 
-    /// Waits until `required` replicas have every write that was answered before this call.
+    /// Waits until the required replicas have every write that was answered before this call.
     ///
     /// `WAIT` blocks the connection, so callers share the first `WAIT` that starts after their call. If a `WAIT` has
     /// timed out since a publish began, that publish fails too, because another `WAIT` would not fit in the publish
     /// timeout.
-    pub(crate) async fn wait<F: Future<Output = Result<u16, PublishError>>>(
+    pub(crate) async fn wait<F: Future<Output = Result<Outcome, PublishError>>>(
         &self,
         start: Start,
-        required: u16,
         send_wait: impl FnOnce() -> F,
     ) -> Result<(), PublishError> {
         let started_before = self.started.load(Ordering::SeqCst);
-        let mut acknowledged = self.acknowledged.lock().await;
+        let mut last = self.last.lock().await;
         let completed = self.completed.load(Ordering::SeqCst);
-        let has_timed_out = completed > start.0 && *acknowledged < required;
+        let has_timed_out = completed > start.0 && !last.is_success();
         if completed <= started_before && !has_timed_out {
             let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
-            *acknowledged = send_wait().await?;
+            *last = send_wait().await?;
             self.completed.store(number, Ordering::SeqCst);
-            self.is_working.store(*acknowledged >= required, Ordering::Relaxed);
+            self.is_working.store(last.is_success(), Ordering::Relaxed);
         }
 
-        if *acknowledged < required {
+        if !last.is_success() {
+            let Outcome { required, acknowledged } = *last;
             let reason = format!("WAIT timed out: {acknowledged} of {required} Redis replicas acknowledged");
             return Err(PublishError::unavailable(reason).with_timeout());
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{PublishError, Publisher};
+use posthaste::{PublishError, Publisher, Severity};
 use posthaste_testkit::broker::{Broker, ServerProcess, eventually};
 use posthaste_testkit::{record, reserve_port};
 
@@ -90,10 +90,28 @@ async fn a_wait_below_the_number_of_replicas_is_a_warning() {
     for (query, expected) in [
         ("wait=0", "Warning: wait is 0, but the server has 2 replicas"),
         ("wait=1", "Warning: wait is 1, but the server has 2 replicas"),
-        ("user=relay&password=p", "Info: cannot verify that wait (0) covers every replica"),
+        ("wait=0&user=relay&password=p", "Info: cannot verify that wait (0) covers every replica"),
     ] {
         let findings = findings(query).await.unwrap();
         assert!(matches!(&findings[..], [only] if only.starts_with(expected)), "{findings:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_policy_that_can_evict_the_stream_is_an_error() {
+    let server = Server::start().await;
+    for (policy, expected) in [
+        ("noeviction", &[][..]),
+        ("volatile-lru", &[]),
+        ("allkeys-lru", &[Severity::Error]),
+        ("allkeys-random", &[Severity::Error]),
+    ] {
+        server.run(&format!("CONFIG SET maxmemory-policy {policy}"));
+        for query in ["stream=events", "stream=events&wait=0"] {
+            let findings = publisher(&server.url(query)).diagnose().await.unwrap();
+            let severities: Vec<_> = findings.iter().map(|finding| finding.severity).collect();
+            assert_eq!(severities, expected, "{policy}: {findings:?}");
+        }
     }
 }
 

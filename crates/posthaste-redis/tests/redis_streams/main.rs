@@ -4,6 +4,7 @@
 mod batches;
 mod check;
 mod failures;
+mod replicas;
 mod security;
 mod server;
 mod settings;

@@ -58,7 +58,6 @@ fn invalid_settings_are_named() {
         ("?stream=s&batch_size=0", "1 turns batches off"),
         ("?stream=s&batch_size=10001", "from 1 to 10000"),
         ("?stream=s&wait=-1", "wait"),
-        ("?stream=s&wait_timeout=1s", "requires wait"),
         ("?stream=s&ca_file=ca.pem", "TLS"),
         ("?stream=s&cloudevents=true", "cloudevents"),
     ] {
