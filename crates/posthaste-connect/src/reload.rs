@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BatchOutcome, Batching, Error, FailureClass, FailureScope, Finding, PublishError, Publisher,
-    PublisherLimits, Record, TraceAddress, async_trait,
+    BatchOutcome, Batching, Error, FailureClass, Finding, PublishError, Publisher, PublisherLimits, Record,
+    TraceAddress, async_trait,
 };
 
-use self::generations::{Generation, Generations};
+use self::generations::Generations;
 pub use self::refusals::Unauthorized;
 use self::watcher::Watcher;
 use crate::files::Snapshot;
@@ -29,8 +29,9 @@ const MAX_TRIES: usize = 4;
 /// rejection. A failed publish is repeated if they have changed. A pipe is read only once.
 ///
 /// If a file is missing or empty, or the factory fails, the current publisher stays and a warning is logged. A replaced
-/// publisher is kept until its successor has published a record, and takes the records that the successor fails. Then it
-/// is [closed](Publisher::close) and dropped, after its last publish has ended.
+/// publisher is kept until its successor has published a record, and takes the records that the successor fails. If the
+/// successor has another [address](Publisher::posthaste_address), the replaced publisher takes no further records. A
+/// publisher that is not kept is [closed](Publisher::close) and dropped, after its last publish has ended.
 ///
 /// The relay keeps the [`batching`](Publisher::batching) and the [`latency_limit`](Publisher::latency_limit) of the first
 /// publisher. Give it a publish timeout of twice the publisher's own, which leaves time for a repeat.
@@ -128,23 +129,9 @@ impl<P: Publisher> ReloadingPublisher<P> {
                 watcher.check_now().await;
             }
 
-            // A server that may refuse the message itself, as with HTTP 422 or 500, is working. The server that it replaces
-            // must not get the message.
-            let blames_message = error.class() == FailureClass::Failed
-                && error.scope() != Some(FailureScope::Target)
-                && error.hint().is_none();
             failures.push((generation.number, outcome));
-
-            let first = match request {
-                Request::One(record) => Some(record),
-                Request::Batch(records) => records.first(),
-            };
-            let server = |of: &Generation<P>| of.publisher.trace_address(first?).server;
-            let untried = self.generations.newest_except(|other| {
-                let was_tried = failures.iter().any(|(number, _)| *number == other.number);
-                let is_older = other.number < generation.number;
-                was_tried || (blames_message && is_older && server(other) != server(&generation))
-            });
+            let untried =
+                self.generations.newest_except(|other| failures.iter().any(|(number, _)| *number == other));
             match untried {
                 Some(next) if failures.len() < MAX_TRIES => generation = next,
                 _ => return self.report(failures),

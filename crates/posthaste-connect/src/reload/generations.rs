@@ -1,12 +1,13 @@
 //! The publishers that were created from successive contents of the files, and which of them to use.
 //!
 //! A truncated token looks like any other, and a file can change before the server does. So only a successful publish
-//! proves that the older publishers are no longer needed.
+//! proves that the older publishers are no longer needed. All publishers in use have the same address, so that a message
+//! never falls back to a receiver that has been replaced.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::PublishError;
+use posthaste::{PublishError, Publisher};
 use tokio::time::Instant;
 
 use super::refusals::expect_rotation;
@@ -75,11 +76,9 @@ impl<P> Generations<P> {
         self.lock().preferred().clone()
     }
 
-    pub(super) fn newest_except(
-        &self,
-        is_excluded: impl Fn(&Generation<P>) -> bool,
-    ) -> Option<Arc<Generation<P>>> {
-        self.lock().in_use.iter().rfind(|generation| !is_excluded(generation)).cloned()
+    /// The newest publisher in use whose number is not excluded.
+    pub(super) fn newest_except(&self, is_excluded: impl Fn(u64) -> bool) -> Option<Arc<Generation<P>>> {
+        self.lock().in_use.iter().rfind(|generation| !is_excluded(generation.number)).cloned()
     }
 
     /// The preferred publisher is first.
@@ -109,9 +108,16 @@ impl<P> Generations<P> {
         self.lock().may_rotate = true;
     }
 
-    pub(super) fn add(&self, created: P, changed_files: String) {
+    pub(super) fn add(&self, created: P, changed_files: String)
+    where
+        P: Publisher,
+    {
         let state = &mut *self.lock();
         let number = state.newest().number + 1;
+        if created.posthaste_address() != state.newest().publisher.posthaste_address() {
+            state.retired.append(&mut state.in_use);
+        }
+
         state.in_use.push(Generation::new(number, created));
         if state.in_use.len() > MAX_GENERATIONS {
             state.retired.push(state.in_use.remove(1));

@@ -165,13 +165,42 @@ async fn a_message_that_a_new_server_refuses_does_not_go_to_the_previous_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_server_may_refuse_new_credentials_with_400() {
-    let check = |request: &str| (if request.contains("/s3cret-1") { 200 } else { 400 }, String::new());
+async fn messages_wait_for_a_new_address_that_answers_401() {
+    let old =
+        HttpStub::start(|request| (if request.contains("/a?tenant=1") { 200 } else { 401 }, String::new()))
+            .await;
+    let new = HttpStub::start(|_| (401, String::new())).await;
+    let requests = || [old.requests(), new.requests()].concat();
+    let count = |text: &str| requests().iter().filter(|request| request.contains(text)).count();
+    let old_url = format!("http://{}/a?tenant=1", old.address);
+
+    for new_url in [
+        format!("http://{}/a?tenant=1", new.address),
+        format!("http://{}/b?tenant=1", old.address),
+        format!("http://{}/a?tenant=2", old.address),
+    ] {
+        let fixture = Fixture::new();
+        fixture.file("url", &old_url);
+        let mut relay = Relay::start(&fixture, &["--to-file=url"]);
+        relay.deliver(1);
+        fixture.file("url", &new_url);
+        relay.wait_for_reload(1);
+
+        let id = fixture.enqueue_one(&["--event-type=moved"]);
+        until("a retry", || count(&id) >= 2);
+        assert_eq!(fixture.list(&["--state", "processed"]).len(), 1, "{new_url}");
+        assert!(!old.requests().iter().any(|it| it.contains(&id) && it.contains("/a?tenant=1")), "{new_url}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_same_address_may_refuse_new_credentials_with_400() {
+    let check = |request: &str| (if request.contains("token=s3cret-1") { 200 } else { 400 }, String::new());
     let (fixture, stub) = (Fixture::new(), HttpStub::start(check).await);
-    fixture.file("url", format!("http://{}/s3cret-1", stub.address));
+    fixture.file("url", format!("http://{}/?token=s3cret-1", stub.address));
     let mut relay = Relay::start(&fixture, &["--to-file=url"]);
     relay.deliver(1);
-    fixture.file("url", format!("http://{}/s3cret-2", stub.address));
+    fixture.file("url", format!("http://{}/?token=s3cret-2", stub.address));
     relay.wait_for_reload(1);
     relay.deliver(5);
 }
