@@ -9,7 +9,7 @@ use posthaste_connect::{Overrides, Parameters, Proxy, Secret, SetSome, Tls, TlsO
 
 use crate::credentials::{DEFAULT_FILE, FILE_VARIABLE};
 
-pub(crate) const GLOBAL_ENDPOINT: &str = "https://pubsub.googleapis.com";
+const GLOBAL_ENDPOINT: &str = "https://pubsub.googleapis.com";
 const EMULATOR_VARIABLE: &str = "PUBSUB_EMULATOR_HOST";
 const MAX_REQUEST_BYTES: usize = 10_000_000;
 /// A request has one ordering key, which carries 1 MB a second.
@@ -80,8 +80,8 @@ impl PubSubOptions {
         Ok(options.watch_credentials())
     }
 
-    /// Publishes to the endpoint of a region. Keys stay in order only if all relays use the same region. Default: the
-    /// global endpoint.
+    /// Publishes to the endpoint of a region. Keys stay in order only if all relays use the same region. Without a
+    /// region or an [endpoint](Self::endpoint), only messages without a key can be published.
     ///
     /// # Errors
     /// It is not the code of a region.
@@ -146,7 +146,8 @@ impl PubSubOptions {
         Ok(self)
     }
 
-    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    /// Sets the published id by a template, such as `billing:{message_id}`. Default: the idempotency key, or else the id.
+    /// With several outboxes, the default is `{outbox}:{message_id}`.
     ///
     /// # Errors
     /// The template is invalid, or has neither `{message_id}` nor `{id}`.
@@ -174,6 +175,23 @@ impl PubSubOptions {
     pub(crate) fn url(&self) -> String {
         let regional = || Some(format!("https://{}-pubsub.googleapis.com", self.region.as_ref()?));
         self.endpoint.clone().or_else(regional).unwrap_or_else(|| GLOBAL_ENDPOINT.to_owned())
+    }
+
+    /// The value of [`posthaste::Publisher::posthaste_address`]. All of Google's endpoints lead to the same topic, but
+    /// another server can have its own topic of that name.
+    pub(crate) fn address(&self) -> String {
+        let url = self.url();
+        if url.trim_end_matches(":443").ends_with(".googleapis.com") {
+            format!("pubsub:{}", self.topic)
+        } else {
+            format!("pubsub:{url} {}", self.topic)
+        }
+    }
+
+    /// Whether a region, an endpoint or the emulator was chosen. The global endpoint leads each relay to its nearest
+    /// region, and Pub/Sub keeps no order between regions.
+    pub(crate) fn has_location(&self) -> bool {
+        self.region.is_some() || self.endpoint.is_some()
     }
 
     pub(crate) fn needs_token(&self) -> bool {
@@ -243,6 +261,14 @@ mod tests {
             let endpoint = take_endpoint(&mut parameters, emulator).unwrap();
             assert_eq!(PubSubOptions { endpoint, ..PubSubOptions::from_url(&url).unwrap() }.url(), expected);
         }
+    }
+
+    #[test]
+    fn only_an_endpoint_outside_google_is_part_of_the_address() {
+        let address =
+            |endpoint| PubSubOptions::from_url("pubsub://p/t").unwrap().endpoint(endpoint).unwrap().address();
+        assert_eq!(address("us-east1-pubsub.googleapis.com:443"), "pubsub:projects/p/topics/t");
+        assert_eq!(address("localhost:8085"), "pubsub:http://localhost:8085 projects/p/topics/t");
     }
 
     #[test]

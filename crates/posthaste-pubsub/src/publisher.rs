@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::checks::to_warning;
 use posthaste::{
     BatchOutcome, Batching, Finding, PublishError, Publisher, Record, TraceAddress, async_trait,
 };
@@ -17,15 +16,20 @@ use tokio::time::{Instant, timeout_at};
 use crate::client::Client;
 use crate::credentials::Login;
 use crate::message;
-use crate::options::{GLOBAL_ENDPOINT, PubSubOptions};
+use crate::options::PubSubOptions;
 use crate::response::Response;
 
 const CHECK: &str = "destination";
+const NO_LOCATION: &str = "a message with a key needs `region` or `endpoint`, because Pub/Sub keeps the order of a key \
+                           only within one region";
 /// The size of a request without its messages.
 const ENVELOPE_BYTES: usize = r#"{"messages":[]}"#.len();
 
 /// Publishes records to a Pub/Sub topic, with their key as the ordering key. A record is published once the response
 /// has its message id. Clones share their credentials and connections.
+///
+/// A record with a key needs a [region](PubSubOptions::region) or an [endpoint](PubSubOptions::endpoint). Without
+/// either, the destination is unavailable for it, so it waits and uses no attempts.
 ///
 /// # Cancel safety
 /// A dropped publish may still be delivered. Pub/Sub does not drop a repeat.
@@ -45,10 +49,6 @@ struct Shared {
 impl PubSubPublisher {
     /// Creates a publisher, which loads credentials and connects on first use.
     pub fn new(options: PubSubOptions) -> Self {
-        if let Some(limit) = order_limit(&options) {
-            tracing::warn!("{}", to_warning(limit));
-        }
-
         let proxy = Proxy::or_default(options.proxy.as_ref());
         let proxy =
             proxy.server_for(&options.url()).map(Option::<&_>::cloned).map_err(|error| error.to_string());
@@ -132,6 +132,12 @@ impl Publisher for PubSubPublisher {
     }
 
     async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        // A request has the records of one key.
+        let has_key = records.first().is_some_and(|record| record.key().is_some());
+        if has_key && !self.0.options.has_location() {
+            return BatchOutcome::Failed(PublishError::unavailable(NO_LOCATION));
+        }
+
         let (messages, rejection) = self.fill_batch(records);
         let count = messages.len();
         if count > 0 {
@@ -184,7 +190,6 @@ impl Publisher for PubSubPublisher {
                 "grant `pubsub.topics.get`; publishing does not need it",
             ));
         }
-        findings.extend(order_limit(&self.0.options));
         Ok(findings)
     }
 
@@ -193,7 +198,7 @@ impl Publisher for PubSubPublisher {
     }
 
     fn posthaste_address(&self) -> Option<String> {
-        Some(format!("pubsub:{}", self.0.options.topic))
+        Some(self.0.options.address())
     }
 
     fn trace_address(&self, _record: &Record) -> TraceAddress {
@@ -203,13 +208,6 @@ impl Publisher for PubSubPublisher {
     async fn probe(&self) -> Result<(), PublishError> {
         self.diagnose().await.map(drop)
     }
-}
-
-/// A finding if the endpoint may not keep the order of a key.
-fn order_limit(options: &PubSubOptions) -> Option<Finding> {
-    let message = "the global endpoint keeps the order of a key only if all relays reach the same region";
-    (options.url() == GLOBAL_ENDPOINT)
-        .then(|| Finding::info(CHECK, message, "set the same `region` for all relays"))
 }
 
 impl fmt::Debug for PubSubPublisher {

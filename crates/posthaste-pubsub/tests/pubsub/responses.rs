@@ -2,9 +2,9 @@
 
 use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
 use posthaste::{FailureScope, Publisher};
-use posthaste_pubsub::PubSubPublisher;
+use posthaste_pubsub::{PubSubOptions, PubSubPublisher};
 use posthaste_testkit::broker::{HttpStub, LONG_TIMEOUT, assert_fails};
-use posthaste_testkit::record;
+use posthaste_testkit::{record, reserve_port};
 use serde_json::json;
 
 use crate::publisher;
@@ -60,4 +60,12 @@ async fn a_check_passes_for_a_role_that_may_only_publish_but_not_for_a_disabled_
     assert!(matches!(&findings[..], [only] if only.message.contains("cannot verify")), "{findings:?}");
     let (_stub, publisher) = denied("SERVICE_DISABLED").await;
     assert!(publisher.probe().await.unwrap_err().reason().contains("not enabled"));
+}
+
+#[tokio::test]
+async fn a_keyed_record_waits_for_a_region_or_an_endpoint() {
+    // Nothing listens at the proxy's address, so no request can leave this machine.
+    let url = format!("pubsub://p/t?authenticate=false&proxy=http://127.0.0.1:{}", reserve_port());
+    let publisher = PubSubPublisher::new(PubSubOptions::from_url(&url).unwrap());
+    assert_fails(&publisher, record("r"), Unavailable, "needs `region` or `endpoint`").await;
 }

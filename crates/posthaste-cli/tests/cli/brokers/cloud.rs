@@ -24,6 +24,16 @@ fn config_check_needs_no_server_or_credentials_or_else_names_the_feature() {
     }
 }
 
+#[cfg(feature = "pubsub")]
+#[posthaste_test_macros::tier(cloud)]
+#[test]
+fn pubsub_needs_a_region_or_an_endpoint() {
+    let check = |url| Fixture::bare().run(&["config", "check", "--to", url]);
+    check("pubsub://p/orders").failed_with(2, &["region or endpoint is required"]);
+    check("pubsub://p/orders?region=europe-west1").succeeded();
+    check("pubsub://p/orders?endpoint=127.0.0.1:1").succeeded();
+}
+
 #[cfg(all(feature = "pubsub", feature = "sns", feature = "sqs"))]
 mod emulator {
     use std::process::{Command, Stdio};
