@@ -9,6 +9,7 @@ use posthaste::{MessageId, PublishError, Record};
 use posthaste_connect::Template;
 use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_headers, outbox};
 
+use crate::celery;
 use crate::header_properties::HeaderProperty;
 use crate::settings::Settings;
 use crate::typed_headers::{convert, encoded_size};
@@ -34,10 +35,14 @@ impl Content {
     /// Converts a record. A record that exceeds AMQP's limits is rejected before it can affect the connection.
     pub(crate) fn of(record: &Record, settings: &Settings) -> Result<Self, PublishError> {
         let mut content = Self::new(record, &settings.routing_key, settings.persistent)?;
-        if settings.typed_headers {
+        let is_task = celery::is_task(record);
+        if settings.typed_headers || is_task {
             content = content.with_types(record)?;
         }
-        for property in &settings.header_properties {
+
+        let of_task = if is_task { celery::PROPERTIES } else { &[] };
+        let configured = settings.header_properties.iter().filter(|property| !of_task.contains(property));
+        for property in of_task.iter().chain(configured) {
             content = content.with_property(*property, record)?;
         }
         Ok(content)

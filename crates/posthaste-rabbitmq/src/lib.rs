@@ -4,6 +4,7 @@
 //! **Audience:** applications.
 
 mod baseline;
+mod celery;
 mod channel;
 mod connect;
 mod content;

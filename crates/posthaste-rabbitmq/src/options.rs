@@ -231,7 +231,8 @@ impl RabbitOptions {
         Ok(self)
     }
 
-    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    /// Sets the published id by a template, such as `billing:{message_id}`. Default: the idempotency key, or else the id.
+    /// With several outboxes, the default is `{outbox}:{message_id}`.
     ///
     /// # Errors
     /// The template is invalid, or has neither `{message_id}` nor `{id}`.
@@ -241,14 +242,15 @@ impl RabbitOptions {
     }
 
     /// Sets these properties from the headers of the same names, regardless of case, `-` and `_`. The headers are sent too.
-    /// A message with an invalid value is rejected. Default: none.
+    /// A message with an invalid value is rejected. Default: none. A Celery task always gets `correlation_id`, `priority`
+    /// and `reply_to`.
     pub fn header_properties(mut self, properties: impl IntoIterator<Item = HeaderProperty>) -> Self {
         self.header_properties = properties.into_iter().collect();
         self
     }
 
-    /// Sets whether headers keep the JSON types that a SQL producer stored, as Celery needs. A message with a value that
-    /// AMQP cannot carry is rejected. Default: `false`, which sends each value as a string.
+    /// Sets whether headers keep the JSON types that a SQL producer stored. A message with a value that AMQP cannot carry
+    /// is rejected. Default: `false`, which sends each value as a string. A Celery task always keeps its types.
     pub fn typed_headers(mut self, on: bool) -> Self {
         self.typed_headers = on;
         self

@@ -1,6 +1,6 @@
 //! AMQP properties from headers.
 
-use lapin::types::FieldTable;
+use lapin::types::{AMQPValue, FieldTable};
 use posthaste::FailureClass::Rejected;
 use posthaste::Record;
 use posthaste_rabbitmq::HeaderProperty::{CorrelationId, Expiration, Priority, ReplyTo};
@@ -88,6 +88,29 @@ async fn an_invalid_value_rejects_only_its_message() {
     .await;
     publish(&publisher, with_headers(&[("priority", "0"), ("Priority", "0")])).await.unwrap();
     assert_eq!(sandbox.take(&queue).await.len(), 1);
+}
+
+#[tokio::test]
+async fn only_a_celery_task_gets_types_and_properties_without_a_setting() {
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
+    let publisher = RabbitPublisher::start(sandbox.options()).unwrap();
+    for (headers, is_task) in [
+        (r#""task": "add", "id": "7", "lang": "py""#, true),
+        (r#""task": "add", "id": "7", "lang": "de", "argsrepr": "()""#, true),
+        (r#""task": "translate", "id": "7", "lang": "de""#, false),
+        (r#""id": "7", "lang": "py""#, false),
+    ] {
+        let mut record = record("r");
+        record.set_stored_headers(format!(r#"{{{headers}, "retries": 0, "priority": "3"}}"#).as_bytes());
+        publish(&publisher, record).await.unwrap();
+
+        let taken = sandbox.take(&queue).await;
+        let properties = &taken[0].delivery.properties;
+        let retries = &properties.headers().as_ref().unwrap().inner()["retries"];
+        let expected = if is_task { AMQPValue::LongInt(0) } else { AMQPValue::LongString("0".into()) };
+        assert_eq!((retries, *properties.priority()), (&expected, is_task.then_some(3)), "{headers}");
+    }
 }
 
 #[test]
