@@ -68,7 +68,7 @@ test("the inbox rows name the outbox, and do not depend on batches", () =>
     }
 
     const rows = await db.sql("SELECT consumer || '|' || message_id FROM outbox_inbox ORDER BY 1");
-    assert.deepEqual(rows, ["example/a_outbox|1.0 é%2E", "example/b_outbox|1.0 é%2E"]);
+    assert.deepEqual(rows, ["example/a_outbox|a_outbox:1.0 é%2E", "example/b_outbox|b_outbox:1.0 é%2E"]);
   }));
 
 test("the formats of a secret", () => {

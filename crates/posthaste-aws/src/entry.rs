@@ -31,10 +31,11 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Only an entry for a FIFO queue or topic has a `deduplication_id`.
     pub(crate) fn new(
         index: usize,
         record: &Record,
-        is_fifo: bool,
+        deduplication_id: Option<String>,
         listed: &AttributeHeaders,
     ) -> Result<Self, PublishError> {
         metadata::check_reserved(record, |name| {
@@ -56,8 +57,8 @@ impl Entry {
             id: index.to_string(),
             body,
             attributes: attributes(record, encoding, listed),
-            group_id: is_fifo.then(|| fifo_id(group())),
-            deduplication_id: is_fifo.then(|| fifo_id(metadata::deduplication_id(record))),
+            group_id: deduplication_id.is_some().then(|| fifo_id(group())),
+            deduplication_id: deduplication_id.map(fifo_id),
         })
     }
 
@@ -156,14 +157,13 @@ mod tests {
 
     #[test]
     fn only_fifo_entries_have_ids_and_a_record_without_a_key_has_its_own_group() {
-        let ids = |record: &Record, is_fifo| {
-            let entry = Entry::new(0, record, is_fifo, &AttributeHeaders::default()).unwrap();
+        let ids = |record: &Record, is_fifo: bool| {
+            let deduplication_id = is_fifo.then(|| record.id.to_string());
+            let entry = Entry::new(0, record, deduplication_id, &AttributeHeaders::default()).unwrap();
             (entry.group_id, entry.deduplication_id)
         };
         let keyed = record("7");
         let id = Some(keyed.id.to_string());
-        let paid = Record { idempotency_key: Some("paid".into()), ..keyed.clone() };
-        assert_eq!(ids(&paid, true).1, id, "another outbox can have the same idempotency key");
         assert_eq!(ids(&keyed, false), (None, None));
         assert_eq!(ids(&keyed, true), (Some("thing/7".into()), id.clone()));
         assert_eq!(ids(&Record { aggregate: Key::new("thing", ""), ..keyed }, true), (id.clone(), id));

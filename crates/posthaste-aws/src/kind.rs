@@ -30,6 +30,7 @@ const SETTINGS: &[Setting] = &[
     ("access_key_id", Type::Text),
     ("secret_access_key", Type::Secret),
     ("message_group", Type::Text),
+    ("deduplication_id", Type::Text),
     ("attribute_headers", Type::List),
     ("max_message_bytes", Type::Integer),
     ("proxy", Type::Secret),

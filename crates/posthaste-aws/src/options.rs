@@ -6,7 +6,7 @@ use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{check_limit, parse_endpoint, parse_region, parse_url};
 use posthaste_connect::watch_variable_or_home;
-use posthaste_connect::{Overrides, Parameters, Proxy, Secret, SetSome, Template, invalid};
+use posthaste_connect::{DeduplicationId, Overrides, Parameters, Proxy, Secret, SetSome, Template, invalid};
 
 use crate::attribute_headers::AttributeHeaders;
 use crate::resource::{Resource, region_in};
@@ -33,6 +33,7 @@ pub struct AwsOptions {
     pub(crate) profile_files: EnvConfigFiles,
     pub(crate) proxy: Option<Proxy>,
     pub(crate) message_group: Option<Template>,
+    pub(crate) deduplication_id: DeduplicationId,
     pub(crate) attribute_headers: AttributeHeaders,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
@@ -83,6 +84,7 @@ impl AwsOptions {
             profile_files,
             proxy: Proxy::take_from(&mut parameters)?,
             message_group: None,
+            deduplication_id: DeduplicationId::default(),
             attribute_headers: AttributeHeaders::default(),
             batching: BATCH_LIMITS,
             max_message_bytes: service.default_max_bytes,
@@ -93,6 +95,7 @@ impl AwsOptions {
             .try_set_some(parameters.take("endpoint").as_deref(), Self::endpoint)?
             .try_set_some(parameters.take("region").as_deref(), Self::region)?
             .try_set_some(parameters.take("message_group").as_deref(), Self::message_group)?
+            .try_set_some(parameters.take("deduplication_id").as_deref(), Self::deduplication_id)?
             .attribute_headers(parameters.take("attribute_headers").unwrap_or_default().split(','))?
             .try_set_some(parameters.take_integer("max_message_bytes")?, Self::max_message_bytes)?
             .try_set_some(parameters.take_integer("batch_size")?, Self::batch_size)?
@@ -149,6 +152,22 @@ impl AwsOptions {
         Ok(Self { message_group: Some(Template::parse("message_group", template.trim())?), ..self })
     }
 
+    /// Sets the deduplication id on a FIFO queue or topic by a [template](Template), such as `{message_id}`. Default: the
+    /// message's UUID.
+    ///
+    /// # Errors
+    /// As [`DeduplicationId::new`], or the queue or topic is not FIFO.
+    pub fn deduplication_id(self, template: &str) -> Result<Self, Error> {
+        let deduplication_id = DeduplicationId::new(template)?;
+        if !deduplication_id.is_default() && !self.resource.is_fifo() {
+            let noun = self.service.noun;
+            return Err(invalid(format!(
+                "deduplication_id is for a FIFO {noun}; a standard {noun} does not drop duplicates"
+            )));
+        }
+        Ok(Self { deduplication_id, ..self })
+    }
+
     /// Names the headers that are always attributes, such as `x-outbox-name`. A subscription filter cannot see the headers
     /// that do not fit into the ten attributes. Case is ignored. Default: none.
     ///
@@ -190,7 +209,8 @@ impl AwsOptions {
         Ok(self)
     }
 
-    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    /// Sets the published id by a template, such as `billing:{message_id}`. Default: the idempotency key, or else the id.
+    /// With several outboxes, the default is `{outbox}:{message_id}`.
     ///
     /// # Errors
     /// The template is invalid, or has neither `{message_id}` nor `{id}`.

@@ -141,7 +141,9 @@ pub(crate) fn encode(
     options: &AwsOptions,
 ) -> Result<Entry, PublishError> {
     let record = options.overrides.apply(record.clone())?;
-    let entry = Entry::new(index, &record, options.resource.is_fifo(), &options.attribute_headers)?
+    let deduplication_id =
+        options.resource.is_fifo().then(|| options.deduplication_id.of(&record)).transpose()?;
+    let entry = Entry::new(index, &record, deduplication_id, &options.attribute_headers)?
         .set_some(options.message_group.as_ref(), |entry, template| entry.in_group(template, &record));
 
     let size = entry.size();

@@ -21,6 +21,7 @@ mod connection_string;
 mod content_type;
 #[doc(hidden)]
 pub mod credentials;
+mod deduplication_id;
 mod encoding;
 mod endpoint;
 mod engine;
@@ -56,6 +57,7 @@ pub use cloud_events::CloudEvents;
 pub use connection_string::with_address;
 pub use connection_string::{ConnectionString, Host, with_database};
 pub use content_type::DefaultContentType;
+pub use deduplication_id::DeduplicationId;
 #[doc(hidden)]
 pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;

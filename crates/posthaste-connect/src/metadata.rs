@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use posthaste::{PublishError, Record};
 
-/// The idempotency key, or else the id. Consumers deduplicate by it and [`OUTBOX`].
+/// The id by which consumers deduplicate. See [`Overrides`](crate::Overrides).
 pub const MESSAGE_ID: &str = "x-outbox-message-id";
 /// The name of the outbox, if the relay has several. It is not reserved: a record's own value is sent instead.
 pub const OUTBOX: &str = "x-outbox-name";
@@ -42,22 +42,6 @@ pub fn headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
 /// [`OUTBOX`], if the record gets it.
 pub fn outbox(record: &Record) -> Option<Header<'_>> {
     record.outbox_if_several().filter(|_| !has_header(record, OUTBOX)).map(|name| (OUTBOX, name.into()))
-}
-
-/// An id for a broker that drops duplicates. It is the same at every attempt, and no other message has it.
-///
-/// An idempotency key is unique only within its outbox, and the id of an adopted row only within its table. With
-/// fan-out, the copies of a message that may [reach the same broker](Record::destination_if_shared) have different ids too.
-pub fn deduplication_id(record: &Record) -> String {
-    let id = match record.outbox_if_several() {
-        // A producer can choose the id, and a copy of a database has the same ones.
-        Some(outbox) => format!("{}:{}", record.id, percent_encode(outbox)),
-        None => record.id.to_string(),
-    };
-    match record.destination_if_shared() {
-        Some(destination) => format!("{id}@{destination}"),
-        None => id,
-    }
 }
 
 /// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has them.

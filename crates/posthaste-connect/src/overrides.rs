@@ -1,12 +1,17 @@
 //! What any destination can change about a record before it is published.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use posthaste::{Error, MAX_IDEMPOTENCY_KEY_BYTES, PublishError, Record};
 
 use crate::{DefaultContentType, Parameters, Template, invalid};
 
-/// The settings `default_content_type` and `message_id`. The default value changes no record.
+/// The default of `message_id` for [one of several outboxes](Record::outbox_if_several), which can use the same ids.
+static WITH_OUTBOX: LazyLock<Template> =
+    LazyLock::new(|| Template::within_text("message_id", "{outbox}:{message_id}"));
+
+/// The settings `default_content_type` and `message_id`. By default, a record changes only if its outbox is one of
+/// several. Its id then becomes `{outbox}:{message_id}`.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Overrides {
@@ -35,7 +40,7 @@ impl Overrides {
         Ok(())
     }
 
-    /// Sets the template of the published id. An empty string sets none.
+    /// Sets the template of the published id. An empty string gives the default.
     ///
     /// # Errors
     /// It is invalid, or gives different messages the same id.
@@ -61,7 +66,8 @@ impl Overrides {
     /// Rejects a record that lacks a header that `message_id` uses.
     pub fn apply(&self, record: Arc<Record>) -> Result<Arc<Record>, PublishError> {
         let mut record = self.content_type.apply(record);
-        if let Some(template) = &self.message_id {
+        let default = record.outbox_if_several().map(|_| &*WITH_OUTBOX);
+        if let Some(template) = self.message_id.as_ref().or(default) {
             let record = Arc::make_mut(&mut record);
             record.idempotency_key.take_if(|key| key.is_empty());
             let mut id = template.render(record)?;

@@ -180,6 +180,20 @@ impl Template {
         self.parts.iter().any(|part| matches!(part, Part::Id | Part::MessageId))
     }
 
+    /// Whether the template uses a header.
+    pub(crate) fn has_header(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Header(_)))
+    }
+
+    /// Whether the template uses the record's message id or one of its headers, and that value is empty.
+    pub(crate) fn has_empty_id_or_header(&self, record: &Record) -> bool {
+        self.parts.iter().any(|part| match part {
+            Part::MessageId => record.idempotency_key.as_deref() == Some(""),
+            Part::Header(name) => record.headers.get(name).is_some_and(String::is_empty),
+            _ => false,
+        })
+    }
+
     /// Fills in the placeholders.
     ///
     /// # Errors

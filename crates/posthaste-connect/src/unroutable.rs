@@ -1,6 +1,6 @@
 //! The failure class of a missing or forbidden topic, subject or stream.
 
-use posthaste::{FailureScope, PublishError, Record};
+use posthaste::{FailureScope, PublishError};
 
 use crate::Template;
 
@@ -19,14 +19,11 @@ impl UnroutablePolicy {
     }
 
     /// The error for a record that could not be routed to its target.
-    pub fn error(&self, _record: &Record, _target: &str, reason: String) -> PublishError {
+    pub fn error(&self, reason: String) -> PublishError {
         if self.has_one_target {
             PublishError::unavailable(reason)
         } else {
             PublishError::failed(reason).with_scope(FailureScope::Target)
         }
     }
-
-    /// Does nothing, because the relay keeps track of grace periods. Kept for compatibility.
-    pub fn published(&self, _record: &Record, _target: &str) {}
 }

@@ -157,7 +157,8 @@ impl HttpOptions {
         Ok(self)
     }
 
-    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    /// Sets the published id by a template, such as `billing:{message_id}`. Default: the idempotency key, or else the id.
+    /// With several outboxes, the default is `{outbox}:{message_id}`.
     ///
     /// # Errors
     /// The template is invalid, or has neither `{message_id}` nor `{id}`.

@@ -158,7 +158,7 @@ impl KafkaPublisher {
         if report.is_err_and(|code| BATCH_ERRORS.contains(&code)) {
             report = self.send(record, route, Batching::Off).await?;
         }
-        report.map_err(|code| self.classify(code, record, route))
+        report.map_err(|code| self.classify(code, route))
     }
 
     /// Fails if the partition is offline. It waits for a lookup only if the topic is new or was offline. The wait is
@@ -193,7 +193,7 @@ impl KafkaPublisher {
             Code::MessageSizeTooLarge => {
                 PublishError::rejected("message too large: it exceeds max_message_bytes")
             }
-            code => self.classify(code, record, route),
+            code => self.classify(code, route),
         })?;
 
         // Giving up frees the relay's slot. The record stays queued, so a leader that returns soon gets it twice.
@@ -212,9 +212,9 @@ impl KafkaPublisher {
         }
     }
 
-    fn classify(&self, code: Code, record: &Record, route: &Route) -> PublishError {
+    fn classify(&self, code: Code, route: &Route) -> PublishError {
         let topic = &route.name;
-        let unroutable = |reason| self.0.unroutable.error(record, topic, reason);
+        let unroutable = |reason| self.0.unroutable.error(reason);
         // The topic's settings, such as compaction or a schema, can cause these refusals for every message.
         let refused = || {
             PublishError::failed(format!("topic {topic:?} refused the message: {code}")).with_scope(Unknown)

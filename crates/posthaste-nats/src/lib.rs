@@ -16,11 +16,13 @@
 mod check;
 mod connection;
 mod credentials;
+mod interest;
 mod kind;
 mod lookup;
 mod message;
 mod options;
 mod publisher;
+mod streams;
 mod subject;
 
 pub use kind::KIND;

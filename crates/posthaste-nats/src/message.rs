@@ -26,12 +26,7 @@ pub(crate) fn headers(record: &Record, options: &NatsOptions) -> Result<HeaderMa
     })?;
 
     let mut headers = HeaderMap::new();
-    // With a single outbox the message id is sent unchanged, so that an idempotency key also deduplicates against
-    // messages that producers publish to NATS directly.
-    let is_own_id = record.outbox_if_several().is_none()
-        && record.destination_if_shared().is_none()
-        && !record.is_adopted();
-    let id = if is_own_id { record.message_id() } else { metadata::deduplication_id(record) };
+    let id = options.deduplication_id.of(record)?;
     headers.insert(NATS_MESSAGE_ID, header_value("Nats-Msg-Id", &id)?);
 
     for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {

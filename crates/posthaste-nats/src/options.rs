@@ -7,7 +7,8 @@ use posthaste::{Error, MAX_DELAY};
 use posthaste_connect::addresses::{lookup, share};
 use posthaste_connect::kind::TLS_VERIFICATION;
 use posthaste_connect::{
-    CloudEvents, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls, TlsOptions, invalid,
+    CloudEvents, DeduplicationId, Endpoint, Host, Overrides, Parameters, Secret, SetSome, Template, Tls,
+    TlsOptions, invalid,
 };
 use tokio::time::timeout;
 
@@ -25,6 +26,7 @@ pub struct NatsOptions {
     pub(crate) tls: Option<Tls>,
     pub(crate) tls_first: bool,
     pub(crate) subject: Template,
+    pub(crate) deduplication_id: DeduplicationId,
     pub(crate) domain: Option<String>,
     pub(crate) inbox_prefix: String,
     pub(crate) cloud_events: Option<CloudEvents>,
@@ -87,6 +89,7 @@ impl NatsOptions {
             tls: None,
             tls_first,
             subject,
+            deduplication_id: DeduplicationId::default(),
             domain: None,
             inbox_prefix: "_INBOX".into(),
             cloud_events: CloudEvents::take_from(&mut parameters)?,
@@ -96,6 +99,7 @@ impl NatsOptions {
         };
         let options = defaults
             .try_set_some(TlsOptions::take_with_verification(&mut parameters, uses_tls)?, Self::tls)?
+            .try_set_some(parameters.take("deduplication_id").as_deref(), Self::deduplication_id)?
             .try_set_some(parameters.take("domain"), Self::domain)?
             .try_set_some(parameters.take("inbox_prefix"), Self::inbox_prefix)?;
         parameters.deny_unknown("docs/nats.md")?;
@@ -192,13 +196,22 @@ impl NatsOptions {
         Ok(self)
     }
 
-    /// Sets the published id by a template, such as `{outbox}:{message_id}`. Default: the idempotency key, or else the id.
+    /// Sets the published id by a template, such as `billing:{message_id}`. Default: the idempotency key, or else the id.
+    /// With several outboxes, the default is `{outbox}:{message_id}`.
     ///
     /// # Errors
     /// The template is invalid, or has neither `{message_id}` nor `{id}`.
     pub fn message_id(mut self, template: &str) -> Result<Self, Error> {
         self.overrides.set_message_id(template)?;
         Ok(self)
+    }
+
+    /// Sets `Nats-Msg-Id` by a [template](Template), such as `{message_id}`. Default: the message's UUID.
+    ///
+    /// # Errors
+    /// As [`DeduplicationId::new`].
+    pub fn deduplication_id(self, template: &str) -> Result<Self, Error> {
+        Ok(Self { deduplication_id: DeduplicationId::new(template)?, ..self })
     }
 
     /// Limits one publish, from connecting to the acknowledgement. Default: 8 s.

@@ -13,10 +13,12 @@ use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, TraceAdd
 use posthaste_connect::{Host, LazyConnection, TargetNames, UnroutablePolicy};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::check::StreamCheck;
+use crate::check::check_streams;
 use crate::connection::{Connection, NoReply};
-use crate::lookup::{Lookup, Stream};
+use crate::interest::{Interest, Verdict};
+use crate::lookup::{Blocker, Lookup, Stream};
 use crate::options::DEFAULT_PORT;
+use crate::streams::Api;
 use crate::subject::pattern_of;
 use crate::{NatsOptions, message};
 
@@ -27,7 +29,8 @@ const SLOW_RETRY_DELAY: Duration = Duration::from_secs(3);
 const LOOKUP_DELAY: Duration = Duration::from_secs(1);
 
 /// Publishes records to NATS JetStream. A record is published once a stream has acknowledged it, or has recognized its
-/// `Nats-Msg-Id` as that of a stored message. Clones share one connection.
+/// `Nats-Msg-Id` as that of a stored message. It is not sent while the stream would drop it for lack of a consumer.
+/// Clones share one connection.
 ///
 /// # Cancel safety
 /// A dropped publish may still be stored. It does not affect others.
@@ -38,6 +41,7 @@ struct Shared {
     options: NatsOptions,
     connection: LazyConnection<Connection>,
     lookup: Lookup,
+    interest: Interest,
     unroutable: UnroutablePolicy,
     targets: TargetNames,
 }
@@ -46,9 +50,11 @@ impl NatsPublisher {
     /// Creates a publisher, which connects on first use. It does not create streams.
     pub fn new(options: NatsOptions) -> Self {
         let lookup = Lookup::new(&options);
+        let interest = Interest::new(options.publish_timeout);
         let unroutable = UnroutablePolicy::new(&options.subject);
         let targets = TargetNames::new(options.subject.clone(), String::push_str);
-        Self(Arc::new(Shared { options, connection: LazyConnection::default(), lookup, unroutable, targets }))
+        let connection = LazyConnection::default();
+        Self(Arc::new(Shared { options, connection, lookup, interest, unroutable, targets }))
     }
 
     /// Checks the connection and the login. If the user may list streams, it also checks that JetStream is running
@@ -73,8 +79,13 @@ impl NatsPublisher {
                 }
                 (Stream::Unknown(blocker), _) => {
                     let (cause, fix) = lookup.explain(blocker);
-                    let message = format!("cannot verify that a stream captures the subject: {cause}");
-                    Ok(vec![Finding::info("destination", message, fix)])
+                    let message = format!(
+                        "cannot verify that a stream captures the subject and keeps the messages: {cause}"
+                    );
+                    Ok(vec![match blocker {
+                        Blocker::Permission => Finding::error("destination", message, fix),
+                        Blocker::LeafNode => Finding::info("destination", message, fix),
+                    }])
                 }
                 _ => Ok(Vec::new()),
             }
@@ -89,11 +100,17 @@ impl NatsPublisher {
     async fn deliver(
         &self,
         connection: &Connection,
-        record: &Record,
         subject: &str,
         request: Request,
     ) -> Result<(), PublishError> {
-        let unroutable = |reason| self.0.unroutable.error(record, subject, reason);
+        let unroutable = |reason| self.0.unroutable.error(reason);
+        let verdict = self.0.interest.check(Api { connection, lookup: &self.0.lookup }, subject).await?;
+        if let Verdict::Dropped(stream) = &verdict {
+            return Err(unroutable(format!(
+                "stream {stream:?} has interest retention and no consumer for subject {subject:?}"
+            )));
+        }
+
         let look_up = || Box::pin(self.0.lookup.stream(connection, subject));
         let reply = tokio::select! {
             biased;
@@ -105,6 +122,7 @@ impl NatsPublisher {
         let cause = match reply {
             Ok(Response::Ok(ack)) if !ack.stream.is_empty() => {
                 self.0.lookup.acknowledged_by(&ack.domain);
+                self.0.interest.acknowledged(&verdict);
                 return check_sequence(&ack);
             }
             Ok(Response::Err { error }) if error.error_code() == ErrorCode::STREAM_SEALED => {
@@ -156,7 +174,7 @@ impl Publisher for NatsPublisher {
 
         let connection =
             timeout_at(deadline, self.connection()).await.map_err(|_| self.timeout_error())??;
-        let result = match timeout_at(deadline, self.deliver(&connection, &record, &subject, request)).await {
+        let result = match timeout_at(deadline, self.deliver(&connection, &subject, request)).await {
             Ok(result) => result,
             Err(_) if connection.is_connected() => {
                 let reason = format!("timed out waiting for NATS to acknowledge subject {subject:?}");
@@ -188,7 +206,7 @@ impl Publisher for NatsPublisher {
         let check = async {
             let connection = self.connection().await.ok()?;
             let pattern = &pattern_of(&options.subject);
-            Some(StreamCheck { connection: &connection, lookup, pattern }.findings().await)
+            Some(check_streams(Api { connection: &connection, lookup }, pattern).await)
         };
         findings.extend(timeout(options.publish_timeout / 2, check).await.ok().flatten().unwrap_or_default());
         Ok(findings)

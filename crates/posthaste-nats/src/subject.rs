@@ -42,3 +42,65 @@ pub(crate) fn overlap(first: &str, second: &str) -> bool {
         }
     }
 }
+
+/// A pattern for the subjects under which a stream's transform stores those of `pattern`. `None` if it leaves them
+/// unchanged. An empty `source` matches every subject.
+pub(crate) fn transformed(pattern: &str, source: &str, destination: &str) -> Option<String> {
+    let source = if source.is_empty() { ">" } else { source };
+    if destination.is_empty() || !overlap(pattern, source) {
+        return None;
+    }
+    // Only some of its subjects may be transformed.
+    if pattern.contains(['*', '>']) {
+        return Some(">".to_owned());
+    }
+
+    let tokens: Vec<_> = pattern.split('.').collect();
+    let pairs = source.split('.').zip(&tokens);
+    let wildcards: Vec<_> = pairs.filter(|(wanted, _)| *wanted == "*").map(|(_, token)| *token).collect();
+
+    let mut result = Vec::new();
+    for token in destination.split('.') {
+        let function = token.replace(' ', "").to_ascii_lowercase();
+        if let Some(value) = wildcard_index(&function).and_then(|index| wildcards.get(index)) {
+            result.push(*value);
+        } else if token == ">" {
+            result.extend(tokens.iter().skip(source.matches('.').count()));
+        } else if function.starts_with("{{partition(") {
+            result.push("*");
+        } else if function.starts_with("{{") {
+            // Other functions can give several tokens.
+            result.push(">");
+            break;
+        } else {
+            result.push(token);
+        }
+    }
+    Some(result.join("."))
+}
+
+/// The index, from 0, of the wildcard that `$1` or `{{wildcard(1)}}` stands for.
+fn wildcard_index(token: &str) -> Option<usize> {
+    let number =
+        token.strip_prefix('$').or_else(|| token.strip_prefix("{{wildcard(")?.strip_suffix(")}}"))?;
+    number.parse::<usize>().ok()?.checked_sub(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transform_gives_a_pattern_for_the_stored_subject() {
+        for (source, destination, expected) in [
+            ("other.>", "new.>", None),
+            ("", "new.>", Some("new.a.b.c")),
+            ("a.>", "new.>", Some("new.b.c")),
+            ("a.*.*", "new.{{ Wildcard(2) }}.$1", Some("new.c.b")),
+            ("a.*.c", "new.{{partition(4,1)}}.end", Some("new.*.end")),
+            ("a.*.c", "new.{{split(1,-)}}.end", Some("new.>")),
+        ] {
+            assert_eq!(transformed("a.b.c", source, destination).as_deref(), expected, "{destination}");
+        }
+    }
+}

@@ -143,7 +143,7 @@ impl Appender<'_> {
 
     fn unroutable(&self, entry: &Entry, cause: &str) -> PublishError {
         let stream = &entry.stream;
-        self.unroutable.error(&entry.record, stream, format!("stream {stream:?}: {cause}"))
+        self.unroutable.error(format!("stream {stream:?}: {cause}"))
     }
 }
 

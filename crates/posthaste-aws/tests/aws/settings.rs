@@ -38,6 +38,8 @@ fn errors_name_the_cause_and_no_secret() {
         ("sqs://q?batch_linger=soon", "batch_linger must be"),
         ("sqs://q?max_message_bytes=1048577", "from 1 to 1048576"),
         ("sqs://q.fifo?message_group={outbox}", "message_group is for a standard queue"),
+        ("sqs://q?deduplication_id={id}", "deduplication_id is for a FIFO queue"),
+        ("sqs://q.fifo?deduplication_id={outbox}", "deduplication_id must contain"),
         ("sqs://q?message_group=true", "takes a template"),
         ("sqs://q?message_group={tenant}", "unknown field"),
         ("sqs://q?attribute_headers=a,b,c,d,e,f,g,h,i,j", "at most 9 names"),

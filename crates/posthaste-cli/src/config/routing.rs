@@ -129,7 +129,21 @@ impl Routing {
     /// The destinations' templates for the ids that they send.
     pub(crate) fn message_id_templates(&self) -> Vec<String> {
         let all = self.destinations.iter().chain(&self.unnamed);
-        all.filter_map(|destination| Some(destination.sources.get("message_id")?.text.clone())).collect()
+        let mut templates = Vec::new();
+        for destination in all {
+            let template =
+                |key| Some(destination.sources.get(key)?.text.trim()).filter(|text| !text.is_empty());
+            let message_id = template("message_id");
+            templates.extend(message_id.map(str::to_owned));
+
+            let Some(deduplication_id) = template("deduplication_id") else { continue };
+            // The default of `message_id` depends on the number of outboxes.
+            for inner in message_id.map_or(vec!["{message_id}", "{outbox}:{message_id}"], |set| vec![set]) {
+                let base = deduplication_id.replace("{message_id}", inner);
+                templates.extend(["", "@*", "#*"].map(|suffix| format!("{base}{suffix}")));
+            }
+        }
+        templates
     }
 
     /// The variables of all destinations.

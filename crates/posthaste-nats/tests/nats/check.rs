@@ -1,15 +1,12 @@
 //! What `doctor` finds in the settings of a stream.
 
-use async_nats::jetstream::consumer::pull;
 use async_nats::jetstream::stream::{Config, RetentionPolicy};
 use posthaste::{Publisher, Severity};
 use posthaste_testkit::broker::Broker;
+use posthaste_testkit::record;
 
+use crate::interest::{consumer, interest};
 use crate::server::{Server, publisher};
-
-fn interest() -> Config {
-    Config { retention: RetentionPolicy::Interest, ..Config::default() }
-}
 
 async fn warnings(server: &Server, subject: &str) -> Vec<String> {
     let findings = publisher(&server.url(&format!("subject={subject}"))).diagnose().await.unwrap();
@@ -34,11 +31,6 @@ async fn a_stream_that_keeps_messages_only_for_its_consumers_needs_one_for_the_s
         assert_eq!(warnings(&server, subject).await, [""; 0], "{subject}");
     }
 
-    let consumer = |name: &str, filter: &str| pull::Config {
-        durable_name: Some(name.into()),
-        filter_subject: filter.into(),
-        ..pull::Config::default()
-    };
     stream.create_consumer(consumer("refunds", "shop.refund.*")).await.unwrap();
     for (subject, count) in [("shop.paid", 1), ("shop.refund", 1), ("shop.refund.due", 0), (subjects[1], 0)] {
         assert_eq!(warnings(&server, subject).await.len(), count, "{subject}");
@@ -65,15 +57,23 @@ async fn a_stream_that_confirms_nothing_is_reported() {
 }
 
 #[tokio::test]
-async fn a_user_who_may_not_read_the_settings_passes_the_check() {
+async fn a_user_who_may_not_look_up_streams_publishes_but_fails_the_check() {
     let server = Server::start().await;
-    server.create_stream("shop", interest()).await;
-    let permissions = r#"publish: ["shop", "$JS.API.STREAM.NAMES"], subscribe: "_INBOX.>""#;
-    let user = format!("user: relay, password: p, permissions: {{ {permissions} }}");
-    server.configure(&format!("authorization {{ timeout: 100, users: [{{ {user} }}] }}")).await;
+    let stream = server.create_stream("shop", interest()).await;
+    stream.create_consumer(consumer("all", "")).await.unwrap();
 
-    let findings = publisher(&server.url("subject=shop&user=relay&password=p")).diagnose().await.unwrap();
-    let [finding] = &findings[..] else { panic!("{findings:?}") };
-    assert_eq!(finding.severity, Severity::Info);
-    assert!(format!("{finding:?}").contains("$JS.API.STREAM.INFO.shop"), "{finding:?}");
+    let mut allowed = vec!["shop"];
+    for missing in ["$JS.API.STREAM.NAMES", "$JS.API.STREAM.INFO.shop", "$JS.API.CONSUMER.LIST.shop"] {
+        let permissions = format!(r#"publish: {allowed:?}, subscribe: "_INBOX.>""#);
+        let user = format!("user: relay, password: p, permissions: {{ {permissions} }}");
+        server.configure(&format!("authorization {{ timeout: 100, users: [{{ {user} }}] }}")).await;
+
+        let publisher = publisher(&server.url("subject=shop&user=relay&password=p"));
+        publisher.publish(record("r").into()).await.unwrap();
+        let findings = publisher.diagnose().await.unwrap();
+        let [finding] = &findings[..] else { panic!("{findings:?}") };
+        assert_eq!(finding.severity, Severity::Error);
+        assert!(format!("{finding:?}").contains(missing), "{finding:?}");
+        allowed.push(missing);
+    }
 }

@@ -4,6 +4,7 @@
 mod acknowledgements;
 mod check;
 mod failures;
+mod interest;
 mod security;
 mod server;
 mod settings;

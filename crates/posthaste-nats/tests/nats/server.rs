@@ -120,7 +120,7 @@ impl Broker for Server {
                 .iter()
                 .map(|(name, values)| (name.to_string(), values[0].to_string()))
                 .collect();
-            assert_eq!(headers.remove("Nats-Msg-Id").unwrap(), headers["x-outbox-message-id"]);
+            headers.remove("Nats-Msg-Id").unwrap();
             let is_tombstone = message.payload.is_empty() && headers.contains_key("x-outbox-tombstone");
             arrived.push(arrival(headers, (!is_tombstone).then_some(message.payload)));
         }

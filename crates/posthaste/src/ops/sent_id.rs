@@ -10,10 +10,11 @@ use super::operations::Operations;
 use super::search::page::{Search, SearchPage};
 use crate::{Error, Glob, MessageId, MessageInfo};
 
-/// The template that the manual recommends, which is therefore tried without a configuration.
+/// The default template of a relay with many outboxes.
 const USUAL_TEMPLATE: &str = "{outbox}:{message_id}";
-/// The ids by which a broker drops duplicates.
-const DEDUPLICATION_TEMPLATES: [&str; 4] = ["{id}", "{id}:{outbox}", "{id}@*", "{id}:*@*"];
+/// The ids by which a broker drops duplicates. A destination follows `@`, and a replay follows `#`.
+const DEDUPLICATION_TEMPLATES: [&str; 6] =
+    ["{id}", "{id}:{outbox}", "{id}@*", "{id}:*@*", "{id}#*", "{id}:*#*"];
 /// Each possible key can cost a scan.
 const MAX_KEYS: usize = 8;
 /// No publisher sends a longer id.
@@ -26,7 +27,7 @@ pub struct SentIds {
 }
 
 impl SentIds {
-    /// `templates` are the values of the destinations' `message_id`.
+    /// `templates` are the forms of the ids that the destinations' settings choose.
     pub fn new(outbox: &str, templates: &[String]) -> Self {
         let all = templates
             .iter()

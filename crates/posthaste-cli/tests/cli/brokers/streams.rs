@@ -1,13 +1,15 @@
 //! The binary with Kafka, NATS JetStream and Redis Streams.
 
 mod branches;
+mod ids;
 mod rotation;
 
 use posthaste_test_macros::{needs, tier};
 use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};
 use posthaste_testkit::reserve_port;
 
-use crate::no_server::identity::{drain, tenants};
+#[cfg(feature = "kafka")]
+use crate::no_server::identity::tenants;
 use crate::support::{Fixture, numbered_lines};
 
 const DRAIN: [&str; 6] = ["relay", "--drain", "--fail-fast", "--publish-timeout=100s", "--lease=5m", "--to"];
@@ -126,70 +128,6 @@ pub(crate) async fn start_nats() -> (ServerProcess, async_nats::jetstream::strea
         async_nats::jetstream::stream::Config { name: "e".to_owned(), subjects, ..Default::default() };
     let stream = jetstream.create_stream(config).await.unwrap();
     (server, stream, format!("nats://{address}?subject=e"))
-}
-
-#[needs(own_nats)]
-#[tokio::test(flavor = "multi_thread")]
-async fn nats_keeps_the_copy_for_each_destination_and_drops_a_repeat() {
-    let (_server, mut stream, url) = start_nats().await;
-    let second = format!("{url}.two");
-
-    // Without another destination on NATS, the id is that of an outbox without branches.
-    for (second, options, copies) in [
-        (&*second, &["--serve=a,b"][..], 2),
-        (&second, &["--serve=a", "--serve=b"], 2),
-        ("null", &["--serve=a,b"], 1),
-    ] {
-        stream.purge().await.unwrap();
-        let fixture = Fixture::new();
-        fixture.ok(&["migrate", "--add-branch=a,b"]);
-        let id = fixture.enqueue_one(&["--event-type=e", "--idempotency-key=paid"]);
-        let a = format!("--set=destinations.a.to={url}.one");
-        let b = format!("--set=destinations.b.to={second}");
-        for _ in 0..2 {
-            for serve in options {
-                fixture.ok(&[&DRAIN[..5], &["--route=*=a,b", &a, &b, serve]].concat());
-            }
-            assert_eq!(stream.info().await.unwrap().state.messages, copies, "{second} {options:?}");
-            fixture.ok(&["replay", "--all", "--yes"]);
-        }
-
-        let headers = stream.get_last_raw_message_by_subject("e.one").await.unwrap().headers;
-        let expected = if copies == 1 { "paid".to_owned() } else { format!("{id}@a") };
-        assert_eq!(headers.get("Nats-Msg-Id").unwrap().as_str(), expected);
-        assert_eq!(headers.get("x-outbox-message-id").unwrap().as_str(), "paid");
-    }
-}
-
-#[needs(own_nats)]
-#[tokio::test(flavor = "multi_thread")]
-async fn nats_keeps_equal_ids_of_other_outboxes_and_drops_a_repeat() {
-    let (_server, mut stream, url) = start_nats().await;
-    let lines = r#"{"event_type":"e","idempotency_key":"paid"}
-        {"event_type":"e","id":"0193a0c0-0000-7000-8000-000000000001"}"#;
-
-    drain(&tenants(lines), &url, &["--table=a_outbox"]);
-    let ids = [stream.get_raw_message(1).await.unwrap(), stream.get_raw_message(2).await.unwrap()]
-        .map(|message| message.headers.get("Nats-Msg-Id").unwrap().to_string());
-    assert!(ids.contains(&"paid".to_owned()), "{ids:?}");
-
-    let fixture = tenants(lines);
-    drain(&fixture, &url, &["--outboxes=*_outbox"]);
-    assert_eq!(stream.info().await.unwrap().state.messages, 6);
-    fixture.ok(&["replay", "--all", "--yes", "--table=a_outbox"]);
-    drain(&fixture, &url, &["--outboxes=*_outbox"]);
-    assert_eq!(stream.info().await.unwrap().state.messages, 6, "a repeat has the same id");
-
-    for _ in 0..2 {
-        let fixture = Fixture::new();
-        let table = "CREATE TABLE events (id INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT, body TEXT);
-                     INSERT INTO events (topic, body) VALUES ('e', '{}')";
-        rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(table).unwrap();
-        let columns = ["--id-column=id", "--event-type-column=topic", "--payload-column=body"];
-        fixture.ok(&[&["adopt", "--from=events", "--backlog", "--yes"], &columns[..]].concat());
-        drain(&fixture, &url, &[]);
-    }
-    assert_eq!(stream.info().await.unwrap().state.messages, 8, "both adopted rows have the id 1");
 }
 
 #[needs(own_redis)]

@@ -88,7 +88,7 @@ fn the_inbox_rows_name_the_outbox_and_do_not_depend_on_batches() {
     }
 
     let first = fixture.value("SELECT min(consumer || ' ' || message_id) FROM outbox_inbox");
-    assert_eq!(first, format!("{consumer}/a_outbox 1.0 é%2E"));
+    assert_eq!(first, format!("{consumer}/a_outbox a_outbox:1.0 é%2E"));
 }
 
 /// The headers of a request from 2021.

@@ -4,7 +4,7 @@ use posthaste_test_support::Receiver;
 
 use crate::support::Fixture;
 
-const PAID: &str = r#"{"event_type":"paid","idempotency_key":"invoice-1-paid"}"#;
+const PAID: &str = r#"{"event_type":"paid","idempotency_key":"paid-1"}"#;
 
 /// The outboxes `a_outbox` and `b_outbox`, which both have these messages.
 pub(crate) fn tenants(lines: &str) -> Fixture {
@@ -38,12 +38,13 @@ fn received(lines: &str, arguments: &[&str], names: &[&str]) -> Vec<String> {
 fn only_a_relay_with_several_outboxes_names_them() {
     let own = r#"{"event_type":"paid","idempotency_key":"k","headers":{"X-Outbox-Name":"own"}}"#;
     for (lines, arguments, expected) in [
-        (PAID, &["--outboxes=*_outbox"][..], &["a_outbox invoice-1-paid", "b_outbox invoice-1-paid"][..]),
-        (PAID, &["--outboxes=a_*"], &["a_outbox invoice-1-paid"]),
-        (PAID, &["--outboxes=*_outbox", "--outbox=b_outbox"], &["b_outbox invoice-1-paid"]),
-        (PAID, &["--table=a_outbox"], &["- invoice-1-paid"]),
-        (PAID, &["--outboxes=a_*", "--set=headers.x-outbox-name=set"], &["set invoice-1-paid"]),
-        (own, &["--outboxes=a_*"], &["own k"]),
+        (PAID, &["--outboxes=*_outbox"][..], &["a_outbox a_outbox:paid-1", "b_outbox b_outbox:paid-1"][..]),
+        (PAID, &["--outboxes=a_*"], &["a_outbox a_outbox:paid-1"]),
+        (PAID, &["--outboxes=*_outbox", "--outbox=b_outbox"], &["b_outbox b_outbox:paid-1"]),
+        (PAID, &["--outboxes=a_*", "--set=message_id={message_id}"], &["a_outbox paid-1"]),
+        (PAID, &["--table=a_outbox"], &["- paid-1"]),
+        (PAID, &["--outboxes=a_*", "--set=headers.x-outbox-name=set"], &["set a_outbox:paid-1"]),
+        (own, &["--outboxes=a_*"], &["own a_outbox:k"]),
         (own, &["--table=a_outbox"], &["own k"]),
     ] {
         assert_eq!(received(lines, arguments, &["x-outbox-name", "webhook-id"]), expected, "{arguments:?}");
@@ -54,15 +55,12 @@ fn only_a_relay_with_several_outboxes_names_them() {
 fn templates_set_the_published_id_and_header_values() {
     let arguments = [
         "--outboxes=*_outbox",
-        "--set=message_id={outbox}:{message_id}",
+        "--set=message_id={message_id}/{outbox}",
         r#"--set=headers.tenant={"name":"{outbox}"}"#,
         "--set=headers.text={{outbox}}{unknown}{",
     ];
-    let expected = |name| {
-        format!(
-            r#"{name}:invoice-1-paid {name}:invoice-1-paid {{"name":"{name}"}} {{{{outbox}}}}{{unknown}}{{"#
-        )
-    };
+    let expected =
+        |name| format!(r#"paid-1/{name} paid-1/{name} {{"name":"{name}"}} {{{{outbox}}}}{{unknown}}{{"#);
     let names = ["webhook-id", "x-outbox-message-id", "tenant", "text"];
     assert_eq!(received(PAID, &arguments, &names), ["a_outbox", "b_outbox"].map(expected));
     Fixture::new()
@@ -79,8 +77,7 @@ fn a_batch_names_its_outbox_and_ends_where_a_configured_header_changes() {
     };
     let lines = [(1, "new"), (2, "new"), (3, "ü\\n")].map(line).join("\n");
     let (fixture, receiver) = (tenants(&lines), Receiver::new());
-    let settings =
-        ["--set=batch_size=10", "--set=headers.kind={event_type}", "--set=message_id={outbox}:{message_id}"];
+    let settings = ["--set=batch_size=10", "--set=headers.kind={event_type}"];
     drain(&fixture, &receiver.url("/"), &[&["--outboxes=*_outbox"], &settings[..]].concat());
     let mut seen = Vec::new();
     for request in receiver.requests() {

@@ -37,9 +37,22 @@ fn every_id_of_a_webhook_leads_to_its_message() {
 fn a_broker_s_id_is_found_and_a_similar_key_is_not() {
     let fixture = Fixture::new();
     let id = enqueue(&fixture, "7");
-    assert_eq!(fixture.show(&format!("{id}:shop@audit"))["id"], id);
+    for suffix in [":shop@audit", "#41", ":shop#41", "@audit#41", ":shop@audit#41"] {
+        assert_eq!(fixture.show(&format!("{id}{suffix}"))["id"], id);
+    }
     assert_eq!(fixture.show("outbox:7")["id"], id);
     fixture.run(&["show", "refund:7"]).failed_with(1, &["no matching message"]);
+}
+
+#[test]
+fn a_chosen_deduplication_id_is_found() {
+    let fixture = Fixture::new();
+    let id = enqueue(&fixture, "7");
+    let destination = "to = 'nats://127.0.0.1:1?subject=e'\ndeduplication_id = 'shop-{message_id}'";
+    let config = fixture.file("relay.toml", format!("[destinations.main]\n{destination}"));
+    for sent in ["shop-7", "shop-7#41", "shop-7@main#41"] {
+        assert_eq!(json_lines(&fixture.ok(&["show", sent, "--json", "--config", &config]))[0]["id"], id);
+    }
 }
 
 #[test]

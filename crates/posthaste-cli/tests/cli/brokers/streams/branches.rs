@@ -6,6 +6,7 @@ use posthaste_test_macros::needs;
 use posthaste_testkit::broker::ServerProcess;
 use tokio::runtime::Runtime;
 
+use super::ids::take_ids;
 use super::{DRAIN, start_nats};
 use crate::support::{Engine, Fixture, sql_at};
 
@@ -26,9 +27,8 @@ impl Broker {
         Self { _server: server, stream, url, runtime }
     }
 
-    /// Empties the stream, and returns the number of messages that it had.
-    fn take_count(&self) -> u64 {
-        self.runtime.block_on(async { self.stream.purge().await }).unwrap().purged
+    fn take_ids(&self) -> Vec<String> {
+        self.runtime.block_on(take_ids(&self.stream))
     }
 
     fn drain(&self, fixture: &Fixture, outbox: &str, destination: &str, options: &[&str]) {
@@ -59,7 +59,7 @@ fn each_drained_branch_reaches_the_stream() {
         for destination in DESTINATIONS {
             broker.drain(&fixture, "outbox", destination, &[]);
         }
-        assert_eq!(broker.take_count(), 2, "{is_outbox_gone}");
+        assert_eq!(broker.take_ids().len(), 2, "{is_outbox_gone}");
     }
 }
 
@@ -76,10 +76,15 @@ fn a_drain_repeats_the_ids_of_the_fan_out_relay() {
         ] {
             let table = format!("--table={outbox}");
             publish_and_replay(&fixture, outbox, [&broker.url, second], pattern.unwrap_or(&table));
+            let first = broker.take_ids();
+            assert_eq!(first.len(), copies, "{outbox} in {}", fixture.url());
+
             for destination in &DESTINATIONS[..copies] {
                 broker.drain(&fixture, outbox, destination, pattern.as_slice());
             }
-            assert_eq!(broker.take_count(), copies as u64, "{outbox} in {}", fixture.url());
+            let replayed = broker.take_ids();
+            let without_replay: Vec<_> = replayed.iter().map(|id| id.rsplit_once('#').unwrap().0).collect();
+            assert_eq!(without_replay, first, "{outbox} in {}", fixture.url());
         }
     }
 }

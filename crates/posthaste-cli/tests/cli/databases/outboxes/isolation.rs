@@ -36,7 +36,7 @@ fn a_new_tenant_does_not_get_the_buffered_messages_of_an_old_one(mut tenants: Te
     until("that has expired", || SystemClock.now() > stopped_at + Duration::from_millis(300));
     receiver.start();
     relay.process.signal("CONT");
-    let is_new = |request: &Request| request.headers["webhook-id"] == id.trim();
+    let is_new = |request: &Request| request.headers["webhook-id"].ends_with(id.trim());
     until("the new message is published", || receiver.requests().iter().any(is_new));
     relay.until_metric(&queued, 0.0);
     // Up to two probes were in flight when the relay was stopped.

@@ -9,23 +9,41 @@ pub(super) struct Case {
     outboxes: &'static [(&'static str, &'static [&'static str])],
     /// The start of the configuration file.
     configuration: &'static str,
+    /// Keys of the destination.
+    settings: &'static str,
 }
+
+/// The upgrade step that keeps the ids of 0.1.8 with several outboxes. That release sent what these cases have recorded.
+pub(super) const PIN: &str = "message_id = '{message_id}'";
 
 pub(super) const SEVERAL: &str = "database.outboxes = ['*_outbox']";
 pub(super) const POSITIONS: &str = "database.outboxes = ['*_outbox']\nrelay.send_position = true";
 
 pub(super) const CASES: &[Case] = &[
-    Case { name: "one outbox", outboxes: &[("outbox", ALL)], configuration: "" },
+    Case { name: "one outbox", outboxes: &[("outbox", ALL)], configuration: "", settings: "" },
     Case {
         name: "several outboxes",
         outboxes: &[("a_outbox", ALL), ("b_outbox", &[JSON])],
         configuration: SEVERAL,
+        settings: PIN,
     },
-    Case { name: "positions", outboxes: &[("a_outbox", &[JSON, CROWDED])], configuration: POSITIONS },
+    Case {
+        name: "positions",
+        outboxes: &[("a_outbox", &[JSON, CROWDED])],
+        configuration: POSITIONS,
+        settings: PIN,
+    },
     Case {
         name: "fan-out",
         outboxes: &[("outbox", &[JSON])],
         configuration: "destinations.other.to = 'null'\nroutes = [{ to = ['wire', 'other'] }]",
+        settings: "",
+    },
+    Case {
+        name: "several outboxes, default ids",
+        outboxes: &[("a_outbox", &[JSON]), ("b_outbox", &[JSON])],
+        configuration: SEVERAL,
+        settings: "",
     },
 ];
 
@@ -51,7 +69,7 @@ impl Case {
         for (table, rows) in self.outboxes {
             fill(&fixture, table, rows);
         }
-        drain(&fixture, self.configuration, url, settings)
+        drain(&fixture, self.configuration, url, &format!("{}\n{settings}", self.settings))
     }
 }
 

@@ -7,7 +7,7 @@ use posthaste_test_macros::needs;
 use posthaste_testkit::broker::{Emulated, Received};
 use serde_json::json;
 
-use super::cases::{POSITIONS, SEVERAL, drain, fill};
+use super::cases::{PIN, POSITIONS, SEVERAL, drain, fill};
 use super::{check, escaped};
 use crate::support::Fixture;
 
@@ -55,6 +55,25 @@ async fn pubsub() {
     check_service("pubsub", "").await;
 }
 
+#[needs(emulators)]
+#[tokio::test]
+async fn a_fifo_queue_or_topic_gets_each_replay_and_the_chosen_id() {
+    for service in ["sqs", "sns"] {
+        let fixture = Fixture::bare();
+        let (emulated, url) = create(service, ".fifo").await;
+        fill(&fixture, "outbox", &["'e', 't', 'k', 'paid', NULL, 'text', NULL"]);
+        for _ in 0..3 {
+            drain(&fixture, "", &url, "deduplication_id = 'shop:{message_id}'");
+            fixture.ok(&["replay", "--all", "--yes"]);
+        }
+
+        let messages = emulated.received().await;
+        let ids: Vec<_> = messages.iter().map(|message| message.raw[":deduplication"].as_str()).collect();
+        let ["shop:paid", first, second] = ids[..] else { panic!("{service}: {ids:?}") };
+        assert!(first != second && [first, second].iter().all(|id| id.starts_with("shop:paid#")), "{ids:?}");
+    }
+}
+
 /// Rows with each number of headers, combined with everything else that takes an attribute.
 fn crowded_rows(counts: RangeInclusive<usize>) -> Vec<String> {
     let mut rows = Vec::new();
@@ -85,7 +104,7 @@ async fn check_no_displacement(service: &str, limit: usize, rows: &[String]) {
         let fixture = Fixture::bare();
         let (emulated, url) = create(service, "").await;
         fill(&fixture, "a_outbox", rows);
-        drain(&fixture, configuration, &url, "");
+        drain(&fixture, configuration, &url, PIN);
         let messages = emulated.received().await.into_iter().map(|mut message| {
             message.raw.retain(|name, _| !name.starts_with(':'));
             (message.raw["x-outbox-message-id"].clone(), message)
