@@ -177,11 +177,17 @@ pub(super) async fn check_time_scan(fixture: &Fixture, state: &str) {
     }
 }
 
+/// The purge of the idempotency keys, with one of the queries for those that must stay.
+pub(super) async fn check_key_expiry(fixture: &Fixture, state: &str, unfinished: &str, max_buffers: u64) {
+    let sql = fixture.sql["purge_keys"].replace("$unfinished", &fixture.sql[unfinished]);
+    let params: Values<'_> = &[&WEEK_MICROS, &1_000_i64, &Timestamp::NEGATIVE_INFINITY, &0_i64];
+    fixture.check_with(&fixture.begin, state, unfinished, &sql, params, max_buffers).await;
+}
+
 /// The purges of the side tables, and the producer's statements with the default planner settings.
 pub(super) async fn check_side_tables(fixture: &Fixture, state: &str) {
-    for name in ["purge_keys", "purge_inbox"] {
-        fixture.check(state, name, &[&WEEK_MICROS, &1_000_i64], FEW_PAGES).await;
-    }
+    check_key_expiry(fixture, state, "unfinished_keys_lean", FEW_PAGES).await;
+    fixture.check(state, "purge_inbox", &[&WEEK_MICROS, &1_000_i64], FEW_PAGES).await;
     let statements = postgres_statements(&format!("{}.outbox", fixture.schema)).unwrap();
     let [enqueue, enqueue_key, enqueue_all, enqueue_all_keys, forget_key, first_time] =
         statements.each_ref().map(|(_, sql)| &**sql);

@@ -9,7 +9,8 @@ use posthaste_testkit::helpers::read_request;
 use uuid::Uuid;
 
 use self::cases::{
-    check_all, check_search, check_side_tables, check_time_scan, fetch_params, lanes, pending,
+    check_all, check_key_expiry, check_search, check_side_tables, check_time_scan, fetch_params, lanes,
+    pending,
 };
 use self::fixture::{Fixture, Values, buffers};
 use crate::options::Partition;
@@ -121,6 +122,29 @@ async fn side_tables_of_every_size_are_read_by_index() {
         check_side_tables(&fixture, state).await;
     }
     fixture.drop_schema().await;
+}
+
+#[needs(private_postgres)]
+#[tier(extended)]
+#[tokio::test]
+async fn keys_expire_without_a_scan_of_the_published_rows() {
+    let fill = "INSERT INTO {}outbox (event_type, idempotency_key, payload, status)
+        SELECT 'e', n, convert_to(repeat('x', 1000), 'UTF8'), (n % 1000 > 0)::int FROM generate_series(1, 70000) n;
+        INSERT INTO {}outbox_key SELECT idempotency_key, now() - interval '8 days' FROM {}outbox WHERE seq % 100 = 0";
+    for unfinished in ["unfinished_keys_lean", "unfinished_keys"] {
+        let fixture = Fixture::new(None).await;
+        if unfinished == "unfinished_keys" {
+            fixture.store.apply_addition(Addition::IDEMPOTENCY_KEY_INDEX).await.unwrap();
+        }
+        fixture.execute("VACUUM ANALYZE {}outbox").await;
+
+        // The table has 10,000 pages.
+        for (state, change) in [("grown since it was analysed", fill), ("analysed", "ANALYZE {}outbox")] {
+            fixture.execute(change).await;
+            check_key_expiry(&fixture, state, unfinished, 7_000).await;
+        }
+        fixture.drop_schema().await;
+    }
 }
 
 /// Analysing a table after all its messages were deleted gives the worst statistics: pages without rows. The planner

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::fan_out::{Branch, Branches, Branching, Transfer};
-use posthaste::{ErrorKind, Message, Outcome, Record, State};
+use posthaste::ops::{Action, Filter};
+use posthaste::{ErrorKind, Message, Outcome, Record, RelayId, State};
 
 use super::fixture::StoreFixture;
+use super::repair::apply;
 use super::support::{
-    Relay, begin_with, bytes, dead, enqueue, enqueue_and_read, enqueue_many, everything, exists, keyed,
-    labels, ok, read_all, read_from, refused, retry, show, unkeyed,
+    LONG, Relay, begin_with, bytes, dead, enqueue, enqueue_and_read, enqueue_many, everything, exists, find,
+    keyed, labels, ok, read_all, read_from, refused, retry, show, unkeyed,
 };
-use crate::requests::transfer_request;
+use crate::requests::{maintenance_request, transfer_request};
 use crate::run::run_concurrently;
 
 const DESTINATIONS: [&str; 2] = ["first", "second"];
@@ -108,6 +110,41 @@ pub async fn a_copy_has_no_attempts_or_error(f: &dyn StoreFixture) {
     check_copies(f, &branches, &records).await;
     let shown = ok(branches[0].admin.show(records[0].id).await, "show");
     assert_eq!(shown.map(|copy| copy.info.last_error), Some(None));
+}
+
+pub async fn a_key_stays_while_a_copy_is_pending_or_dead(f: &dyn StoreFixture) {
+    let branches = create_branches(f).await;
+    // A relay sets these markers before it uses the branches.
+    let markers = DESTINATIONS.map(|name| format!("branch:{name}"));
+    ok(source(f).register(&markers).await, "register");
+    for marker in &markers {
+        ok(f.admin().set_paused(marker, true).await, "set_paused");
+    }
+
+    enqueue(f, &["published", "dead"].map(|label| unkeyed(label).idempotency_key(label))).await;
+    move_all(f).await;
+    f.advance(LONG * 2).await;
+
+    let request = maintenance_request(RelayId::random(), LONG, Some(LONG), 10);
+    let keys_purged = async || ok(f.store().upkeep(&request).await, "upkeep").keys_purged;
+    for (branch, outcome) in branches.iter().zip([Outcome::Processed, dead(false)]) {
+        assert_eq!(keys_purged().await, 0, "{} has pending copies", branch.table);
+        let relay = Relay::on(branch.store.clone()).renewed().await;
+        let copies = copies(f, branch).await;
+        relay.settle(find(&copies, "published"), Outcome::Processed).await;
+        relay.settle(find(&copies, "dead"), outcome).await;
+    }
+    assert_eq!(keys_purged().await, 1);
+}
+
+pub async fn a_copy_keeps_the_number_of_a_replay(f: &dyn StoreFixture) {
+    let records = enqueue_and_read(f, &[keyed("a", "replayed")]).await;
+    Relay::join(f).await.settle(&records[0], Outcome::Processed).await;
+    assert_eq!(apply(f, Action::Replay, Filter::default()).await, 1);
+
+    let branches = create_branches(f).await;
+    let replayed = move_all(f).await.remove(0);
+    assert_eq!(copies(f, &branches[0]).await[0].replay(), replayed.replay());
 }
 
 pub async fn messages_that_are_no_longer_pending_are_skipped(f: &dyn StoreFixture) {

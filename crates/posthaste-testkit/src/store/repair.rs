@@ -1,22 +1,32 @@
 //! Repairs by filter. Part of [`operations_conformance!`](crate::operations_conformance).
 
-use posthaste::ops::{Action, Filter, Plan, Repair, StateFilter};
-use posthaste::{DueRecords, FetchRequest, Keys, Outcome, ReadRequest, Record, RelayId, Scan, State};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use posthaste::ops::{Action, CANCELLED, Filter, Plan, Repair, StateFilter};
+use posthaste::{
+    DeadSelection, DueRecords, FetchRequest, Glob, Keys, Mode, Outcome, ReadRequest, Record, RelayId, Scan,
+    State,
+};
 use uuid::Uuid;
 
 use super::fixture::StoreFixture;
 use super::search::{by_key, check, every_state, filter, operations, with_reversed_ids};
 use super::support::{
-    LONG, Relay, VERY_LONG, dead, delayed, enqueue, everything, fetch, find_now, keyed, labels_of, ok,
-    read_all, retry, show,
+    LONG, Relay, VERY_LONG, allow_missing, dead, dead_letter, delayed, enqueue, everything, fetch, find_now,
+    keyed, label_set, labels, labels_of, ok, read_all, retry, show, unkeyed,
 };
 
 async fn plan(f: &dyn StoreFixture, action: Action, filter: Filter) -> Plan {
     ok(operations(f).plan(&Repair::new(action, filter), |_| {}).await, "plan")
 }
 
-async fn apply(f: &dyn StoreFixture, action: Action, filter: Filter) -> u64 {
+pub(super) async fn apply(f: &dyn StoreFixture, action: Action, filter: Filter) -> u64 {
     ok(plan(f, action, filter).await.apply_all().await, "apply_all")
+}
+
+fn in_state(state: StateFilter) -> Filter {
+    filter(|it| it.state = Some(state))
 }
 
 /// Reads the revision as a relay with a full buffer does: by a scan of no rows.
@@ -30,18 +40,18 @@ async fn revision(f: &dyn StoreFixture, record: &Record) -> i64 {
 
 pub async fn a_plan_selects_what_is_eligible_and_changes_nothing(f: &dyn StoreFixture) {
     let ids = every_state(f).await;
-    for (action, total) in [
-        (Action::Cancel, 6),
-        (Action::Retry, 2),
-        (Action::Replay, 1),
-        (Action::Redrive, 2),
-        (Action::Discard, 2),
-        (Action::Purge, 1),
+    for (action, by_filter, by_id) in [
+        (Action::Cancel, 6, 6),
+        (Action::Retry, 1, 2),
+        (Action::Replay, 1, 1),
+        (Action::Redrive, 2, 2),
+        (Action::Discard, 2, 2),
+        (Action::Purge, 1, 1),
     ] {
         let all = plan(f, action, Filter::default()).await;
-        assert_eq!((all.total(), all.may_be_in_flight()), (total, 0), "{action:?}");
+        assert_eq!((all.total(), all.may_be_in_flight()), (by_filter, 0), "{action:?}");
         let named = plan(f, action, Filter::by_ids(ids.clone())).await;
-        assert_eq!((named.total(), named.skipped().len() as u64), (total, 9 - total), "{action:?}");
+        assert_eq!((named.total(), named.skipped().len() as u64), (by_id, 9 - by_id), "{action:?}");
     }
     Relay::join(f).await;
     assert_eq!(plan(f, Action::Cancel, Filter::default()).await.may_be_in_flight(), 1);
@@ -54,13 +64,41 @@ pub async fn cancelling_releases_no_selected_message_and_can_be_undone(f: &dyn S
         assert_eq!(ok(cancel.apply_batch(1).await, "apply_batch"), 1);
         assert!(labels_of(&read_all(f).await, "a").is_empty());
     }
-    let cancelled = filter(|it| it.state = Some(StateFilter::Cancelled));
+    let cancelled = in_state(StateFilter::Cancelled);
     check(&operations(f), &cancelled, "delayed blocked.1").await;
     enqueue(f, &[keyed("a", "later")]).await;
     assert_eq!(labels_of(&read_all(f).await, "a"), ["later"]);
     assert_eq!(apply(f, Action::Redrive, cancelled).await, 2);
-    assert_eq!(labels_of(&read_all(f).await, "a"), ["delayed", "blocked.1", "later"]);
+    assert!(labels_of(&read_all(f).await, "a").is_empty(), "the delayed message blocks its key again");
     assert_eq!(show(f, ids[3]).await.info.state, State::Dead);
+
+    f.advance(VERY_LONG + LONG).await;
+    let relay = Relay::join(f).await;
+    relay.settle_now(f, "delayed", Outcome::Processed).await;
+    assert_eq!(labels_of(&read_all(f).await, "a"), ["blocked.1", "later"]);
+}
+
+pub async fn a_redrive_takes_a_cancelled_message_only_on_request(f: &dyn StoreFixture) {
+    let ids = enqueue(f, &[unkeyed("ready"), delayed("a", "reminder"), unkeyed("dead")]).await;
+    let due = show(f, ids[1]).await.info.next_attempt_at;
+    dead_letter(f, "dead", false).await;
+    assert_eq!(apply(f, Action::Cancel, Filter::default()).await, 2);
+    assert_eq!(show(f, ids[1]).await.info.last_error.as_deref(), Some(CANCELLED));
+
+    for selection in [Filter::default(), in_state(StateFilter::Dead)] {
+        assert_eq!(plan(f, Action::Redrive, selection).await.total(), 1);
+    }
+    assert_eq!(plan(f, Action::Redrive, by_key("a")).await.total(), 0);
+    let every_type = DeadSelection::EventType(Glob::new("*"));
+    assert_eq!(ok(f.admin().redrive(&every_type, Mode::DryRun).await, "redrive"), 1);
+    assert_eq!(ok(f.admin().discard(&every_type, Mode::DryRun).await, "discard"), 3);
+    assert_eq!(ok(f.admin().redrive(&DeadSelection::All, Mode::UpTo(1)).await, "redrive"), 1);
+    assert_eq!(labels(&read_all(f).await), ["dead"]);
+
+    assert_eq!(ok(f.admin().redrive(&DeadSelection::Ids(ids.clone()), Mode::UpTo(9)).await, "redrive"), 2);
+    assert_eq!(label_set(&read_all(f).await), ["dead", "ready"].into());
+    assert_eq!(show(f, ids[1]).await.info.next_attempt_at, due);
+    check(&operations(f), &in_state(StateFilter::Scheduled), "reminder").await;
 }
 
 pub async fn a_retry_keeps_attempts_and_order(f: &dyn StoreFixture) {
@@ -70,7 +108,11 @@ pub async fn a_retry_keeps_attempts_and_order(f: &dyn StoreFixture) {
     assert!(early.warnings()[0].contains("stay blocked"));
     assert_eq!(ok(early.apply_all().await, "apply_all"), 1);
     assert!(labels_of(&read_all(f).await, "a").is_empty());
-    assert_eq!(apply(f, Action::Retry, Filter::default()).await, 2);
+    assert_eq!(apply(f, Action::Retry, Filter::default()).await, 1);
+    for selection in [by_key("a"), in_state(StateFilter::Waiting)] {
+        assert_eq!(plan(f, Action::Retry, selection).await.total(), 0, "it is only scheduled");
+    }
+    assert_eq!(apply(f, Action::Retry, in_state(StateFilter::Scheduled)).await, 1);
     assert_eq!(labels_of(&read_all(f).await, "a"), ["delayed"]);
     assert_eq!(find_now(f, "failed").await.attempts, 1);
 }
@@ -93,6 +135,40 @@ pub async fn a_replay_keeps_the_original_order_across_batches(f: &dyn StoreFixtu
     assert_eq!(labels_of(&read_all(f).await, "a"), ["newer"]);
 }
 
+/// Fails the only readable message twice, and then publishes it. Returns its replay number, which must never change.
+async fn replay_number(f: &dyn StoreFixture) -> Option<u64> {
+    let relay = Relay::join(f).await;
+    let first = find_now(f, "m").await;
+    for _ in 0..2 {
+        relay.settle(&first, retry(LONG)).await;
+        assert_eq!(apply(f, Action::Retry, Filter::default()).await, 1);
+        assert_eq!(find_now(f, "m").await.replay(), first.replay(), "a retry keeps the number");
+    }
+
+    relay.settle(&first, Outcome::Processed).await;
+    relay.leave().await;
+    first.replay()
+}
+
+pub async fn only_a_replay_has_a_number_and_each_has_its_own(f: &dyn StoreFixture) {
+    // The due times are both odd and even, in milliseconds and in microseconds.
+    for step in 0..4 {
+        enqueue(f, &[unkeyed("m").delay(LONG + Duration::from_micros(1_001) * step)]).await;
+        f.advance(LONG * 2).await;
+        assert_eq!(replay_number(f).await, None, "a delayed message is no replay");
+    }
+    let ids = enqueue(f, &[keyed("a", "m")]).await;
+    assert_eq!(replay_number(f).await, None);
+
+    let mut numbers = BTreeSet::new();
+    for _ in 0..3 {
+        f.advance(Duration::from_millis(1_001)).await;
+        assert_eq!(apply(f, Action::Replay, Filter::by_ids(ids.clone())).await, 1);
+        let Some(number) = replay_number(f).await else { return allow_missing(f, "Record::replay") };
+        assert!(numbers.insert(number), "two replays have the number {number}");
+    }
+}
+
 pub async fn a_repair_applies_once_and_changes_the_revision(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "m")]).await;
     let (relay, record) = (Relay::join(f).await, find_now(f, "m").await);
@@ -106,8 +182,10 @@ pub async fn a_repair_applies_once_and_changes_the_revision(f: &dyn StoreFixture
         if let Some(outcome) = outcome {
             relay.settle(&record, outcome).await;
         }
-        let (mut outdated, before) = (plan(f, action, Filter::default()).await, revision(f, &record).await);
-        assert_eq!(apply(f, action, Filter::default()).await, 1, "{action:?}");
+        let selection = Filter::by_ids([record.id]);
+        let mut outdated = plan(f, action, selection.clone()).await;
+        let before = revision(f, &record).await;
+        assert_eq!(apply(f, action, selection).await, 1, "{action:?}");
         assert_ne!(revision(f, &record).await, before, "{action:?}");
         assert_eq!((outdated.total(), ok(outdated.apply_all().await, "apply_all")), (1, 0), "{action:?}");
     }

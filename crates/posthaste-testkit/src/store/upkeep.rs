@@ -7,8 +7,8 @@ use posthaste::{ErrorKind, MessageId, Outcome, RelayId, Store, UpkeepReport, Upk
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, VERY_LONG, dead, enqueue, enqueue_many, exists, find, keyed, ok, read_all, refused, retry,
-    stats, unkeyed, with_outcome,
+    LONG, Relay, VERY_LONG, dead, enqueue, enqueue_and_join, enqueue_many, exists, find, keyed, ok, read_all,
+    refused, retry, stats, unkeyed, with_outcome,
 };
 use crate::requests::maintenance_request;
 use crate::run::run_concurrently;
@@ -32,6 +32,13 @@ async fn processed(f: &dyn StoreFixture, count: usize) -> Vec<MessageId> {
     assert_eq!(relay.try_settle(&with_outcome(done, &Outcome::Processed)).await.applied, count);
     relay.leave().await;
     ids
+}
+
+/// Publishes and deletes the readable messages, so that their idempotency keys can expire.
+async fn publish_all(f: &dyn StoreFixture) {
+    let relay = Relay::join(f).await;
+    relay.settle_deleting(&with_outcome(&read_all(f).await, &Outcome::Processed)).await;
+    relay.leave().await;
 }
 
 async fn count_of(f: &dyn StoreFixture, ids: &[MessageId]) -> usize {
@@ -181,8 +188,10 @@ pub async fn the_upkeep_holds_no_lane(f: &dyn StoreFixture) {
 pub async fn old_idempotency_keys_are_purged(f: &dyn StoreFixture) {
     let with_key = |label: &str| unkeyed(label).idempotency_key(label);
     enqueue(f, &[with_key("old1"), with_key("old2")]).await;
+    publish_all(f).await;
     f.advance(DAY + LONG).await;
     enqueue(f, &[with_key("young")]).await;
+    publish_all(f).await;
     let report = maintain(f, &request(RelayId::random())).await;
     assert_eq!((report.keys_purged, report.purged, report.more), (2, 0, false), "{report:?}");
     enqueue(f, &[with_key("old1")]).await;
@@ -190,11 +199,60 @@ pub async fn old_idempotency_keys_are_purged(f: &dyn StoreFixture) {
     let again = transaction.enqueue(&with_key("young")).await;
     refused(again, ErrorKind::DuplicateKey, "a key that is still retained");
     transaction.rollback().await;
-    assert_eq!(read_all(f).await.len(), 4, "the messages of the purged keys stay");
+}
+
+pub async fn a_key_stays_while_its_message_is_pending_or_dead(f: &dyn StoreFixture) {
+    let with_key = |label: &str| keyed(label, label).idempotency_key(label);
+    let mut messages = ["ready", "failed", "parked", "dead", "published"].map(with_key).to_vec();
+    messages.push(with_key("reminder").delay(DAY * 90));
+    let relay = enqueue_and_join(f, &messages).await;
+    for (label, outcome) in [
+        ("failed", retry(DAY * 60)),
+        ("parked", dead(true)),
+        ("dead", dead(false)),
+        ("published", Outcome::Processed),
+    ] {
+        relay.settle_now(f, label, outcome).await;
+    }
+
+    f.advance(DAY * 30).await;
+    let request = UpkeepRequest { keep_processed: None, ..request(RelayId::random()) };
+    assert_eq!(maintain(f, &request).await.keys_purged, 1);
+    for label in ["ready", "failed", "parked", "dead", "reminder"] {
+        let mut transaction = f.begin().await;
+        refused(transaction.enqueue(&with_key(label)).await, ErrorKind::DuplicateKey, label);
+        transaction.rollback().await;
+    }
+
+    f.advance(DAY * 61).await;
+    publish_all(f).await;
+    assert_eq!(maintain(f, &request).await.keys_purged, 3, "only the dead letters keep their keys");
+}
+
+pub async fn many_keys_that_stay_hide_none_that_may_go(f: &dyn StoreFixture) {
+    // The keys of one transaction can have the same time.
+    let message = |n: u32| unkeyed("l").idempotency_key(format!("key {n:02}"));
+    let is_reminder = |n| n < 25 || n % 2 == 1;
+    enqueue_many(f, (0..55).map(|n| if is_reminder(n) { message(n).delay(DAY * 90) } else { message(n) }))
+        .await;
+    publish_all(f).await;
+    f.advance(DAY + LONG).await;
+
+    let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
+    let mut purged = 0;
+    for _ in 0..10 {
+        let report = maintain(f, &request).await;
+        purged += report.keys_purged;
+        if !report.more {
+            return assert_eq!(purged, 15);
+        }
+    }
+    panic!("the cleanup must end");
 }
 
 pub async fn the_purge_of_keys_is_bounded(f: &dyn StoreFixture) {
     enqueue_many(f, (0..25).map(|n| unkeyed("l").idempotency_key(format!("key {n}")))).await;
+    publish_all(f).await;
     f.advance(DAY + LONG).await;
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
     for expected in [(10, true), (10, true), (5, false)] {
@@ -205,6 +263,7 @@ pub async fn the_purge_of_keys_is_bounded(f: &dyn StoreFixture) {
 
 pub async fn idempotency_keys_can_be_kept_for_ever(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1").idempotency_key("key")]).await;
+    publish_all(f).await;
     f.advance(DAY * 1_000).await;
     let request = UpkeepRequest { keep_keys: None, ..request(RelayId::random()) };
     assert_eq!(maintain(f, &request).await.keys_purged, 0);

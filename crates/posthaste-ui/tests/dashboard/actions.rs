@@ -1,4 +1,6 @@
-use posthaste::State;
+use std::time::Duration;
+
+use posthaste::{Message, State};
 
 use crate::support::{count, dashboard, failing, get, post, publish, store_with};
 
@@ -8,13 +10,39 @@ async fn an_error_group_is_redriven_across_batches_without_similar_errors() {
     let similar = failing(&format!("{error}0"));
     let store = store_with((0..1_100).map(|_| failing(error)).chain([similar])).await;
     let router = dashboard(&store).cli_option("--table", "events").router().unwrap();
-    let link = get(&router, "/dead").await.link("actions/redrive?state=dead&amp;exact_error");
+    let link = get(&router, "/dead").await.link("actions/redrive?exact_error");
     let confirmation = get(&router, &link).await;
     confirmation
         .assert(200, &["Redrive 1,100 messages?", "posthaste --table events redrive", "--exact-error"]);
     post(&router, &confirmation.link("actions/")).await.assert(303, &[]);
     assert_eq!((count(&store, State::Ready), count(&store, State::Dead)), (1_100, 1));
     get(&router, &link).await.assert(200, &["Nothing to redrive"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn scheduled_and_cancelled_messages_are_sent_only_on_request() {
+    let store =
+        store_with([failing("refused"), Message::new("reminder").delay(Duration::from_hours(720))]).await;
+    let router = dashboard(&store).router().unwrap();
+    let confirm = async |path: &str, question: &str| {
+        let form = get(&router, path).await.assert(200, &[question]).link("actions/");
+        post(&router, &form).await.assert(303, &[]);
+    };
+    let states = || [State::Ready, State::Waiting, State::Dead].map(|state| count(&store, state));
+
+    get(&router, "/actions/retry?state=waiting")
+        .await
+        .assert(200, &["Nothing to retry", "--state scheduled"]);
+    confirm("/actions/cancel?state=scheduled", "Cancel 1 message?").await;
+    confirm("/actions/redrive?state=dead", "Redrive 1 message?").await;
+    assert_eq!(states(), [1, 0, 1]);
+
+    let link = get(&router, "/dead").await.link("actions/redrive?exact_error");
+    confirm(&link, "Redrive 1 message?").await;
+    assert_eq!(states(), [1, 1, 0]);
+
+    confirm("/actions/retry?state=scheduled", "Retry 1 message?").await;
+    assert_eq!(states(), [2, 0, 0]);
 }
 
 #[tokio::test(start_paused = true)]

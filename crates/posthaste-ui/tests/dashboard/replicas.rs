@@ -13,10 +13,14 @@ fn replica(store: &MemoryStore) -> Router {
     dashboard(store).router().unwrap()
 }
 
-async fn repair_all(store: &MemoryStore, action: Action) {
+async fn repair(store: &MemoryStore, action: Action, filter: Filter) {
     let operations = Operations::new(std::sync::Arc::new(store.clone()));
-    let mut plan = operations.plan(&Repair::new(action, Filter::default()), |_| {}).await.unwrap();
+    let mut plan = operations.plan(&Repair::new(action, filter), |_| {}).await.unwrap();
     plan.apply_all().await.unwrap();
+}
+
+async fn repair_all(store: &MemoryStore, action: Action) {
+    repair(store, action, Filter::default()).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -72,16 +76,17 @@ async fn a_repeated_confirmation_changes_nothing_on_any_replica() {
 async fn a_repeated_cancellation_does_not_undo_a_redrive() {
     for message in [Message::new("now"), Message::new("later").delay(Duration::from_hours(1))] {
         let store = MemoryStore::new(1);
+        let selection = Filter::by_ids([message.id()]);
         enqueue(&store, [message]);
         let [first, second, third] = [(); 3].map(|()| replica(&store));
         let form = get(&first, "/actions/cancel?state=pending").await.link("actions/");
         post(&second, &form).await.assert(303, &[]);
         assert_eq!(count(&store, State::Dead), 1);
 
-        repair_all(&store, Action::Redrive).await;
+        repair(&store, Action::Redrive, selection).await;
         for (router, status) in [(&first, 200), (&second, 409), (&third, 200)] {
             post(router, &form).await.assert(status, &["changed nothing"]);
-            assert_eq!(count(&store, State::Ready), 1);
+            assert_eq!(count(&store, State::Dead), 0);
         }
     }
 }
@@ -145,7 +150,7 @@ async fn other_repairs_do_not_invalidate_a_retry() {
     ])
     .await;
     let router = replica(&store);
-    let form = get(&router, "/actions/retry?state=waiting").await.link("actions/");
+    let form = get(&router, "/actions/retry?state=scheduled").await.link("actions/");
     repair_all(&store, Action::Redrive).await;
     repair_all(&store, Action::Replay).await;
 

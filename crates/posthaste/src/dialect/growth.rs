@@ -128,7 +128,7 @@ fn cleanup_command(period: Duration) -> String {
     let seconds = period.as_millis().div_ceil(1_000);
     let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')].into_iter();
     let (length, unit) = units.find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, 's'));
-    format!("`posthaste cleanup --once --retention {}{unit} --limit 100000000`", seconds / length)
+    format!("`posthaste cleanup --once --retention {}{unit}`", seconds / length)
 }
 
 fn search_indexes(additions: &[Addition]) -> impl Iterator<Item = Finding> {

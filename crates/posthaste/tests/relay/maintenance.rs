@@ -43,6 +43,22 @@ async fn the_inbox_retention_is_passed_to_the_store() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn inbox_entries_outlast_the_published_messages_by_default() {
+    let days = |count: u64| secs(count * 86_400);
+    for (retain, expected) in [
+        (Retain::DeleteOnSettle, Some(days(30))),
+        (Retain::For(days(90)), Some(days(90))),
+        (Retain::Forever, None),
+    ] {
+        let store = outbox(4);
+        let _relay =
+            start(relay(&store, &ScriptedPublisher::default()).retain(retain).upkeep_every(secs(10)));
+        pass(secs(11)).await;
+        assert_eq!(store.last_maintenance().unwrap().keep_inbox, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_large_purge_runs_in_batches_without_waiting_for_the_interval() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
     enqueue_keyless(&store, 2_500);

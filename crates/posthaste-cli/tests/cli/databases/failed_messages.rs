@@ -49,8 +49,8 @@ fn failed_messages_are_named_and_retried_without_the_scheduled_ones(db: &Fixture
 
     assert!(db.run_line("redrive --all --dry-run").stderr.contains("retry --state failed"));
     let all = db.run_line("retry --all --dry-run --json");
-    assert!(all.stderr.contains("sends 5 scheduled messages early, and retries 43 failed"), "{all:?}");
-    assert_eq!(json_lines(&all.stdout)[0]["scheduled"], 5);
+    let report = &json_lines(&all.stdout)[0];
+    assert_eq!([&report["matched"], &report["scheduled"]], [53, 0]);
 
     let retried =
         db.ok(&["retry", "--state", "failed", "--event-type", "order.paid", "--exact-error", "HTTP 422"]);
@@ -58,7 +58,7 @@ fn failed_messages_are_named_and_retried_without_the_scheduled_ones(db: &Fixture
     assert_eq!(field(&db.drain(), "event_type"), ["order.paid"; 50]);
 
     db.ok(&["cancel", "--state", "failed"]);
-    db.ok(&["redrive", "--all"]);
+    db.ok(&["redrive", "--state", "cancelled"]);
     assert_eq!(db.status()["failed"], 0, "a redriven message has not failed again");
     assert!(db.list(&["--state", "failed"]).is_empty());
 }

@@ -84,7 +84,7 @@ fn reminders_make_the_lag_unknown_only_within_the_retry_cap(db: &Fixture) {
     relay.until_metric("posthaste_destination_due_messages{destination=\"default\"}", 0.0);
     assert_eq!(lag(&db.status()), (0.0, false));
     assert_years_late(&db.ok(&["status", "--exact", "--json"]).parse().unwrap());
-    assert_eq!(db.list(&["--state", "failed", "--timeout", "1ms"]).len(), 1);
+    assert_eq!(db.run_line("list --state failed --timeout 1ms --json").stdout.lines().count(), 1);
 
     let patient = HttpRelay::start(db, &["--retry-cap", "4d"]);
     patient.until_metric("posthaste_lag_capped", 1.0);

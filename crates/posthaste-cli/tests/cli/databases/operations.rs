@@ -6,10 +6,12 @@ mod doctor;
 mod doctor_mysql;
 mod doctor_postgres;
 mod explain;
+mod partitions;
 mod purge;
 mod repair;
 mod retention;
 mod search;
+mod withheld;
 
 use serde_json::Value;
 

@@ -396,9 +396,9 @@ fn partitions_are_created_ahead_and_old_ones_dropped() {
     for off in ["forever", "0", "0s"] {
         assert_eq!(fixture.ok(&["partitions", "--once", "--retention", off]), "nothing to do\n");
     }
-    let text = fixture.ok(&["partitions", "--once", "--lookahead", "1d"]);
+    let text = fixture.ok(&["partitions", "--once", "--retention", "7d"]);
     assert_eq!(text, format!("dropped done\n{}{}", kept("dead"), kept("open")));
-    let text = fixture.ok(&["partitions", "--once", "--lookahead", "1d", "--include-dead"]);
+    let text = fixture.ok(&["partitions", "--once", "--retention", "7d", "--include-dead"]);
     assert_eq!(text, format!("dropped dead\n{}", kept("open")));
 }
 
@@ -469,9 +469,9 @@ fn a_long_reader_postpones_a_drop() {
     let bounds = "FROM ('0193a000-0000-0000-0000-000000000000') TO ('0193a001-0000-0000-0000-000000000000')";
     fixture.schema().sql(&format!("CREATE TABLE {{}}.old PARTITION OF {{}}.outbox FOR VALUES {bounds}"));
     let reader = fixture.schema().hold("SELECT count(*) FROM {}.old");
-    let result = fixture.run(&["partitions", "--once"]);
+    let result = fixture.run(&["partitions", "--once", "--retention", "7d"]);
     assert_eq!(result.stdout, "postponed old\n", "{result:?}");
     result.failed_with(1, &["1 change was postponed", "hint: run it again"]);
     drop(reader);
-    assert_eq!(fixture.ok(&["partitions", "--once"]), "dropped old\n");
+    assert_eq!(fixture.ok(&["partitions", "--once", "--retention", "7d"]), "dropped old\n");
 }

@@ -76,7 +76,7 @@ fn each_new_message_is_printed_once(db: &Fixture) {
     insert_published(db, "random id", "e3b0c442-98fc-7c14-9afb-f4c8996fb924");
     expect(&mut tail, &["delayed", "old id", "random id"]);
 
-    db.run_line("retry --all").succeeded();
+    db.run_line("retry --state scheduled").succeeded();
     db.run_line("replay --all").succeeded();
     assert_eq!(finish(db, tail), "");
 }

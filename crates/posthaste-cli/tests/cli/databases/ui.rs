@@ -34,7 +34,7 @@ fn replicas_of_the_dashboard_apply_a_cancellation_once(fixture: &Fixture) {
     assert_eq!(second.status(&confirm, ""), "303");
     fixture.wait_for_status("cancelled", |status| status["dead"] == 1);
 
-    fixture.ok(&["redrive", "--all"]);
+    fixture.ok(&["redrive", "--state", "cancelled"]);
     for replica in [first, third] {
         assert!(replica.send(&confirm, "").contains("This request changed nothing"));
     }

@@ -33,7 +33,7 @@ fn every_command_escapes_invisible_characters_and_json_keeps_its_values() {
         escaped(arguments).failed_with(2, &[]);
     }
     for format in ["text", "json"] {
-        fixture.ok(&["retry", "--all", "--yes"]);
+        fixture.ok(&["retry", "--state", "scheduled", "--yes"]);
         fixture.enqueue_one(&message);
         let result =
             escaped(&["relay", "--drain", "--to", "stdout", "-vv", "--name", &text, "--log-format", format]);

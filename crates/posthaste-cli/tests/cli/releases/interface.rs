@@ -71,13 +71,13 @@ impl Interface {
             "status",
             "doctor --to null",
             "resume default",
-            "retry --event-type blocker --yes",
+            "retry --event-type blocker --state scheduled --yes",
             &format!("cancel {processed} --dry-run"),
             "cancel --aggregate b/1 --yes",
             "list --state dead",
             "list --group-by error",
             "show --event-type blocker",
-            "redrive --event-type blocker --yes",
+            "redrive --event-type blocker --state cancelled --yes",
             "discard --event-type blocked --yes",
             "replay --event-type bytes --yes",
             "purge --event-type text --yes",
@@ -87,7 +87,7 @@ impl Interface {
     }
 
     fn add_dashboard(&mut self, fixture: &Fixture) {
-        let ui = Ui::new(fixture.start(&["ui", "--listen=0", "--time-limit=2m"]));
+        let ui = Ui::new(fixture.start(&["ui", "--no-password", "--listen=0", "--time-limit=2m"]));
         let pages = [
             "/",
             "/activity",
@@ -179,7 +179,13 @@ impl Interface {
         self.add_output("status(many)", fixture, "status --config many.toml");
         self.add_output("doctor(many)", fixture, "doctor --config many.toml --to null");
 
-        let ui = Ui::new(fixture.start(&["ui", "--config=many.toml", "--listen=0", "--base-path=/ops"]));
+        let ui = Ui::new(fixture.start(&[
+            "ui",
+            "--no-password",
+            "--config=many.toml",
+            "--listen=0",
+            "--base-path=/ops",
+        ]));
         self.add_pages("dashboard(many)", &ui, &["/healthz", "/ops/healthz", "/ops", "/ops/"]);
     }
 
@@ -197,9 +203,9 @@ impl Interface {
             "explain --event-type delayed",
             "pause default --all-outboxes --yes",
             "resume default --all-outboxes --yes",
-            "retry --all --all-outboxes --yes",
+            "retry --state scheduled --all-outboxes --yes",
             "cancel --all --all-outboxes --yes",
-            "redrive --all --all-outboxes --dry-run",
+            "redrive --state cancelled --all-outboxes --dry-run",
             "discard --all --all-outboxes --yes",
             "replay --event-type bytes --all-outboxes --yes",
             "purge --event-type text --all-outboxes --yes",
@@ -245,7 +251,7 @@ impl Interface {
         self.add_output("config route", fixture, &format!("config route {CONFIG} --event-type text"));
 
         fixture.ok(&["relay", CONFIG, "--drain", "--lease=5m", "--publish-timeout=2m"]);
-        let ui = Ui::new(fixture.start(&["ui", "--listen=0", "--time-limit=2m"]));
+        let ui = Ui::new(fixture.start(&["ui", "--no-password", "--listen=0", "--time-limit=2m"]));
         self.add_pages(
             "dashboard(fan-out)",
             &ui,
@@ -265,7 +271,7 @@ impl Interface {
         fixture.ok(&["redrive", "--all"]);
         self.add_output("show(history)", fixture, "show --event-type text");
 
-        let ui = Ui::new(fixture.start(&["ui", "--listen=0", "--time-limit=2m"]));
+        let ui = Ui::new(fixture.start(&["ui", "--no-password", "--listen=0", "--time-limit=2m"]));
         self.add_pages("dashboard(fan-out)", &ui, &["/destinations/audit"]);
     }
 

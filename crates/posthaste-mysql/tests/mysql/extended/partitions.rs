@@ -82,14 +82,15 @@ async fn expired_partitions_are_dropped_once_all_rows_are_settled() {
         let plan = forever.clone().retention(Some(DAY));
         assert_eq!(fixture.store.maintain_partitions(&forever).await.unwrap().dropped, Vec::<String>::new());
         let kept = fixture.store.maintain_partitions(&plan).await.unwrap();
-        assert_eq!(
-            (kept.kept, kept.dropped),
-            (vec!["p20240101".to_owned()], vec![]),
-            "one pending row prevents every drop"
-        );
+        assert_eq!(kept.kept, ["p20240101"]);
+        assert_eq!(kept.dropped, ["p20240102"]);
+        let with_dead = plan.clone().include_dead(true);
+        assert_eq!(fixture.store.maintain_partitions(&with_dead).await.unwrap().kept, ["p20240101"]);
+
         fixture.database.execute("UPDATE outbox SET status = 1 WHERE status = 0").await;
-        let dropped = fixture.store.maintain_partitions(&plan).await.unwrap();
-        assert_eq!(dropped.dropped, ["p20240101", "p20240102"], "{server:?}");
+        assert_eq!(fixture.store.maintain_partitions(&plan).await.unwrap().kept, ["p20240101"]);
+        let dropped = fixture.store.maintain_partitions(&with_dead).await.unwrap();
+        assert_eq!(dropped.dropped, ["p20240101"], "{server:?}");
         assert!(!names(&fixture.database).await.iter().any(|name| name.starts_with("p2024")));
         let remaining: u64 = fixture.database.value("SELECT COUNT(*) FROM outbox").await;
         assert_eq!(remaining, 0);

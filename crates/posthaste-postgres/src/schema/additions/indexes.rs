@@ -34,12 +34,14 @@ impl Index {
     }
 }
 
+const KEY_INDEX: Index = Index {
+    addition: Addition::IDEMPOTENCY_KEY_INDEX,
+    suffix: "by_idempotency_key",
+    definition: "(idempotency_key) WHERE idempotency_key IS NOT NULL",
+};
+
 pub(super) const INDEXES: [Index; 3] = [
-    Index {
-        addition: Addition::IDEMPOTENCY_KEY_INDEX,
-        suffix: "by_idempotency_key",
-        definition: "(idempotency_key) WHERE idempotency_key IS NOT NULL",
-    },
+    KEY_INDEX,
     Index {
         addition: Addition::AGGREGATE_INDEX,
         suffix: "by_aggregate",
@@ -59,8 +61,17 @@ const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) async fn is_applied(table: &Table, index: &Index) -> Result<bool, Error> {
-    let outbox = table.name().to_string();
-    let name = table.name().qualified(index.suffix);
+    is_valid(table, table.name(), index).await
+}
+
+/// Whether the outbox or one of its branches has the index on the idempotency keys.
+pub(crate) async fn has_key_index(table: &Table, indexed: &PostgresTable) -> Result<bool, Error> {
+    is_valid(table, indexed, &KEY_INDEX).await
+}
+
+async fn is_valid(table: &Table, indexed: &PostgresTable, index: &Index) -> Result<bool, Error> {
+    let outbox = indexed.to_string();
+    let name = indexed.qualified(index.suffix);
     let params = [(&outbox as _, Type::TEXT), (&name as _, Type::TEXT)];
     let rows = table.query(Purpose::Other, LISTING, &Sql::new(table.name()).index_state, &params).await?;
     Ok(rows.first().is_some_and(|row| row.get(0)))

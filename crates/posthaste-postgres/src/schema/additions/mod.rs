@@ -11,6 +11,7 @@ use posthaste::{Addition, Admin, Error, ErrorKind};
 use tokio_postgres::Client;
 
 use self::indexes::INDEXES;
+pub(crate) use self::indexes::has_key_index;
 use super::lock::MigrationLock;
 use crate::error::Failure;
 use crate::history::is_installed_in;

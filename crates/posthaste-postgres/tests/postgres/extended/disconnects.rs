@@ -376,7 +376,7 @@ async fn interrupted_migration_is_atomic() {
 async fn interrupted_partition_maintenance_resumes() {
     posthaste_testkit::avoid_midnight();
     let fixture = Fixture::new(|options| options.partition(Partition::Day)).await;
-    let plan = PartitionPlan::new(Partition::Day).lookahead(31 * DAY);
+    let plan = PartitionPlan::new(Partition::Day).lookahead(31 * DAY).retention(Some(7 * DAY));
     let partitions = "pg_inherits WHERE inhparent = '{}outbox'::regclass";
     let created = fixture.count(partitions).await;
     let newest: String = fixture

@@ -21,7 +21,7 @@ async fn partitioned() -> PostgresFixture {
 }
 
 fn plan() -> PartitionPlan {
-    PartitionPlan::new(Partition::Day).lookahead(3 * DAY)
+    PartitionPlan::new(Partition::Day).lookahead(3 * DAY).retention(Some(7 * DAY))
 }
 
 async fn enqueue(fixture: &PostgresFixture, message: &Message) {

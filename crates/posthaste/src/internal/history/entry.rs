@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use crate::health::DEFAULT_DESTINATION;
+use crate::internal::ops::shown_error;
 use crate::internal::stored_report::ascii_json;
 use crate::internal::text::{clamp_time, human};
 use crate::internal::truncate::truncate_chars;
@@ -116,7 +117,8 @@ pub fn encode(at: i64, error: Option<&str>, event: &str) -> String {
 
 /// The entries of a stored history, the oldest first. A line that is no entry is skipped.
 pub fn decode(stored: &str) -> Vec<HistoryEntry> {
-    stored.lines().rev().filter_map(|line| serde_json::from_str(line).ok()).collect()
+    let entries = stored.lines().rev().filter_map(|line| serde_json::from_str::<HistoryEntry>(line).ok());
+    entries.map(|entry| HistoryEntry { error: entry.error.map(shown_error), ..entry }).collect()
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ fn delays_and_dead_letters_are_imported_once(db: &Fixture) {
     assert_eq!(db.value("SELECT count(*) FROM events WHERE state <> 'sent'"), "0");
     assert_eq!(field(&db.drain(), "event_type"), ["old", "claimed", "new"]);
     assert_eq!(field(&db.list(&["--state", "dead"]), "last_error"), ["no route"]);
-    db.run_line("retry --all").succeeded();
+    db.run_line("retry --state scheduled").succeeded();
     assert_eq!(field(&db.drain(), "event_type"), ["delayed", "blocked"]);
 }
 

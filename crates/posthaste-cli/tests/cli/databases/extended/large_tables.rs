@@ -93,7 +93,7 @@ fn beside_reminders(db: &Fixture, rows: usize, key: &str) {
     // MySQL also counts each lookup of a blocker.
     assert_lists(db, db.pick(0, rows, 2 * rows) + 2 * FEW, "blocked", 5);
     let retried = within(db, db.pick(0, 2 * rows, 3 * rows) + FEW, "retry --all --dry-run");
-    assert_eq!(retried, format!("would retry {} messages\n", rows + 1));
+    assert_eq!(retried, "would retry 1 message\n");
 
     let status = &json_lines(&within(db, summary + 60_000, "status --json"))[0];
     assert_eq!([&status["ready"], &status["blocked"], &status["failed"]], [3, 5, 1]);

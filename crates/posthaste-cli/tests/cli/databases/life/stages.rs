@@ -160,15 +160,17 @@ pub(super) fn repair(team: &mut Team) {
     team.drain(Some(("a", "dead")));
     team.receiver.accept("/a");
     team.audit();
-    let ui =
-        Ui::new(team.start("viewer", &format!("ui --read-only --listen 0 --outbox {}", team.outboxes()[0])));
+    let ui = Ui::new(team.start(
+        "viewer",
+        &format!("ui --no-password --read-only --listen 0 --outbox {}", team.outboxes()[0]),
+    ));
     until("the dashboard shows the cause", || ui.send("GET /dead", "").contains("HTTP 400"));
     team.run("operator", "redrive --all --all-outboxes --destination typo")
         .failed_with(2, &["typo has no branch"]);
 
     for (action, key, from, to) in [
         ("redrive", "refused", "dead", "ready"),
-        ("retry", "later", "waiting", "ready"),
+        ("retry --state scheduled", "later", "waiting", "ready"),
         ("replay", "steady", "processed", "ready"),
         ("cancel", "incident", "ready", "dead"),
     ] {

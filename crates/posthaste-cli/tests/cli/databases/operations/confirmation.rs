@@ -8,7 +8,7 @@ use crate::support::on_terminal;
 fn bulk_changes_require_confirmation() {
     for line in [
         "cancel --all",
-        "retry --aggregate order/7",
+        "retry --state scheduled",
         "replay --all",
         "redrive --all",
         "discard --all-dead",
@@ -38,7 +38,7 @@ fn ids_dry_runs_empty_selections_and_yes_need_no_confirmation() {
         ("cancel --all --dry-run", "would cancel 1 message\n"),
         (&format!("cancel {id}"), "cancelled 1 message\n"),
         ("cancel --all", "cancelled 0 messages\n"),
-        ("redrive --all -y", "redriven 1 message\n"),
+        ("redrive --state cancelled -y", "redriven 1 message\n"),
     ] {
         assert_eq!(on_terminal(&db, &words(line), "no\n").succeeded(), expected);
     }

@@ -16,7 +16,8 @@ fn dry_runs_count_and_filters_limit_every_repair(db: &Fixture) {
     let before = db.list(&[]);
     for (line, expected) in [
         ("cancel --all", "cancel 3 messages"),
-        ("retry --all", "retry 1 message"),
+        ("retry --all", "retry 0 messages"),
+        ("retry --state scheduled", "retry 1 message"),
         ("replay --since 1h", "replay 1 message"),
         ("redrive --error refused", "redrive 2 messages"),
         ("discard --all", "discard 3 messages"),
@@ -62,10 +63,11 @@ fn repairs_keep_the_order_while_a_relay_runs(db: &Fixture) {
     let stuck_pair =
         || ["e --aggregate order/7 --delay 300d", "e --aggregate order/7"].map(|it| enqueue(db, it));
     let [first, second] = stuck_pair();
-    after("retry --aggregate order/7", &[&first, &second]);
+    after("retry --aggregate order/7 --state scheduled", &[&first, &second]);
     let [third, fourth] = stuck_pair();
     after(&format!("cancel {third}"), &[&fourth]);
-    after("redrive --state cancelled", &[&third]);
+    ok(db, "redrive --state cancelled");
+    after(&format!("retry {third}"), &[&third]);
     after("replay --aggregate order/7", &[&first, &second, &third, &fourth]);
 }
 

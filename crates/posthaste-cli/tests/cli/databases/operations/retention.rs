@@ -68,6 +68,61 @@ fn a_limit_warns_only_if_it_leaves_expired_messages(db: &Fixture) {
     assert_eq!(count(db, "outbox"), 0);
 }
 
+#[matrix(sqlite, postgres, extended(mysql), slow(mariadb), fixture = lean)]
+fn without_a_limit_every_expired_message_is_deleted(db: &Fixture) {
+    for command in [
+        "purge --older-than 1d".to_owned(),
+        "purge --event-type e".to_owned(),
+        db.with_own_lock("cleanup --once --retention 1d"),
+    ] {
+        insert(db, "outbox", 101, PUBLISHED, 30);
+        let report = &json_lines(&ok(db, &format!("{command} --json")))[0];
+        assert_eq!(report["limit_reached"], false, "{command}");
+        assert_eq!(count(db, "outbox"), 0, "{command}");
+    }
+}
+
+#[matrix(sqlite, postgres, mysql, extended(mariadb), fixture = lean)]
+fn the_key_of_a_reminder_stays_until_it_is_published(db: &Fixture) {
+    let enqueue_with =
+        |key: &str| run(db, &format!("enqueue --event-type e --delay 90d --idempotency-key {key}"));
+    let expire_keys = || {
+        db.sql(&format!("UPDATE outbox_key SET created_at = {}", db.time_from_now("-31 * 86400")));
+        ok(db, "relay --to null --drain --retain 7d");
+    };
+    enqueue(db, "e --idempotency-key published");
+    enqueue_with("reminder").succeeded();
+
+    expire_keys();
+    enqueue_with("reminder").failed_with(1, &["idempotency key"]);
+    enqueue_with("published").succeeded();
+
+    ok(db, "retry --state scheduled");
+    expire_keys();
+    assert_eq!(count(db, "outbox_key"), 0);
+}
+
+#[matrix(sqlite, postgres, mysql, slow(mariadb))]
+fn inbox_entries_last_as_long_as_published_messages(db: &Fixture) {
+    for days in [10, 40, 100] {
+        let seen_at = db.time_from_now(&format!("-{days} * 86400"));
+        db.sql(&format!(
+            "INSERT INTO outbox_inbox (consumer, message_id, seen_at) VALUES ('c', '{days}', {seen_at})"
+        ));
+    }
+    db.file("sample.toml", include_str!("../../../../../../posthaste.toml"));
+
+    for (options, left) in [
+        ("--retain 90d", 2),
+        ("--retain 90d --config sample.toml", 2),
+        ("--retain 1d", 1),
+        ("--retain 90d --keep-inbox 5d", 0),
+    ] {
+        ok(db, &format!("relay --to null --drain {options}"));
+        assert_eq!(count(db, "outbox_inbox"), left, "{options}");
+    }
+}
+
 #[matrix(sqlite, postgres, extended(mysql), slow(mariadb), fixture = many_lanes)]
 fn doctor_compares_the_oldest_message_with_the_retention_of_the_relays(db: &Fixture) {
     assert!(doctor(db, "").expect("size", "ok").contains("no published message"));

@@ -83,9 +83,22 @@ fn a_search_reports_a_timeout_and_can_be_continued() {
     let options = "--idempotency-key wanted --timeout 1ns";
     let first = run(&fixture, &format!("list {options}"));
     assert!(first.stderr.contains("time limit") && first.stderr.contains("migrate --add"), "{first:?}");
-    assert_eq!(first.succeeded(), "");
-    assert_eq!(ids_of(pages(&fixture, options)), [id]);
+
+    let mut pages = pages(&fixture, options);
+    let last = pages.split_off(pages.len() - 1);
+    assert!(pages.iter().all(|page| page.code == 1 && page.stdout.is_empty()), "{pages:?}");
+    assert_eq!(ids_of(last), [id]);
     assert_eq!(listed(&fixture, "--idempotency-key wanted --timeout forever"), "last");
+}
+
+#[matrix(sqlite, extended(postgres, mysql), slow(mariadb), fixture = lean)]
+fn an_incomplete_result_exits_with_1(db: &Fixture) {
+    db.generate(50_000, &[("status", "-1"), ("last_error", "'refused'")]);
+    for options in ["--idempotency-key missing", "--state dead --group-by error"] {
+        let result = run(db, &format!("list {options} --timeout 1ns"));
+        assert!(result.code == 1 && result.stderr.contains("time limit"), "{result:?}");
+        ok(db, &format!("list {options} --timeout forever"));
+    }
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn a_copy_of_the_sqlite_file_alone_has_every_change() {
         ("migrate --add aggregate-index", "sqlite_master WHERE name LIKE '%aggregate%'", 1),
         ("enqueue --event-type e", "outbox", 1),
         ("cancel --all", "outbox WHERE status = -1", 1),
-        ("redrive --all", "outbox WHERE status = 0", 1),
+        ("redrive --state cancelled", "outbox WHERE status = 0", 1),
         ("relay --to stdout --drain", "outbox WHERE status = 1", 1),
         ("pause default", "outbox_destination WHERE paused_at IS NOT NULL", 1),
         ("purge --older-than 1ms", "outbox", 0),

@@ -59,7 +59,7 @@ fn a_key_moves_in_order_from_a_postgres_shard_to_a_mysql_shard() {
     posthaste("relay --drain");
     assert!(!may_move(), "the second message is delayed");
 
-    posthaste("retry --outbox shard_a --aggregate order/7");
+    posthaste("retry --outbox shard_a --aggregate order/7 --state scheduled");
     posthaste("relay --drain");
     assert!(may_move(), "other keys do not matter");
     enqueue("--outbox shard_b --aggregate order/7 --payload 3");

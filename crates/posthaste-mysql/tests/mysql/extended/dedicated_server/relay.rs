@@ -7,7 +7,8 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, TxOpts};
 use posthaste::fan_out::Branches;
 use posthaste::{
-    Admin, BoxError, Destination, Message, MessageId, Record, Relay, RelayId, Route, State, Store, publish_fn,
+    Admin, BoxError, DeadSelection, Destination, Message, MessageId, Mode, Record, Relay, RelayId, Route,
+    State, Store, publish_fn,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use posthaste_test_macros::needs;
@@ -70,11 +71,11 @@ async fn create(server: &DedicatedServer, database: &str) -> Conn {
     conn
 }
 
-async fn insert(conn: &mut Conn, payload: &str, headers: &str) -> MessageId {
+async fn insert(conn: &mut Conn, key: &str, payload: &str, headers: &str) -> MessageId {
     let id = Message::new("e").id();
     let sql = "INSERT INTO outbox (id, event_type, aggregate_type, aggregate_id, payload, headers) \
-               VALUES (?, 'e', 't', '1', ?, ?)";
-    conn.exec_drop(sql, (id.as_uuid().as_bytes().to_vec(), payload, headers)).await.unwrap();
+               VALUES (?, 'e', 't', ?, ?, ?)";
+    conn.exec_drop(sql, (id.as_uuid().as_bytes().to_vec(), key, payload, headers)).await.unwrap();
     id
 }
 
@@ -103,9 +104,10 @@ async fn check_large_json(server: &DedicatedServer, database: &str, fans_out: bo
         ("{}".to_owned(), &array),
         (half.clone(), &format!("[{half}]")),
     ];
-    let unreadable = insert(&mut conn, &members(10_000, "1"), "{}").await;
+    let unreadable = insert(&mut conn, "parked", &members(10_000, "1"), "{}").await;
+    let behind = insert(&mut conn, "parked", "1", "{}").await;
     for (payload, header) in &cases {
-        insert(&mut conn, payload, &format!(r#"{{"h": {header}}}"#)).await;
+        insert(&mut conn, "1", payload, &format!(r#"{{"h": {header}}}"#)).await;
     }
     conn.query_drop("SET GLOBAL max_allowed_packet = 65536").await.unwrap();
 
@@ -126,6 +128,10 @@ async fn check_large_json(server: &DedicatedServer, database: &str, fans_out: bo
     let dead = open(server.url(database)).show(unreadable).await.unwrap().unwrap().info;
     assert_eq!(dead.state, State::Dead);
     assert!(dead.last_error.unwrap().contains("max_allowed_packet"));
+    assert_eq!(store.show(behind).await.unwrap().unwrap().info.state, State::Waiting);
+
+    assert_eq!(store.discard(&DeadSelection::All, Mode::UpTo(1)).await.unwrap(), 1);
+    assert_eq!(published.next().await.id, behind);
 }
 
 #[needs(own_mysql)]
@@ -139,7 +145,7 @@ async fn a_switchover_moves_every_connection_to_the_new_primary() {
         let proxy = FaultProxy::start(format!("127.0.0.1:{}", old.port));
         let store = open(new.database.url().replace(&Server::MySql.address(), &proxy.address().to_string()));
         let mut published = Published::by_relay_on(&store);
-        let before = insert(&mut conn, "1", "{}").await;
+        let before = insert(&mut conn, "1", "1", "{}").await;
         assert_eq!(published.next().await.id, before);
         until("the message is settled", async || store.stats(None).await.unwrap().ready.count == 0).await;
 
@@ -172,7 +178,7 @@ async fn a_switchover_moves_every_connection_to_the_new_primary() {
 async fn statement_logging_is_reported_with_a_fix_that_needs_no_restart() {
     let server = DedicatedServer::start("binlog", &["--log-bin=binlog", "--sync-binlog=0"]);
     let mut conn = create(&server, "d").await;
-    let id = insert(&mut conn, "1", "{}").await;
+    let id = insert(&mut conn, "1", "1", "{}").await;
     conn.query_drop("SET GLOBAL binlog_format = 'STATEMENT'").await.unwrap();
     let store = open(server.url("d"));
     let error = store.lease(&lease(RelayId::random())).await.unwrap_err().to_string();

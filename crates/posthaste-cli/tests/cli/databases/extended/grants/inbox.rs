@@ -31,6 +31,10 @@ fn an_inbox_without_an_outbox_is_checked_and_cleaned(site: &Site) {
 
     assert_eq!(clean(site, "--keep-inbox forever"), "3");
     assert_eq!(clean(site, "--retention 365d"), "3");
+    for retain in ["90d", "forever"] {
+        let config = site.db.file("relay.toml", format!("[relay]\nretain = '{retain}'"));
+        assert_eq!(clean(site, &format!("--config {config}")), "3");
+    }
     assert_eq!(clean(site, ""), "2");
     assert_eq!(clean(site, "--retention 1h"), "2");
     assert_eq!(clean(site, "--keep-inbox 5d"), "1");
