@@ -112,7 +112,10 @@ fn map(operation: &str, grants: &str, source: Driver) -> Error {
             (ErrorKind::Unavailable, format!("an encrypted connection could not be established ({error})"))
         }
         Driver::Driver(DriverError::NoClientSslFlagFromServer) => {
-            (ErrorKind::InvalidInput, "the server offers no TLS, which ssl-mode requires".to_owned())
+            let text = "the server offers no TLS, which ssl-mode requires, as it does by default with a certificate \
+                        file or a password command; enable TLS on the server, or set ssl-mode=DISABLED to connect \
+                        unencrypted";
+            (ErrorKind::InvalidInput, text.to_owned())
         }
         // A trigger chooses its own error number, so the number does not indicate the server's state.
         Driver::Server(error) if error.state.starts_with("45") => {

@@ -28,7 +28,7 @@ pub struct MySqlOptions {
     /// A file that holds the current [`url`](Self::url), and is read again for each new connection. Its content is
     /// ignored, with a warning, if it is unusable, names another database, or weakens TLS. Default: none.
     pub url_file: Option<PathBuf>,
-    /// Supplies the password of each new connection. An IAM token needs `enable-cleartext-plugin=true` and TLS in the URL.
+    /// Supplies the password of each new connection. An IAM token needs `enable-cleartext-plugin=true` in the URL.
     /// Default: none.
     pub password: Option<PasswordProvider>,
     /// The name of the outbox table, as `table` (in the database of the URL) or `database.table`. The side tables are
@@ -112,7 +112,8 @@ impl MySqlOptions {
         self
     }
 
-    /// Sets the callback that supplies the password of each new connection.
+    /// Sets the callback that supplies the password of each new connection. A remote server must then offer TLS, unless
+    /// `ssl-mode` is set.
     ///
     /// ```
     /// use posthaste_mysql::{MySqlOptions, PasswordProvider};

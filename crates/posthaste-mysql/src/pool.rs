@@ -56,7 +56,9 @@ impl MySqlPool {
         check(&options)?;
         let url_file = options.url_file.clone();
         let password = options.password.clone();
-        let source = Source::new("the database URL", &options.url, url_file, password, Target::parse)?;
+        let has_provider = password.is_some();
+        let parse = move |url: &str| Target::parse(url, has_provider);
+        let source = Source::new("the database URL", &options.url, url_file, password, parse)?;
 
         let connect_timeout = options.connect_timeout;
         // The server times out first, so that the connection can be kept.
@@ -89,7 +91,7 @@ impl MySqlPool {
         if own.url == options.url {
             return Ok(Some(initial.database.clone()));
         }
-        let target = Target::parse(&options.url)?;
+        let target = Target::parse(&options.url, own.password.is_some())?;
         Ok(initial.connects_like(&target).then_some(target.database))
     }
 }

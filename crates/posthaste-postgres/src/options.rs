@@ -111,7 +111,8 @@ impl PostgresOptions {
         self
     }
 
-    /// Sets the callback that supplies the password of each new connection.
+    /// Sets the callback that supplies the password of each new connection. A remote server must then offer TLS, unless
+    /// `sslmode` is set.
     ///
     /// ```
     /// use posthaste_postgres::{PasswordProvider, PostgresOptions};

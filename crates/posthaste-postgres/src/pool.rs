@@ -61,8 +61,10 @@ impl PostgresPool {
 
         let connect_timeout = options.connect_timeout;
         let statement_timeout = options.statement_timeout;
+        let has_provider = options.password.is_some();
         let source = |label, url: &str, file| {
-            let parse = move |url: &str| Target::parse(label, url, connect_timeout, statement_timeout);
+            let parse =
+                move |url: &str| Target::parse(label, url, has_provider, connect_timeout, statement_timeout);
             Source::new(label, url, file, options.password.clone(), parse).map(Arc::new)
         };
 
@@ -110,7 +112,14 @@ impl PostgresPool {
             return Ok(Some(initial.clone()));
         }
 
-        let target = Target::parse(DATABASE_URL, &options.url, own.connect_timeout, own.statement_timeout)?;
+        let has_provider = own.password.is_some();
+        let target = Target::parse(
+            DATABASE_URL,
+            &options.url,
+            has_provider,
+            own.connect_timeout,
+            own.statement_timeout,
+        )?;
         Ok(initial.connects_like(&target).then(|| Arc::new(target)))
     }
 }

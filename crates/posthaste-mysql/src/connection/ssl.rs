@@ -74,7 +74,11 @@ const BOOLEANS: &[(&str, SslMode, Option<SslMode>)] = &[
     ("ssl-verify-server-cert", VerifyIdentity, None),
 ];
 
-pub(crate) fn configure(parameters: &mut Parameters, is_local: bool) -> Result<(SslMode, Tls), Error> {
+pub(crate) fn configure(
+    parameters: &mut Parameters,
+    is_local: bool,
+    has_password_provider: bool,
+) -> Result<(SslMode, Tls), Error> {
     let mut options = options(parameters)?;
     let has_ssl_mode = parameters.get("ssl-mode").is_some();
     let mode = match requested_mode(parameters)? {
@@ -83,6 +87,7 @@ pub(crate) fn configure(parameters: &mut Parameters, is_local: bool) -> Result<(
         Some(mode) => mode,
         None if options != TlsOptions::default() => Required,
         None if is_local => OnDemand,
+        None if has_password_provider => Required,
         None => Preferred,
     };
     if mode < VerifyCa && options.ca_file.take().is_some() {

@@ -50,11 +50,12 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) fn parse(url: &str) -> Result<Self, Error> {
-        Self::interpret(url).map_err(|error| invalid(format!("the database URL cannot be used: {error}")))
+    pub(crate) fn parse(url: &str, has_password_provider: bool) -> Result<Self, Error> {
+        Self::interpret(url, has_password_provider)
+            .map_err(|error| invalid(format!("the database URL cannot be used: {error}")))
     }
 
-    fn interpret(url: &str) -> Result<Self, Error> {
+    fn interpret(url: &str, has_password_provider: bool) -> Result<Self, Error> {
         let ConnectionString { hosts, mut parameters, .. } = ConnectionString::parse(url, Engine::MySql)?;
         for (alias, name) in [
             ("username", "user"),
@@ -72,7 +73,7 @@ impl Target {
         let is_socket = address.socket().is_some();
         let is_local =
             is_socket || host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        let (mode, tls) = ssl::configure(&mut parameters, is_local)?;
+        let (mode, tls) = ssl::configure(&mut parameters, is_local, has_password_provider)?;
         let is_private = is_socket || mode >= SslMode::Required;
         let cleartext = ssl::allows_cleartext_password(&mut parameters, is_private)?;
 
@@ -195,38 +196,53 @@ fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Erro
 mod tests {
     use super::*;
 
+    fn parse(url: &str) -> Result<Target, Error> {
+        Target::parse(url, false)
+    }
+
+    #[test]
+    fn a_password_provider_requires_tls_except_for_local_servers() {
+        for (url, mode) in [
+            ("mysql://h/d", SslMode::Required),
+            ("mysql://h/d?ssl-mode=PREFERRED", SslMode::Preferred),
+            ("mysql://localhost/d", SslMode::OnDemand),
+            ("mysql://h/d?socket=%2Ftmp%2Fs", SslMode::OnDemand),
+        ] {
+            assert_eq!(Target::parse(url, true).unwrap().mode, mode, "{url}");
+        }
+    }
+
     #[test]
     fn url_components_are_parsed() {
-        let target =
-            Target::parse("mariadb://us%40er:p%3Ass@db.example:3311/shop?ssl-mode=REQUIRED").unwrap();
+        let target = parse("mariadb://us%40er:p%3Ass@db.example:3311/shop?ssl-mode=REQUIRED").unwrap();
         assert_eq!(target.database, "shop");
         assert_eq!(target.opts.user(), Some("us@er"));
         assert_eq!(target.opts.pass(), Some("p:ss"));
         assert_eq!((target.opts.ip_or_hostname(), target.opts.tcp_port()), ("db.example", 3311));
         assert_eq!(target.mode, SslMode::Required);
-        assert_eq!(Target::parse("mysql://h/d").unwrap().mode, SslMode::Preferred);
-        assert_eq!(Target::parse("mysql://[::1]/d").unwrap().mode, SslMode::OnDemand);
-        let socket = Target::parse("mysql://h/d?socket=%2Ftmp%2Fs").unwrap();
+        assert_eq!(parse("mysql://h/d").unwrap().mode, SslMode::Preferred);
+        assert_eq!(parse("mysql://[::1]/d").unwrap().mode, SslMode::OnDemand);
+        let socket = parse("mysql://h/d?socket=%2Ftmp%2Fs").unwrap();
         assert_eq!(socket.opts.socket(), Some("/tmp/s"));
     }
 
     #[test]
     fn connect_timeouts_have_the_unit_of_their_driver() {
         for parameter in ["connect_timeout=90", "connectTimeout=90000", "timeout=1m30s"] {
-            let target = Target::parse(&format!("mysql://h/d?{parameter}")).unwrap();
+            let target = parse(&format!("mysql://h/d?{parameter}")).unwrap();
             assert_eq!(target.connect_timeout, Some(Duration::from_secs(90)), "{parameter}");
         }
     }
 
     #[test]
     fn only_a_known_row_image_is_accepted() {
-        let parse = |value| Target::parse(&format!("mysql://h/d?binlog_row_image={value}"));
+        let with_image = |value| parse(&format!("mysql://h/d?binlog_row_image={value}"));
         for value in ["MINIMAL", "minimal", "%27MINIMAL%27"] {
-            assert_eq!(parse(value).unwrap().row_image, Some("MINIMAL"), "{value}");
+            assert_eq!(with_image(value).unwrap().row_image, Some("MINIMAL"), "{value}");
         }
-        let error = parse("MINIMAL%27%3BDO%201").err().unwrap().to_string();
+        let error = with_image("MINIMAL%27%3BDO%201").err().unwrap().to_string();
         assert!(error.contains("binlog_row_image") && error.contains("NOBLOB"), "{error}");
-        assert!(!parse("MINIMAL").unwrap().connects_like(&Target::parse("mysql://h/d").unwrap()));
+        assert!(!with_image("MINIMAL").unwrap().connects_like(&parse("mysql://h/d").unwrap()));
     }
 
     #[test]
@@ -240,7 +256,7 @@ mod tests {
             "mysql://u:secret@h/d?sslmode=require",
             "mysql://u:secret@h/d?socket=%zz",
         ] {
-            let error = Target::parse(url).err().unwrap();
+            let error = parse(url).err().unwrap();
             assert_eq!(error.kind(), posthaste::ErrorKind::InvalidInput, "{url}");
             assert!(!format!("{error:?} {error}").contains("secret"), "{error:?}");
         }
@@ -258,7 +274,7 @@ mod tests {
                 && url.split('?').next().is_some_and(|authority| authority.contains(":Geh3im@"))
         };
         posthaste_testkit::damaged_text(&valid, |url| {
-            if let Err(error) = Target::parse(url) {
+            if let Err(error) = parse(url) {
                 assert!(!is_in_userinfo(url) || !format!("{error:?} {error}").contains("Geh3im"), "{error}");
             }
         });

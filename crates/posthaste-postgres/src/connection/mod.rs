@@ -147,7 +147,9 @@ fn connector(source: Arc<Source<Target>>, statement_timeout: Duration) -> Postgr
 fn fixed_source(url: &str) -> Arc<Source<Target>> {
     let limit = Duration::from_secs(5);
     Arc::new(
-        Source::new("the URL", url, None, None, move |url| Target::parse("the URL", url, limit, limit))
-            .unwrap(),
+        Source::new("the URL", url, None, None, move |url| {
+            Target::parse("the URL", url, false, limit, limit)
+        })
+        .unwrap(),
     )
 }

@@ -195,7 +195,7 @@ async fn log_in(
     let fallback = match mode {
         SslMode::Allow if is_rejection(&first) => DriverMode::Prefer,
         SslMode::Prefer if is_rejection(&first) || is_tls_failure(&first) => DriverMode::Disable,
-        _ => return Err(explain(&config, first)),
+        _ => return Err(explain(target, &config, first)),
     };
     match config.ssl_mode(fallback).connect(tls).await {
         Ok(connected) => {
@@ -207,8 +207,10 @@ async fn log_in(
             }
             Ok(connected)
         }
-        Err(second) if mode == SslMode::Prefer && is_rejection(&second) => Err(explain(&config, first)),
-        Err(second) => Err(explain(&config, second)),
+        Err(second) if mode == SslMode::Prefer && is_rejection(&second) => {
+            Err(explain(target, &config, first))
+        }
+        Err(second) => Err(explain(target, &config, second)),
     }
 }
 
@@ -223,11 +225,20 @@ fn is_tls_failure(error: &tokio_postgres::Error) -> bool {
     cause.is_some_and(posthaste_connect::is_tls_error)
 }
 
-/// Adds advice to a missing password, for which the driver has no error code.
-fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
-    if config.get_password().is_none()
-        && error.source().is_some_and(|cause| cause.to_string() == "password missing")
+/// Adds advice to a missing password and to missing TLS, for which the driver has no error codes.
+fn explain(target: &Target, config: &Config, error: tokio_postgres::Error) -> Failure {
+    let has_cause = |text| error.source().is_some_and(|cause| cause.to_string() == text);
+    if let Some(setting) = target.tls_required_by
+        && has_cause("server does not support TLS")
     {
+        let text = format!("connecting: the server offers no TLS, which {setting} requires");
+        return Error::new(ErrorKind::InvalidInput, text)
+            .with_specific_fix(
+                "enable TLS on the server, or set sslmode=disable to send the password unencrypted",
+            )
+            .into();
+    }
+    if config.get_password().is_none() && has_cause("password missing") {
         let text = "connecting: the server refused the user (password missing)";
         return Error::new(ErrorKind::PermissionDenied, text)
             .with_advice("set the password in the URL, PGPASSWORD or ~/.pgpass")

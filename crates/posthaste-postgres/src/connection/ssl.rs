@@ -43,10 +43,30 @@ impl SslMode {
     }
 }
 
+/// The setting that makes TLS mandatory in the absence of `sslmode`, if there is one.
+pub(super) fn required_by(
+    parameters: &Parameters,
+    servers: &[Server],
+    has_password_provider: bool,
+) -> Option<&'static str> {
+    let has = |name| parameters.get(name).is_some_and(|value| !value.is_empty());
+    if has("sslmode") || servers.iter().all(Server::is_socket) {
+        return None;
+    }
+    if has("sslrootcert") {
+        return Some("sslrootcert");
+    }
+    // The server receives the token itself. A local proxy offers no TLS, and encrypts the rest of the way.
+    let sends_token = has_password_provider && !servers.iter().all(Server::is_local);
+    sends_token.then_some("a password command or provider")
+}
+
+/// `is_required` selects `require` as the default mode.
 pub(super) fn configure(
     parameters: &mut Parameters,
     config: &mut Config,
     servers: &[Server],
+    is_required: bool,
 ) -> Result<(SslMode, Tls), Error> {
     let binding = channel_binding(parameters)?;
     let mut options = options(parameters)?;
@@ -62,6 +82,7 @@ pub(super) fn configure(
         // Anyone can get a certificate from a public CA, so only the name proves anything.
         _ if system_roots => SslMode::VerifyFull,
         Some(mode) => mode,
+        None if is_required => SslMode::Require,
         // Loopback traffic cannot be intercepted, and TLS is a fifth of the cost of reading.
         None if !expects_tls && servers.iter().all(Server::is_local) => SslMode::Allow,
         None => SslMode::Prefer,

@@ -25,6 +25,8 @@ pub(crate) struct Target {
     pub(crate) tls: Tls,
     pub(super) tls_connector: MakeRustlsConnect,
     pub(crate) mode: SslMode,
+    /// The setting that makes TLS mandatory, unless that is `sslmode`.
+    pub(super) tls_required_by: Option<&'static str>,
     /// `None` if the URL has a password.
     pub(super) password_file: Option<PasswordFile>,
     service_file: Option<PathBuf>,
@@ -41,14 +43,20 @@ impl Target {
     pub(crate) fn parse(
         label: &str,
         url: &str,
+        has_password_provider: bool,
         connect_timeout: Duration,
         io_timeout: Duration,
     ) -> Result<Self, Error> {
-        Self::interpret(url, connect_timeout, io_timeout)
+        Self::interpret(url, has_password_provider, connect_timeout, io_timeout)
             .map_err(|error| invalid(format!("{label} cannot be used: {error}")))
     }
 
-    fn interpret(url: &str, default_timeout: Duration, io_timeout: Duration) -> Result<Self, Error> {
+    fn interpret(
+        url: &str,
+        has_password_provider: bool,
+        default_timeout: Duration,
+        io_timeout: Duration,
+    ) -> Result<Self, Error> {
         let mut parameters = dialects::to_libpq(ConnectionString::parse(url, Engine::Postgres)?)?;
         let service_file = defaults::apply(&mut parameters)?;
         let servers = Server::list(&mut parameters)?;
@@ -59,7 +67,9 @@ impl Target {
         // The system counts these in whole seconds.
         let second = Duration::from_secs(1);
         config.keepalives_idle(io_timeout.max(second)).keepalives_interval((io_timeout / 3).max(second));
-        let (mode, tls) = ssl::configure(&mut parameters, &mut config, &servers)?;
+
+        let tls_required_by = ssl::required_by(&parameters, &servers, has_password_provider);
+        let (mode, tls) = ssl::configure(&mut parameters, &mut config, &servers, tls_required_by.is_some())?;
 
         // Zero or less means "not set".
         let seconds = parameters.take_integer::<i32>("connect_timeout")?.filter(|seconds| *seconds > 0);
@@ -83,6 +93,7 @@ impl Target {
             tls_connector: MakeRustlsConnect::new((*tls.config()).clone()),
             tls,
             mode,
+            tls_required_by,
             connect_timeout,
             extra_time,
             schema: parameters.take_all("schema").pop(),
@@ -165,7 +176,7 @@ mod tests {
     use super::*;
 
     fn parse(url: &str) -> Result<Target, Error> {
-        Target::parse("the database URL", url, Duration::from_secs(3), Duration::from_secs(5))
+        Target::parse("the database URL", url, false, Duration::from_secs(3), Duration::from_secs(5))
     }
 
     #[test]
@@ -207,6 +218,20 @@ mod tests {
             ("postgres://localhost/d?sslmode=require", SslMode::Require),
         ] {
             assert_eq!(parse(url).unwrap().mode, mode, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_password_provider_requires_tls_except_for_local_servers() {
+        let limit = Duration::from_secs(3);
+        for (url, mode) in [
+            ("postgres://db.internal/d", SslMode::Require),
+            ("postgres://127.0.0.1,db.internal/d", SslMode::Require),
+            ("postgres://db.internal/d?sslmode=prefer", SslMode::Prefer),
+            ("postgres://localhost/d", SslMode::Allow),
+            ("host=/run/postgresql", SslMode::Allow),
+        ] {
+            assert_eq!(Target::parse("the URL", url, true, limit, limit).unwrap().mode, mode, "{url}");
         }
     }
 

@@ -199,6 +199,19 @@ async fn a_server_without_tls_is_used_only_if_the_url_allows_it() {
         mysql://root@$DB?ssl-ca=ca.crt                     | | offers no TLS
         mysql://root:wrong@$DB                             | | refused the user",
     );
+
+    // `127.1` leads to the loopback address, but counts as the name of a remote host.
+    server.execute("CREATE USER token IDENTIFIED BY 'issued'; GRANT ALL ON *.* TO token");
+    for (address, expected) in [
+        ("$DB".to_owned(), "ok"),
+        (format!("127.1:{}/shop", server.port), "a password command"),
+        (format!("127.1:{}/shop?ssl-mode=DISABLED", server.port), "ok"),
+    ] {
+        let url = format!("mysql://token@{address}");
+        let result = server.posthaste(&url, &["list", "--database-password-command", "echo issued"]);
+        assert_outcome(&result, expected, &url);
+    }
+
     let url = format!("root@tcp(127.0.0.1:{})/shop?timeout=90s", delayed(server.port).await);
     MySqlStore::connect(MySqlOptions::new(url)).await.unwrap();
 }

@@ -258,3 +258,34 @@ async fn a_client_certificate_that_does_not_work_leaves_the_previous_one_in_use(
     let store = PostgresStore::new(PostgresOptions::new(server.expand(&url))).unwrap();
     certificates::damage_client_files(server.home.path(), async || drop(store.client().await.unwrap())).await;
 }
+
+#[needs(own_postgres)]
+#[test]
+fn a_ca_file_or_a_password_command_rules_out_plaintext() {
+    let server = Server::start();
+    // `LOCALHOST` resolves to 127.0.0.1, but counts as the name of a remote host.
+    server.check(
+        "
+        postgres://postgres@$DB?sslrootcert=ca.crt                      | | ok
+        postgres://postgres@$DB?sslrootcert=other-ca.crt                | | certificate
+        postgres://postgres@$DB                | PGSSLROOTCERT=other-ca.crt | certificate
+        postgres://postgres@$DB?sslrootcert=other-ca.crt&sslmode=prefer | | ok
+        postgres://postgres@LOCALHOST:$PORT/postgres | POSTHASTE_DATABASE_PASSWORD_COMMAND=pwd | ok
+        postgres://plain@LOCALHOST:$PORT/postgres    | POSTHASTE_DATABASE_PASSWORD_COMMAND=pwd | refused the user",
+    );
+
+    server.cluster.halt(Halt::Fast);
+    fs::write(Path::new(server.cluster.directory()).join("data/postgresql.auto.conf"), "ssl = off\n")
+        .unwrap();
+    server.cluster.again();
+    server.check(
+        "
+        postgres://plain@$DB?sslrootcert=ca.crt                    | | which sslrootcert requires
+        postgres://plain@$DB?sslrootcert=ca.crt | PGSSLMODE=prefer   | ok
+        postgres://plain@$SOCKET:$PORT/postgres?sslrootcert=ca.crt | POSTHASTE_DATABASE_PASSWORD_COMMAND=pwd | ok
+        postgres://plain@$DB                  | POSTHASTE_DATABASE_PASSWORD_COMMAND=pwd | ok
+        postgres://plain@LOCALHOST:$PORT/postgres | | ok
+        postgres://plain@LOCALHOST:$PORT/postgres | POSTHASTE_DATABASE_PASSWORD_COMMAND=pwd | which a password command
+        postgres://plain@LOCALHOST:$PORT/postgres?sslmode=disable | POSTHASTE_DATABASE_PASSWORD_COMMAND=pwd | ok",
+    );
+}
