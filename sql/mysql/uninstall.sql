@@ -192,7 +192,7 @@ SET @posthaste_change = (
     SELECT CONCAT('SELECT COALESCE(', COALESCE(GROUP_CONCAT(CONCAT(
         '(SELECT CONCAT(IF(status = 0, ''cancel'', ''discard''), _utf8mb4 X''', HEX(CONCAT(' -', '-all -', '-table ', name)), ''') FROM ',
         @posthaste_qualifier, '`', REPLACE(name, '`', '``'),
-        '` WHERE status = 0 OR (status = -1 AND NOT (last_error <=> ', QUOTE('cancelled by an operator'), ')) LIMIT 1)') ORDER BY name), 'NULL'),
+        '` WHERE status = 0 OR (status = -1 AND NOT (INSTR(last_error, ', QUOTE('cancelled by an operator'), ') <=> 1)) LIMIT 1)') ORDER BY name), 'NULL'),
         ', '''') INTO @posthaste_undelivered')
     FROM guarded);
 

@@ -104,6 +104,29 @@ CREATE INDEX "outbox_by_idempotency_key" ON "public"."outbox" (idempotency_key) 
 CREATE INDEX "outbox_by_aggregate" ON "public"."outbox" (aggregate_type, aggregate_id, id) WHERE aggregate_id <> ''''\x3B
 CREATE INDEX "outbox_by_time" ON "public"."outbox" (created_at, id) WHERE created_at >= ''-infinity''\x3B
 ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS posthaste_history text[]\x3B
+DO $revoke$
+DECLARE
+    command text\x3B
+BEGIN
+    FOR command IN
+        SELECT DISTINCT ''REVOKE ALL ON '' || c.oid::regclass::text || '' FROM ''
+            || CASE p.grantee WHEN 0 THEN ''PUBLIC'' ELSE p.grantee::regrole::text END
+        FROM pg_catalog.pg_class c, aclexplode(c.relacl) p
+        WHERE p.grantee <> c.relowner AND (p.grantee = 0 OR pg_get_userbyid(p.grantee) IN (''anon'', ''authenticated''))
+            AND c.oid = ANY (ARRAY[
+                ''"public"."outbox"'',
+                ''"public"."outbox_lane"'',
+                ''"public"."outbox_relay"'',
+                ''"public"."outbox_key"'',
+                ''"public"."outbox_wake"'',
+                pg_get_serial_sequence(''"public"."outbox"'', ''seq''),
+                (SELECT ''"public"."outbox_migrations"''::text FROM "public"."outbox_migrations" HAVING count(*) = 1)
+            ]::regclass[])
+    LOOP
+        EXECUTE command\x3B
+    END LOOP\x3B
+END
+$revoke$\x3B
 END
 ';
 
@@ -125,6 +148,24 @@ CREATE TABLE "public"."outbox_inbox" (
 )\x3B
 CREATE INDEX "outbox_inbox_seen_at" ON "public"."outbox_inbox" (seen_at)\x3B
 INSERT INTO "public"."outbox_migrations" (version, name) VALUES (2, ''inbox'')\x3B
+DO $revoke$
+DECLARE
+    command text\x3B
+BEGIN
+    FOR command IN
+        SELECT DISTINCT ''REVOKE ALL ON '' || c.oid::regclass::text || '' FROM ''
+            || CASE p.grantee WHEN 0 THEN ''PUBLIC'' ELSE p.grantee::regrole::text END
+        FROM pg_catalog.pg_class c, aclexplode(c.relacl) p
+        WHERE p.grantee <> c.relowner AND (p.grantee = 0 OR pg_get_userbyid(p.grantee) IN (''anon'', ''authenticated''))
+            AND c.oid = ANY (ARRAY[
+                ''"public"."outbox_inbox"'',
+                (SELECT ''"public"."outbox_migrations"''::text FROM "public"."outbox_migrations" HAVING count(*) = 1)
+            ]::regclass[])
+    LOOP
+        EXECUTE command\x3B
+    END LOOP\x3B
+END
+$revoke$\x3B
 END
 ';
 
@@ -148,6 +189,23 @@ DO $change$ BEGIN
 END $change$\x3B
 ALTER TABLE "public"."outbox_lane" ADD CONSTRAINT "outbox_lane_pkey" PRIMARY KEY (lane, destination)\x3B
 INSERT INTO "public"."outbox_migrations" (version, name) VALUES (3, ''destinations'')\x3B
+DO $revoke$
+DECLARE
+    command text\x3B
+BEGIN
+    FOR command IN
+        SELECT DISTINCT ''REVOKE ALL ON '' || c.oid::regclass::text || '' FROM ''
+            || CASE p.grantee WHEN 0 THEN ''PUBLIC'' ELSE p.grantee::regrole::text END
+        FROM pg_catalog.pg_class c, aclexplode(c.relacl) p
+        WHERE p.grantee <> c.relowner AND (p.grantee = 0 OR pg_get_userbyid(p.grantee) IN (''anon'', ''authenticated''))
+            AND c.oid = ANY (ARRAY[
+                ''"public"."outbox_destination"''
+            ]::regclass[])
+    LOOP
+        EXECUTE command\x3B
+    END LOOP\x3B
+END
+$revoke$\x3B
 END
 ';
 

@@ -58,7 +58,7 @@ BEGIN
     LOOP
         IF claim.branch = own_name AND own_name = ANY (message_tables) THEN
             LOCK TABLE "public"."outbox";
-            IF EXISTS (SELECT FROM "public"."outbox" WHERE status = 0 OR status = -1 AND last_error IS DISTINCT FROM 'cancelled by an operator') THEN
+            IF EXISTS (SELECT FROM "public"."outbox" WHERE status = 0 OR status = -1 AND starts_with(last_error, 'cancelled by an operator') IS NOT TRUE) THEN
                 RAISE EXCEPTION 'this branch of % has undelivered messages, so deliver them, or run posthaste cancel and posthaste discard on it first',
                     claim.claimant;
             END IF;

@@ -50,7 +50,7 @@ CREATE TABLE IF NOT EXISTS main."outbox_destination" (name);
 
 INSERT INTO temp.posthaste_refusal (reason)
 SELECT 'undelivered' FROM temp.posthaste_refusal WHERE is_branch
-    AND EXISTS (SELECT 1 FROM main."outbox" WHERE status = 0 OR (status = -1 AND last_error IS NOT 'cancelled by an operator'));
+    AND EXISTS (SELECT 1 FROM main."outbox" WHERE status = 0 OR (status = -1 AND instr(last_error, 'cancelled by an operator') IS NOT 1));
 
 INSERT INTO temp.posthaste_refusal (reason)
 WITH RECURSIVE recorded (destination) AS (

@@ -33,6 +33,15 @@ pub(crate) async fn diagnose(target: &Target) -> Vec<Finding> {
 }
 
 async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
+    let registry = session.own(REGISTRY);
+    if session.dialect == Dialect::Postgres
+        && Table::describe(session, &registry).await?.is_some()
+        && is_registry_hidden(session).await
+    {
+        let message = "a table is adopted, which this user cannot check";
+        return Ok(vec![Finding::info(CHECK, message, format!("grant SELECT on {registry}"))]);
+    }
+
     let mut findings = Vec::new();
     let all = Adoption::all(session).await?;
     for adoption in &all {
@@ -46,7 +55,7 @@ async fn findings(session: &mut Session) -> Result<Vec<Finding>, Fault> {
     }
     if is_mysql && is_registry_hidden(session).await {
         let message = "rows were forwarded from an adopted table, which this user cannot check";
-        findings.push(Finding::info(CHECK, message, format!("grant SELECT on {}", session.own(REGISTRY))));
+        findings.push(Finding::info(CHECK, message, format!("grant SELECT on {registry}")));
     } else {
         findings.extend(unrecorded(session, &all).await?);
     }
@@ -190,6 +199,6 @@ async fn has_receipts(session: &mut Session) -> bool {
 }
 
 async fn is_registry_hidden(session: &mut Session) -> bool {
-    let registry = session.own(REGISTRY).qualified(Dialect::MySql);
+    let registry = session.own(REGISTRY).qualified(session.dialect);
     session.query(&format!("SELECT 1 FROM {registry}")).await.is_err_and(|fault| fault.is_denied())
 }

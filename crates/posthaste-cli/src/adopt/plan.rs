@@ -424,7 +424,7 @@ impl Plan {
         unfinished.fingerprint = 0;
         unfinished.is_repeated = self.earlier.as_ref().is_some_and(Adoption::was_installed);
         unfinished.version = self.earlier.as_ref().map_or(VERSION, |earlier| earlier.version);
-        let mut statements = self.sql.fill(sql!(dialect, "registry"));
+        let mut statements = self.sql.create_registry();
         if self.replaces_routine {
             statements.extend(self.sql.fill(sql!(dialect, "enqueue")));
         }

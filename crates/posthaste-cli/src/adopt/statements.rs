@@ -36,6 +36,16 @@ impl Statements {
         fill(template, &values.chain(self.values.iter().cloned()).collect())
     }
 
+    /// Creates the registry, unless it exists.
+    pub(super) fn create_registry(&self) -> Vec<String> {
+        let [registry, outbox] =
+            ["{registry}", "{outbox}"].map(|name| self.dialect.literal(&self.fill(name).concat()));
+        self.fill_with(
+            sql!(self.dialect, "registry"),
+            &[("registry_text", &registry), ("outbox_text", &outbox)],
+        )
+    }
+
     /// On PostgreSQL, keeps others from using a function that has its owner's privileges.
     pub(super) fn revoke(&self, placeholder: &str) -> Vec<String> {
         if self.dialect != Dialect::Postgres {

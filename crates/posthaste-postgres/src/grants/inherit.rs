@@ -11,6 +11,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
 use super::objects::{Objects, function_names};
+use super::public;
 use super::roles::ROLES;
 use crate::connection::Params;
 use crate::error::Failure;
@@ -80,6 +81,7 @@ async fn copy_grants(client: &Client, outbox: &PostgresTable, branch: &PostgresT
         statements.extend(grantees.iter().map(|grantee| format!("REVOKE ALL ON {target} FROM {grantee}")));
         held.extend(privileges(client, object, &source, &target).await?);
     }
+    held.retain(|privilege| !public::GRANTEES.contains(&privilege.grantee.as_str()));
     statements.extend(inherited_statements(&held, |object| of_branch.names(object), quote));
     Ok(client.batch_execute(&statements.join(";\n")).await?)
 }

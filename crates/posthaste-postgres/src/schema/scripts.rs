@@ -8,6 +8,7 @@ use posthaste::{Error, Migration};
 
 use super::additions::{self, relay_health};
 use super::wake_trigger;
+use crate::grants::public;
 use crate::options::PostgresOptions;
 use crate::table::sql::dollar_quote;
 
@@ -37,6 +38,8 @@ pub(crate) fn migrations(table: &PostgresTable, options: &PostgresOptions) -> Ve
         if version == OUTBOX {
             sql.push_str(&additions::initial_sql(table, &options.additions));
         }
+        sql.push('\n');
+        sql.push_str(&public::revoke_sql(&created_relations(table, version, options.partition.is_some())));
         if version == DESTINATIONS {
             sql.push_str(&relay_health::sql(table));
         }
@@ -51,6 +54,29 @@ pub(crate) fn migrations(table: &PostgresTable, options: &PostgresOptions) -> Ve
         migration(INBOX, "inbox", include_str!("../migrations/0002_inbox.sql")),
         migration(DESTINATIONS, "destinations", include_str!("../migrations/0003_destinations.sql")),
     ]
+}
+
+/// SQL expressions for the names of the relations that a migration has just created.
+fn created_relations(table: &PostgresTable, version: i64, is_partitioned: bool) -> Vec<String> {
+    let name = |suffix| literal(&table.qualified(suffix));
+    // The outbox and the inbox share the history, which the first of them creates.
+    let history = format!(
+        "(SELECT {}::text FROM {} HAVING count(*) = 1)",
+        name("migrations"),
+        table.qualified("migrations")
+    );
+    match version {
+        OUTBOX => {
+            let mut relations = Vec::from(["", "lane", "relay", "key", "wake"].map(name));
+            relations.extend(is_partitioned.then(|| name("default")));
+            relations.push(format!("pg_get_serial_sequence({}, 'seq')", name("")));
+            relations.push(history);
+            relations
+        }
+        INBOX => vec![name("inbox"), history],
+        DESTINATIONS => vec![name("destination")],
+        _ => unreachable!("there is no migration {version}"),
+    }
 }
 
 /// Wraps a migration in a block that does nothing if the history already has it.

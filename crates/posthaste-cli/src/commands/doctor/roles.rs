@@ -7,8 +7,17 @@ use posthaste::{Finding, Severity};
 
 const FIX: &str = "to check everything, run the command as the relay's database user";
 /// The checks that need no privilege on the outbox.
-const OF_SERVER: [&str; 8] =
-    ["engine", "connection", "tls", "search_path", "single_writer", "transactions", "binlog", "packet_limit"];
+const OF_SERVER: [&str; 9] = [
+    "engine",
+    "connection",
+    "tls",
+    "public_access",
+    "search_path",
+    "single_writer",
+    "transactions",
+    "binlog",
+    "packet_limit",
+];
 /// The checks that need to read only the message table.
 const OF_MESSAGE_TABLE: [&str; 4] = ["size", "vacuum", "snapshot", "partitions"];
 

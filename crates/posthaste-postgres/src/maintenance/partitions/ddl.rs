@@ -14,6 +14,7 @@ use super::owner;
 use super::plan::millis;
 use crate::connection::Purpose;
 use crate::error::Failure;
+use crate::grants::public;
 use crate::history;
 use crate::schema::scripts::STORAGE;
 use crate::table::Table;
@@ -138,6 +139,7 @@ impl Ddl<'_> {
              INCLUDING INDEXES INCLUDING STORAGE){STORAGE};"
         );
         client.batch_execute(&create).await?;
+        client.batch_execute(&public::revoke_sql(&[literal(&partition)])).await?;
         self.lock_routing(client, is_in_use).await?;
         let mut columns = "seq, id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, \
                        idempotency_key, status, attempts, next_attempt_at, last_error, created_at, processed_at".to_owned();

@@ -15,7 +15,7 @@ use tokio_postgres::types::Type;
 
 use crate::connection::{Params, Purpose, Server, SslMode, is_direct_to_primary};
 use crate::error::Failure;
-use crate::grants::ROLES;
+use crate::grants::{ROLES, public};
 use crate::maintenance::{Warnings, partitions};
 use crate::schema::additions::enqueue_function;
 use crate::schema::{RowSecurity, Sequence, missing_wake_row, wake_trigger};
@@ -58,13 +58,18 @@ impl Diagnostics<'_> {
         findings.extend([connection, or_incomplete("tls", self.tls(&server).await), schema.version()]);
         findings.extend(self.warnings.search_path.clone());
         findings.push(checks::single_writer(self.warnings.multi_primary().await));
+        let public_access = public::check(self.table).await;
         if !schema.may_be_current() {
+            findings.extend(public_access.ok().flatten());
             return findings;
         }
         match self.relations(&schema, role).await {
             Ok(relations) => findings.extend(relations),
             Err(error) => findings.push(incomplete("privileges", &error)),
         }
+        let is_private =
+            || Finding::ok(public::CHECK, "PUBLIC, anon and authenticated cannot read or change messages");
+        findings.push(or_incomplete(public::CHECK, public_access.map(|it| it.unwrap_or_else(is_private))));
         let routines = Box::pin(self.routines()).await;
         findings.extend(routines.unwrap_or_else(|error| vec![incomplete("enqueue_function", &error)]));
         findings.push(or_incomplete("sequence", self.sequence(role).await));

@@ -6,6 +6,7 @@ mod inherited;
 mod on_call;
 mod other_outboxes;
 mod printed;
+mod public;
 
 use std::cell::RefCell;
 

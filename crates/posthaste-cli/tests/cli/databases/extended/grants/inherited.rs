@@ -59,7 +59,7 @@ fn default_privileges_neither_widen_nor_narrow_access() {
     site.create_roles(&["producer", "relay"]);
     site.db
         .execute(&format!("{defaults} GRANT SELECT, INSERT ON TABLES TO PUBLIC, {}", site.name("producer")));
-    site.db.execute("GRANT SELECT (status) ON outbox TO PUBLIC");
+    site.db.execute(&format!("GRANT SELECT (status) ON outbox TO {}", site.name("producer")));
 
     site.run_as("migrator", "migrate --add-branch a,b").succeeded();
     site.deliver("e");
