@@ -44,7 +44,8 @@ def is_paused(db):
 @contextmanager
 def dashboard(user):
     """Yields a function that sends a request, and returns the status and the page."""
-    command = [os.environ["POSTHASTE_TEST_BINARY"], "ui", "--listen=0", "--refresh=100ms", "--time-limit=2m"]
+    options = ["--no-password", "--listen=0", "--refresh=100ms", "--time-limit=2m"]
+    command = [os.environ["POSTHASTE_TEST_BINARY"], "ui", *options]
     env = os.environ | {"POSTHASTE_DATABASE_URL": user.plain_url}
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, encoding="utf-8") as process:
 

@@ -71,6 +71,7 @@ const EVERYDAY_OPTIONS: &[(&[&str], &[&str])] = &[
             "base-path",
             "username",
             "password-file",
+            "no-password",
             "allow-host",
             "read-only",
             "hide-payloads",

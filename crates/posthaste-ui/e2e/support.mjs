@@ -15,12 +15,13 @@ export function run(args) {
 }
 
 /**
- * Starts `ui` or `demo --ui` on a free port.
+ * Starts `ui` or `demo --ui` on a free port. It has no password, unless `env` sets one.
  * @param {string[]} args
  * @param {Record<string, string>} [env]
  */
 export async function serve(args, env) {
-  const child = spawn(BINARY, [...args, "--listen", "0"], { env: { ...process.env, ...env } });
+  const access = env?.POSTHASTE_UI_PASSWORD ? [] : ["--no-password"];
+  const child = spawn(BINARY, [...args, ...access, "--listen", "0"], { env: { ...process.env, ...env } });
   const closed = once(child, "close");
   const kill = () => child.kill("SIGKILL");
   process.once("exit", kill);

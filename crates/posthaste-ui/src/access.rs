@@ -46,7 +46,9 @@ impl User {
 
 #[derive(Default)]
 pub(crate) enum Auth {
+    /// The program has not chosen yet, so no router can be built.
     #[default]
+    Unset,
     LoopbackOnly,
     Basic {
         username: String,
@@ -66,6 +68,11 @@ impl Access {
     /// Validates the settings and normalizes the host names.
     pub(crate) fn validated(mut self) -> Result<Self, Error> {
         match &self.auth {
+            Auth::Unset => {
+                return Err(invalid_input(
+                    "the dashboard has no authentication; call basic_auth, external_auth or loopback_only",
+                ));
+            }
             Auth::LoopbackOnly if !self.hosts.is_empty() => {
                 return Err(invalid_input("allow_host requires basic_auth or external_auth"));
             }
@@ -96,6 +103,12 @@ impl Access {
             );
         };
         match &self.auth {
+            Auth::LoopbackOnly if peer_of(request.extensions()).is_none() => {
+                return forbidden(
+                    "Without authentication, the dashboard needs the peer's address. Serve it with \
+                     into_make_service_with_connect_info::<SocketAddr>().\n",
+                );
+            }
             Auth::LoopbackOnly if !is_local(request) => {
                 return forbidden(
                     "Without authentication, the dashboard accepts only direct loopback connections.\n",
@@ -155,11 +168,14 @@ fn is_loopback(address: IpAddr) -> bool {
     address.to_canonical().is_loopback()
 }
 
+fn peer_of(extensions: &Extensions) -> Option<SocketAddr> {
+    extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0)
+}
+
 /// Whether a request comes directly from this machine. A local reverse proxy makes remote clients look local, but
 /// usually adds a forwarding header.
 fn is_local(request: &Request) -> bool {
-    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
-    peer.is_none_or(|peer| is_loopback(peer.ip()))
+    peer_of(request.extensions()).is_some_and(|peer| is_loopback(peer.ip()))
         && !["forwarded", "x-forwarded-for"].iter().any(|name| request.headers().contains_key(*name))
 }
 
@@ -204,7 +220,7 @@ impl Actor {
     pub(crate) fn of(extensions: &Extensions) -> Self {
         Self {
             user: extensions.get::<User>().map_or("anonymous", |user| &user.0).to_owned(),
-            peer: extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0),
+            peer: peer_of(extensions),
         }
     }
 }

@@ -58,9 +58,8 @@ use self::sampler::Sampler;
 
 /// Builder of the dashboard's router.
 ///
-/// Without [`basic_auth`](Self::basic_auth) or [`external_auth`](Self::external_auth), serve it on a loopback address only.
-/// It then refuses other `Host` headers and forwarded requests, but it can refuse remote peers only if the server
-/// provides axum's `ConnectInfo<SocketAddr>`.
+/// It needs one kind of authentication: [`basic_auth`](Self::basic_auth), [`basic_auth_with`](Self::basic_auth_with),
+/// [`external_auth`](Self::external_auth) or [`loopback_only`](Self::loopback_only). The last call counts.
 #[must_use]
 #[non_exhaustive]
 pub struct Dashboard {
@@ -89,10 +88,10 @@ impl Dashboard {
     ///
     /// use posthaste_ui::{Dashboard, Outbox, Outboxes};
     ///
-    /// # fn example(orders: posthaste::MemoryStore, billing: posthaste::MemoryStore) -> Result<(), posthaste::Error> {
+    /// # fn example(orders: posthaste::MemoryStore, billing: posthaste::MemoryStore, password: String) -> Result<(), posthaste::Error> {
     /// let outboxes = Outboxes::new();
     /// outboxes.insert(Outbox::new("orders", Arc::new(orders)));
-    /// let router = Dashboard::many(outboxes.clone()).router()?;
+    /// let router = Dashboard::many(outboxes.clone()).basic_auth("oncall", password).router()?;
     /// outboxes.insert(Outbox::new("billing", Arc::new(billing))); // also while it is served
     /// # Ok(()) }
     /// ```
@@ -202,6 +201,15 @@ impl Dashboard {
         self
     }
 
+    /// Admits every user of this machine without a password, and refuses other peers and forwarded requests.
+    ///
+    /// The server must provide axum's `ConnectInfo<SocketAddr>`, as with `into_make_service_with_connect_info`. A request
+    /// without it is refused.
+    pub fn loopback_only(mut self) -> Self {
+        self.access.auth = Auth::LoopbackOnly;
+        self
+    }
+
     /// Accepts requests for this host name, on any port. Requires authentication.
     pub fn allow_host(mut self, host: impl Into<String>) -> Self {
         self.access.hosts.push(host.into());
@@ -212,8 +220,8 @@ impl Dashboard {
     /// are dropped.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) for empty credentials, a malformed host, a host
-    /// without authentication, or a refresh interval out of range.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if no kind of authentication was chosen, and for
+    /// empty credentials, a malformed host, a host with `loopback_only`, or a refresh interval out of range.
     ///
     /// # Panics
     /// Outside a Tokio runtime.

@@ -68,7 +68,7 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Dashboard")]
 pub(crate) struct ServerArgs {
-    /// Address or port to listen on. Any address other than loopback requires a password
+    /// Address or port to listen on. For any address other than loopback, set a password
     #[arg(long, alias = "bind", value_name = "ADDRESS", default_value = "127.0.0.1:9187")]
     #[arg(env = "POSTHASTE_UI_LISTEN", value_parser = listen_address)]
     listen: SocketAddr,
@@ -82,7 +82,7 @@ pub(crate) struct ServerArgs {
     username: String,
 
     /// Require this password. Prefer the environment variable or --password-file, because other users of this machine
-    /// can read command lines
+    /// can read command lines [default: a random password, which is printed]
     #[arg(long, value_name = "PASSWORD", env = "POSTHASTE_UI_PASSWORD", hide_env_values = true)]
     #[arg(allow_hyphen_values = true)]
     password: Option<Secret>,
@@ -91,7 +91,11 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "FILE", env = "POSTHASTE_UI_PASSWORD_FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
 
-    /// Also accept requests for this host name (repeatable). Requires a password
+    /// Let every user of this machine in without a password. Only for a loopback address
+    #[arg(long, env = "POSTHASTE_UI_NO_PASSWORD", value_parser = BoolishValueParser::new())]
+    no_password: bool,
+
+    /// Also accept requests for this host name (repeatable). Requires that you set a password
     #[arg(long, value_name = "HOST", env = "POSTHASTE_UI_ALLOW_HOST", value_delimiter = ',')]
     allow_host: Vec<String>,
 
@@ -111,7 +115,8 @@ const EXAMPLES: &str = "\
 The dashboard reads the database, so it shows all relays and also works while no relay runs. With many outboxes, \
 its first page lists them, with the unhealthy ones first. Changes made in the dashboard are logged.
 
-The server uses plain HTTP. For remote access, use an SSH tunnel or a TLS proxy. For health checks, /healthz \
+Unless you set a password, the command generates one and prints it. The server uses plain HTTP. For remote \
+access, use an SSH tunnel or a TLS proxy. For health checks, /healthz \
 answers without a password, both at the root and below --base-path.
 
 Examples:
@@ -173,7 +178,7 @@ async fn without_list(
 }
 
 impl ServerArgs {
-    /// Reads the password file, and refuses to expose a dashboard without a password.
+    /// Reads the password file, and refuses to expose a dashboard whose password the user has not set.
     pub(crate) fn resolve(&mut self) -> Result<(), Failure> {
         if let Some(path) = &self.password_file {
             self.password = Some(
@@ -181,6 +186,11 @@ impl ServerArgs {
                     .map_err(|error| Failure::bad_input(format!("--password-file: {error}")))?,
             );
         }
+        if self.no_password && self.password.is_some() {
+            return Err(Failure::bad_input("--no-password cannot be used with a password")
+                .hint("remove it, or remove --password, --password-file and their variables"));
+        }
+
         let exposed_by = if !self.listen.ip().to_canonical().is_loopback() {
             format!("listening on {}, which is not a loopback address,", self.listen)
         } else if !self.allow_host.is_empty() {
@@ -189,8 +199,9 @@ impl ServerArgs {
             return Ok(());
         };
         if self.password.is_none() {
+            let removal = if self.no_password { "remove --no-password, and " } else { "" };
             return Err(Failure::bad_input(format!("{exposed_by} requires authentication"))
-                .hint("set POSTHASTE_UI_PASSWORD or --password-file"));
+                .hint(format!("{removal}set POSTHASTE_UI_PASSWORD or --password-file")));
         }
         Ok(())
     }
@@ -200,25 +211,31 @@ impl ServerArgs {
         self.logs.start_with("warn,posthaste::relay=error");
     }
 
-    /// Starts the server and prints its URL.
+    /// Starts the server. Prints its URL, and the password if that is generated.
     pub(super) async fn serve(&self, dashboard: Dashboard) -> Result<Server, Failure> {
         let dashboard = dashboard
             .base_path(self.base_path.clone())
             .read_only(self.read_only)
             .hide_payloads(self.hide_payloads);
+        let mut sign_in = String::new();
         let dashboard = match (&self.password, &self.password_file) {
             (Some(password), Some(path)) => {
                 let file = PasswordFile::new(path.clone(), password.clone());
                 dashboard.basic_auth_with(&self.username, move || file.current())
             }
             (Some(password), None) => dashboard.basic_auth(&self.username, password.expose()),
-            (None, _) => dashboard,
+            (None, _) if self.no_password => dashboard.loopback_only(),
+            (None, _) => {
+                let password = password::generate()?;
+                sign_in = format!("\nsign in as {} with the password {password}", self.username);
+                dashboard.basic_auth(&self.username, password)
+            }
         };
         let router = self.allow_host.iter().fold(dashboard, Dashboard::allow_host).router()?;
         let listener = Listener::bind(self.listen)
             .await
             .map_err(|failure| failure.hint("choose another address with --listen"))?;
-        print_line(format_args!("dashboard: http://{}{}", listener.address, self.base_path))?;
+        print_line(format_args!("dashboard: http://{}{}{sign_in}", listener.address, self.base_path))?;
         Ok(listener.serve(router, LIMITS))
     }
 }

@@ -3,15 +3,36 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::ConnectInfo;
+use axum::extract::{ConnectInfo, Request};
+use axum::middleware::map_request;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use posthaste::{ErrorKind, MemoryStore, Message, State};
-use posthaste_ui::User;
+use posthaste_ui::{Dashboard, Outboxes, User};
 
 use crate::support::{count, dashboard, failing, get, post, send, store_with};
 
 const DISCARD: &str = "/actions/discard?state=dead&confirmed=1";
+
+#[tokio::test(start_paused = true)]
+async fn a_router_needs_a_kind_of_authentication() {
+    for builder in [Dashboard::new(Arc::new(MemoryStore::new(1))), Dashboard::many(Outboxes::new())] {
+        let error = builder.router().unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidInput);
+        assert!(error.to_string().contains("basic_auth, external_auth or loopback_only"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_peer_does_not_count_as_local() {
+    let without_peer = map_request(async |mut request: Request| {
+        request.extensions_mut().remove::<ConnectInfo<SocketAddr>>();
+        request
+    });
+    let router = dashboard(&MemoryStore::new(1)).router().unwrap().layer(without_peer);
+    get(&router, "/").await.assert(403, &["into_make_service_with_connect_info"]);
+    get(&router, "/healthz").await.assert(200, &[]);
+}
 
 #[tokio::test(start_paused = true)]
 async fn without_authentication_only_loopback_is_served() {

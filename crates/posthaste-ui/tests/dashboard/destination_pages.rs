@@ -125,7 +125,7 @@ async fn no_page_names_the_replaced_default_or_a_move_that_keeps_up() {
 
         let outboxes = Outboxes::new();
         outboxes.insert(Outbox::new("shop", Arc::new(fixture.store.clone())));
-        let router = Dashboard::many(outboxes).router().unwrap();
+        let router = Dashboard::many(outboxes).loopback_only().router().unwrap();
         for path in ["/", "/outboxes/shop/", "/outboxes/shop/relays", "/outboxes/shop/destinations/down"] {
             let page = get(&router, path).await;
             page.assert(200, &["down"]);

@@ -29,7 +29,7 @@ fn set(members: impl IntoIterator<Item = Outbox>) -> Outboxes {
 }
 
 fn serve(outboxes: &Outboxes) -> Router {
-    Dashboard::many(outboxes.clone()).router().unwrap()
+    Dashboard::many(outboxes.clone()).loopback_only().router().unwrap()
 }
 
 async fn with_relay(store: MemoryStore) -> MemoryStore {
@@ -123,7 +123,7 @@ async fn a_repair_affects_one_outbox_and_the_list_shows_it() {
 #[tokio::test(start_paused = true)]
 async fn every_page_of_an_outbox_names_it_and_leads_back() {
     let store = store_with([failing("refused").aggregate("order", 7)]).await;
-    let builder = Dashboard::many(set([outbox("tenant_a.outbox", &store)]));
+    let builder = Dashboard::many(set([outbox("tenant_a.outbox", &store)])).loopback_only();
     let router = builder.base_path("/ops".parse().unwrap()).router().unwrap();
     let mut visited = crawl(&router, "/ops", "/ops").await;
     visited.extend(crawl(&router, "/ops/outboxes/tenant_a.outbox", "/ops").await);
@@ -269,7 +269,7 @@ async fn authentication_read_only_mode_and_the_csrf_check_cover_every_outbox() {
     }
     send(&serve(&outboxes), "POST", form, &[("sec-fetch-site", "cross-site")]).await.assert(403, &["CSRF"]);
     get(&serve(&outboxes), form).await.assert(200, &[]);
-    let read_only = Dashboard::many(outboxes).read_only(true).router().unwrap();
+    let read_only = Dashboard::many(outboxes).loopback_only().read_only(true).router().unwrap();
     get(&read_only, "/").await.assert(200, &["Read-only"]);
     post(&read_only, form).await.assert(403, &["read-only"]);
     assert_eq!(count(&store, State::Dead), 1);
@@ -285,7 +285,7 @@ async fn each_outbox_explains_with_its_own_routes() {
     lease.destinations = vec!["billing".to_owned()];
     store.renew(&lease, &RelayReport::default()).await.unwrap();
     let own = outbox("own", &store).routes(vec![Route::to("billing").event_type("refunded")]);
-    let builder = Dashboard::many(set([own, outbox("shared", &store)]));
+    let builder = Dashboard::many(set([own, outbox("shared", &store)])).loopback_only();
     let router = builder.routes(vec![Route::to("archive")]).router().unwrap();
     get(&router, &format!("/outboxes/own/messages/{id}")).await.assert(200, &["There is no route"]);
     get(&router, &format!("/outboxes/shared/messages/{id}")).await.assert(200, &["archive"]);
@@ -325,7 +325,7 @@ async fn a_destination_is_paused_and_resumed_in_all_outboxes() {
     let paused = async || stores[0].paused().await.unwrap().len() + stores[1].paused().await.unwrap().len();
     get(&router, "/").await.assert(200, &[&pause[1..]]);
     get(&router, pause).await.assert(200, &["appears later", "posthaste pause default --all-outboxes"]);
-    let read_only = Dashboard::many(outboxes.clone()).read_only(true).router().unwrap();
+    let read_only = Dashboard::many(outboxes.clone()).loopback_only().read_only(true).router().unwrap();
     assert!(!get(&read_only, "/").await.body.contains("actions/"));
     assert_eq!(
         [post(&read_only, pause).await.status, send(&router, "POST", pause, &[]).await.status],

@@ -56,7 +56,7 @@ async fn charts_show_backlog_and_lag() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_recount_and_slow_searches_leave_the_first_count() {
     let store = Probe::new(Behavior::Overloaded, &Arc::default());
-    let router = Dashboard::new(store).router().unwrap();
+    let router = Dashboard::new(store).loopback_only().router().unwrap();
     let figures = ["Ready<strong>9,000+<", "has waited for 5m"];
     get(&router, "/").await.assert(200, &[&figures[..], &["Still searching"]].concat());
 

@@ -1,8 +1,10 @@
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
+use axum::extract::ConnectInfo;
 use axum::http::{HeaderMap, HeaderValue, Request};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -73,7 +75,7 @@ pub(crate) async fn crawl(router: &Router, start: &str, base: &str) -> BTreeSet<
 }
 
 pub(crate) fn dashboard(store: &MemoryStore) -> Dashboard {
-    Dashboard::new(Arc::new(store.clone()))
+    Dashboard::new(Arc::new(store.clone())).loopback_only()
 }
 
 pub(crate) async fn send(
@@ -86,6 +88,7 @@ pub(crate) async fn send(
         .method(method)
         .uri(url)
         .header("host", "localhost:9187")
+        .extension(ConnectInfo(SocketAddr::from((Ipv4Addr::LOCALHOST, 1))))
         .body(Body::empty())
         .unwrap();
     for (name, value) in headers {

@@ -1,9 +1,19 @@
-//! The dashboard's password file, which may change while it runs.
+//! The dashboard's password: a generated one, or a file that may change while it runs.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use posthaste_connect::{Secret, invalid};
+
+use crate::failure::Failure;
+
+/// A password of 128 random bits.
+pub(super) fn generate() -> Result<String, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Failure::failed(format!("cannot generate a password: {error}")))?;
+    Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
+}
 
 pub(super) struct PasswordFile {
     path: PathBuf,

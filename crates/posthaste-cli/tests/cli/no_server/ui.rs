@@ -13,10 +13,33 @@ fn an_exposed_dashboard_requires_a_password() {
     let fixture = Fixture::bare();
     for option in ["--listen=0.0.0.0:0", "--listen=[::]:0", "--allow-host=outbox.test"] {
         fixture.run(&["ui", option]).failed_with(2, &["requires authentication", "POSTHASTE_UI_PASSWORD"]);
+        fixture.run(&["ui", option, "--no-password"]).failed_with(2, &["remove --no-password"]);
     }
+    fixture.run(&["ui", "--no-password", "--password=secret"]).failed_with(2, &["--no-password cannot"]);
     fixture
         .run(&["ui", "--password-file", &fixture.file("empty", "\n")])
         .failed_with(2, &["--password-file", "empty"]);
+}
+
+#[test]
+fn a_password_is_generated_for_each_start() {
+    let fixture = Fixture::new();
+    let passwords = [&["ui", "--listen=0"][..], &["demo", "--ui", "--listen=0"]].map(|arguments| {
+        let mut ui = Ui::new(fixture.start(arguments));
+        let line = ui.process.line();
+        let password = line.trim().strip_prefix("sign in as admin with the password ").expect(&line);
+        for request in ["GET /messages", "POST /actions/discard?state=dead&confirmed=1"] {
+            assert_eq!(ui.status(request, ""), "401");
+            assert_eq!(ui.status(request, "admin:"), "401");
+        }
+        assert_eq!(ui.status("GET /messages", &format!("admin:{password}")), "200");
+
+        ui.process.signal("TERM");
+        let (_, _, stderr) = ui.process.end();
+        assert!(!stderr.contains(password), "{stderr}");
+        password.to_owned()
+    });
+    assert_ne!(passwords[0], passwords[1]);
 }
 
 #[test]

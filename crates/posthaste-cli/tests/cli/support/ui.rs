@@ -17,7 +17,8 @@ impl Ui {
     pub(crate) fn start(fixture: &Fixture, options: &[&str]) -> Self {
         let defaults = ["ui", "--listen", "0", "--time-limit", "2m", "--log-format", "json"];
         let refresh: &[&str] = if options.contains(&"--refresh") { &[] } else { &["--refresh", "100ms"] };
-        Self::new(fixture.start(&[&defaults, refresh, options].concat()))
+        let access: &[&str] = if options.contains(&"--password-file") { &[] } else { &["--no-password"] };
+        Self::new(fixture.start(&[&defaults, refresh, access, options].concat()))
     }
 
     pub(crate) fn new(mut process: Running) -> Self {

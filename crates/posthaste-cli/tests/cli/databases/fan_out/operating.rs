@@ -30,8 +30,16 @@ fn dead_letters_and_replays_belong_to_one_destination(pair: &Pair) {
     assert_eq!(pair.fixture.list(&["--state", "dead"])[0]["destination"], "b");
     assert_eq!(pair.fixture.status()["dead"], 1);
 
-    let ui =
-        Ui::new(pair.fixture.start(&["ui", "--listen", "0", "--refresh", "100ms", "--time-limit", "2m"]));
+    let ui = Ui::new(pair.fixture.start(&[
+        "ui",
+        "--no-password",
+        "--listen",
+        "0",
+        "--refresh",
+        "100ms",
+        "--time-limit",
+        "2m",
+    ]));
     let page = ui.send(&format!("GET /messages/{id}"), "");
     assert!(page.contains("Destinations") && page.contains("HTTP 400"), "{page}");
     until("the dead letter is listed", || ui.send("GET /dead", "").contains("HTTP 400"));

@@ -253,7 +253,7 @@ fn commands_warn_of_an_unmarked_branch_that_their_role_cannot_read_on_postgres_a
             let result = run_at(&url, &line.split(' ').collect::<Vec<_>>());
             assert!(result.code == 0 && result.stderr.contains("the branch of b"), "{line}: {result:?}");
         }
-        let ui = Ui::new(fixture.start(&["ui", "--listen", "0", "--database-url", &url]));
+        let ui = Ui::new(fixture.start(&["ui", "--no-password", "--listen", "0", "--database-url", &url]));
         until("the dashboard warns", || ui.send("GET /", "").contains("any messages in the branch of b"));
     }
 }

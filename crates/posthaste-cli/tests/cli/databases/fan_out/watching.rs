@@ -34,7 +34,7 @@ fn status_of(pair: &Pair, name: &str) -> Value {
 
 /// The dashboard's row of a destination.
 fn row(pair: &Pair, name: &str) -> String {
-    let page = Ui::new(pair.fixture.start(&["ui", "--listen", "0"])).send("GET /relays", "");
+    let page = Ui::new(pair.fixture.start(&["ui", "--no-password", "--listen", "0"])).send("GET /relays", "");
     page.split("<tr>").find(|row| row.contains(&format!("<strong>{name}</strong>"))).expect(&page).to_owned()
 }
 
