@@ -40,7 +40,8 @@ pub(crate) async fn diagnose_branches(
         }
 
         for mut problem in problems {
-            if !table.is_in_use() {
+            // A branch that is not in use can still hold published copies, and get new ones.
+            if !table.is_in_use() && problem.check != "public_access" {
                 problem.severity = problem.severity.min(Severity::Warning);
             }
             problem.message = of_branch(&problem.message);

@@ -109,9 +109,8 @@ fn doctor_prints_the_statements_for_an_exposed_outbox() {
         fix(&site.db, "", CHECK, "error");
     }
 
-    // A problem of a branch is a warning until the branch is in use.
     site.db.execute("GRANT SELECT ON outbox_to_a__branch TO anon");
-    fix(&site.db, "", CHECK, "warning");
+    fix(&site.db, "", CHECK, "error");
     assert_eq!(accessible(&site), "");
 }
 
