@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::destination_kind::Kinds;
 use crate::id::MessageId;
 use crate::refusals::{Fault, Peer, Refusals};
 use crate::route_summary::RouteSummary;
-use crate::setup::Kinds;
 
 /// The destination name used by a relay that has a single publisher and no routes.
 pub const DEFAULT_DESTINATION: &str = "default";

@@ -94,6 +94,7 @@ mod admin;
 mod branching;
 mod cleaner;
 mod clock;
+mod destination_kind;
 mod diagnostics;
 pub mod dialect;
 pub mod driver;
@@ -125,8 +126,8 @@ mod relay;
 mod retry;
 mod route;
 mod route_summary;
-#[cfg(feature = "signal")]
 mod setup;
+#[cfg(feature = "signal")]
 mod signal;
 mod store;
 mod store_argument;

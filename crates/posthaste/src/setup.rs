@@ -3,30 +3,12 @@
 //! Each relay delivers the messages of its own lanes. Two relays with different setups would therefore give a destination
 //! only a part of its messages. See `docs/adr/lanes-and-leases.md`.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-
 use crate::admin::RelayInfo;
+use crate::destination_kind::{Kind, Kinds};
 use crate::error::{Advise, Error, ErrorKind};
 use crate::fan_out::AddressHash;
 use crate::health::{DEFAULT_DESTINATION, DestinationReport, RelayReport, StoredReport};
 use crate::route_summary::RouteSummary;
-
-/// The kind of each destination that a relay serves, by name.
-pub(crate) type Kinds = BTreeMap<String, Kind>;
-
-/// A kind of destination. Relays of different versions read it from each other's reports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Kind {
-    /// `stdout` or `null`, where no receiver gets the messages.
-    Sink,
-    /// Webhooks or one kind of broker, as in [`AddressHash::system`].
-    System(u32),
-    /// A real destination without an address, such as a handler.
-    Unknown,
-}
 
 impl Kind {
     pub(crate) fn of(address: Option<&str>) -> Self {

@@ -1,28 +1,15 @@
 //! The names that fan-out stores in a database. They must never change.
 
-use std::collections::BTreeSet;
-
 use crate::hash::fnv1a;
+pub use crate::internal::marker::marked;
+pub(crate) use crate::internal::marker::{MARKER_PREFIX, marker};
 
 /// The destination under which relays move messages into branches. No user can choose this name.
 pub const COPIER: &str = crate::internal::branch::COPIER;
-pub(crate) const MARKER_PREFIX: &str = "branch:";
 
 pub(super) const TABLE_SUFFIX: &str = "__branch";
 /// The shortest limit of the three databases.
 pub(super) const MAX_TABLE_BYTES: usize = 63;
-
-/// The pseudo-destination that is paused while a destination has a branch. Relays poll the pauses anyway, so they learn of
-/// a branch without a further query.
-pub(crate) fn marker(destination: &str) -> String {
-    format!("{MARKER_PREFIX}{destination}")
-}
-
-/// The destinations whose marker is among these names.
-pub fn marked(names: &[String]) -> BTreeSet<String> {
-    let names = names.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX));
-    names.filter(|name| !name.contains('@')).map(str::to_owned).collect()
-}
 
 /// Something that has happened to a branch at least once.
 #[derive(Debug, Clone, Copy)]
@@ -102,6 +89,8 @@ pub fn is_branch_table(table: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]

@@ -6,12 +6,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::key_expiry::{Fate, KeyPage, KeyPass};
+use super::marker::marked;
 pub use super::sweep::Deleted;
 use super::sweep::{SettledRows, SweepState, Sweeper};
 use super::text::human;
 use crate::admin::{Purge, PurgeReport, Purged};
 use crate::error::Error;
-use crate::fan_out::marked;
 use crate::store::{RelayId, Store, UpkeepReport, UpkeepRequest};
 
 pub(crate) const DEFAULT_RETENTION: Duration = Duration::from_hours(7 * 24);

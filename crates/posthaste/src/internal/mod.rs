@@ -12,6 +12,7 @@ pub mod history;
 pub mod key_expiry;
 pub mod lease_watch;
 pub mod maintenance;
+pub(crate) mod marker;
 pub mod ops;
 mod options;
 pub mod other_engine;

@@ -14,12 +14,13 @@ use super::premise::Premise;
 use super::routing::Routing;
 use super::settings::Settings;
 use crate::branching::{Branch, Branching};
+use crate::destination_kind::{Kind, Kinds};
 use crate::fan_out::{COPIER, Directory};
 use crate::record::Origin;
 use crate::retry::RetryPolicy;
 use crate::route::Route;
 use crate::route_summary::RouteSummary;
-use crate::setup::{Kind, Kinds, Setup};
+use crate::setup::Setup;
 use crate::store::Store;
 
 /// One transaction runs while the next batch waits for the connection.

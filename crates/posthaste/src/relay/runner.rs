@@ -151,7 +151,7 @@ async fn log_warnings(parts: &[Arc<Shared>]) {
 fn log_wait(wait: &Wait) {
     match wait {
         Wait::ForRelay(name) => {
-            tracing::warn!("waiting until the relay {} has stopped, {DIFFERENCE}", printable(name))
+            tracing::warn!("waiting until the relay {} has stopped, {DIFFERENCE}", printable(name));
         }
         Wait::ForOperator(reason) => tracing::warn!("this relay publishes nothing for now: {reason}"),
     }

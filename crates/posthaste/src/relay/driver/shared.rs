@@ -14,6 +14,7 @@ use super::history::HistoryWriter;
 use super::pauses::Pauses;
 use super::peers::Peers;
 use super::role::Role;
+use crate::destination_kind::Kind;
 use crate::error::Error;
 use crate::health::{DestinationReport, Outage, RelayReport};
 use crate::publisher::Publisher;
@@ -21,7 +22,6 @@ use crate::relay::config::Config;
 use crate::relay::engine::protocol::Status;
 use crate::relay::events::{Event, Hooks};
 use crate::relay::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};
-use crate::setup::Kind;
 use crate::store::{Outcome, SettleReport, SettleRequest, Settlement, Store};
 
 /// A relay whose loop has not run for this long is not ready.
