@@ -410,7 +410,7 @@ def test_all_tables_recover_from_a_failover(deployment):
 
         findings = json.loads(operator.run("doctor.*", code=1))["findings"]
         fixes = "\n".join(finding["fix"] or "" for finding in findings)
-        for statement in re.findall(r"`(SELECT setval.*?)`", fixes):
+        for statement in re.findall(r"`(DO .*?)`", fixes):
             db.sql(statement)
         operator.run("migrate")
 

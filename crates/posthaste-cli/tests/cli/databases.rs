@@ -24,7 +24,6 @@ mod operations;
 mod outboxes;
 mod postgres;
 mod relay;
-mod route_mismatch;
 mod search_indexes;
 mod secrets;
 mod shared_table;

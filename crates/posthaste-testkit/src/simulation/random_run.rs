@@ -115,8 +115,7 @@ fn serve_all_destinations(world: &World, relays: &mut Vec<RunningRelay>, rng: &m
 fn join(world: &World, destination: usize, rng: &mut Rng) -> RunningRelay {
     let is_optional = |index| index != destination && max_relays(world) > 1;
     let role = |index| match rng.u8(..8) {
-        0 if is_optional(index) => Role::Unrouted,
-        1 if is_optional(index) => Role::Elsewhere,
+        0 | 1 if is_optional(index) => Role::Elsewhere,
         2 => Role::RateLimited,
         _ => Role::Served,
     };

@@ -33,7 +33,6 @@ pub(super) enum Role {
     Served,
     RateLimited,
     Elsewhere,
-    Unrouted,
 }
 
 impl Role {
@@ -339,7 +338,6 @@ impl World {
                     Destination::new(name, publisher(index)).rate_limit(200, Duration::from_secs(1))
                 }
                 Role::Elsewhere => Destination::elsewhere(name),
-                Role::Unrouted => continue,
             };
             builder = builder.destination(destination).route(name, name);
         }

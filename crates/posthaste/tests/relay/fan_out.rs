@@ -215,7 +215,9 @@ async fn a_relay_without_routes_waits_through_a_rollout_and_its_reversal() {
     pass(secs(1)).await;
     two.b.otherwise(Step::Fail(FailureClass::Unavailable));
     let new = start(both(&store, &two));
+    old.stop().await;
     pass(secs(5)).await;
+    let old = start(single(&store, &two));
     let listed = send(&store, 20);
     within(secs(5), two.a.log().until_published(40)).await;
 

@@ -5,16 +5,20 @@ mod erasure;
 mod leaving;
 mod on_call;
 mod operating;
+mod rollouts;
 mod routes;
 mod setup;
 mod tables;
 mod transitions;
 mod watching;
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use posthaste_test_support::Receiver;
 use serde_json::{Value, json};
 
-use crate::support::{Engine, Fixture};
+use crate::support::{Engine, Fixture, HttpRelay, numbered_lines, until};
 
 /// An outbox whose messages go to the webhooks `a` and `b`.
 struct Pair {
@@ -72,4 +76,28 @@ impl Pair {
     fn counts(&self) -> [usize; 2] {
         ["a", "b"].map(|name| self.received(name).len())
     }
+
+    /// Enqueues messages over ten keys, numbered as `check_numbered` expects.
+    fn send_numbered(&self, numbers: Range<usize>) {
+        let lines = numbered_lines(numbers.end, 10);
+        self.fixture.enqueue(&lines.lines().skip(numbers.start).collect::<Vec<_>>().join("\n"));
+    }
+
+    fn start_routed(&self, options: &str) -> HttpRelay {
+        let line = format!("relay --http 127.0.0.1:0 {options}");
+        HttpRelay::new(self.fixture.start(&self.arguments(&line)))
+    }
+
+    /// Waits until a destination has this many different messages.
+    fn await_messages(&self, name: &str, count: usize) {
+        until(&format!("{name} has {count} messages"), || {
+            let ids = self.received(name).into_iter().map(|line| line["id"].to_string());
+            ids.collect::<BTreeSet<_>>().len() == count
+        });
+    }
+}
+
+fn stop(relay: HttpRelay) {
+    relay.process.signal("TERM");
+    assert_eq!(relay.process.end().0, Some(0));
 }

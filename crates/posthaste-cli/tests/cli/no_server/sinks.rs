@@ -2,7 +2,7 @@
 
 use posthaste_test_support::Receiver;
 
-use crate::support::{Fixture, Running, on_terminal};
+use crate::support::{Fixture, Running, numbered_lines, until};
 
 const ADVICE: &str = "posthaste tail";
 
@@ -14,42 +14,41 @@ fn start(db: &Fixture, options: &str) -> Running {
     relay
 }
 
-fn log_of_drain(db: &Fixture, options: &str) -> String {
-    let result = db.run_line(&format!("relay --drain {options}"));
-    assert_eq!(result.code, 0, "{result:?}");
-    result.stderr
+fn drain(db: &Fixture, options: &str) {
+    db.run_line(&format!("relay --drain {options}")).succeeded();
+}
+
+fn assert_exits(db: &Fixture, options: &str) {
+    db.run_line(&format!("relay {options}")).failed_with(1, &["the relay peer", ADVICE]);
 }
 
 #[test]
-fn a_script_is_warned_and_a_terminal_is_asked() {
+fn a_sink_exits_beside_a_real_relay() {
     let db = Fixture::new();
     let receiver = Receiver::new();
     let peer = start(&db, &format!("--to {}", receiver.url("/")));
     for options in ["--to stdout", "--to null --outboxes out*", "--set=destinations.debug.to=stdout"] {
-        let log = log_of_drain(&db, options);
-        assert!(log.contains("has a real destination (peer)") && log.contains(ADVICE), "{log}");
+        assert_exits(&db, options);
+        assert_exits(&db, &format!("--drain {options}"));
     }
-
-    let arguments = ["relay", "--drain", "--quiet", "--to", "stdout", "--yes"];
-    let declined = on_terminal(&db, &arguments[..5], "\n");
-    assert!(declined.code == 1 && declined.stderr.contains(ADVICE), "{declined:?}");
-    on_terminal(&db, &arguments[..5], "y\n").succeeded();
-    on_terminal(&db, &arguments, "no\n").succeeded();
 
     drop(peer);
     db.execute("UPDATE outbox_relay SET leased_until = 0");
-    assert!(!log_of_drain(&db, "--to stdout").contains(ADVICE));
+    drain(&db, "--to stdout");
 }
 
 #[test]
-fn a_real_relay_that_starts_later_is_noticed_even_with_the_same_name() {
+fn a_real_relay_that_starts_later_does_not_wait_even_with_the_same_name() {
     let db = Fixture::new();
     let receiver = Receiver::new();
-    let mut sink = start(&db, "--to stdout");
-    assert!(!log_of_drain(&db, "--to null").contains(ADVICE));
+    let sink = start(&db, "--to stdout");
+    drain(&db, "--to null");
 
-    let _real = start(&db, &format!("--to {}", receiver.url("/")));
-    assert!(sink.wait_for_log(ADVICE).contains("has a real destination"));
+    let _real = start(&db, &format!("--set=destinations.main.to={}", receiver.url("/")));
+    let (code, _, log) = sink.end();
+    assert!(code == Some(1) && log.contains(ADVICE), "{code:?} {log}");
+    db.enqueue(&numbered_lines(20, 5));
+    until("all have arrived", || receiver.received() == 20);
 }
 
 #[test]
@@ -65,9 +64,9 @@ fn a_sink_among_the_destinations_of_identical_relays_is_deliberate() {
             status["relays"][0]["destinations"].to_string().contains("\"b\"")
         });
 
-        assert!(!log_of_drain(&db, &options).contains(ADVICE));
-        assert!(!log_of_drain(&db, &format!("{options} --serve a")).contains(ADVICE));
-        assert!(log_of_drain(&db, &format!("{base}=null")).contains(ADVICE));
+        drain(&db, &options);
+        drain(&db, &format!("{options} --serve a"));
+        assert_exits(&db, &format!("{base}=null"));
     }
 }
 
@@ -82,5 +81,5 @@ fn a_relay_without_a_report_may_have_a_real_destination() {
     }
     let receiver = Receiver::new();
     let _peer = start(&db, &format!("--to {}", receiver.url("/")));
-    assert!(log_of_drain(&db, "--to stdout").contains("may have a real destination (peer)"));
+    assert_exits(&db, "--to stdout");
 }

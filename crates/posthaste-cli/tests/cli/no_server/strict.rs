@@ -82,3 +82,19 @@ fn strict_requires_drain() {
         db.run_line(&format!("relay --to null --strict {until}")).failed_with(2, &["--drain"]);
     }
 }
+
+#[test]
+fn a_job_fails_if_it_ends_with_its_destination_down() {
+    let db = Fixture::new();
+    let receiver = Receiver::new();
+    db.enqueue_one(&["--event-type", "order.paid"]);
+    let job = |options: &str| db.run_line(&format!("relay --to {} {options}", receiver.url("/")));
+
+    receiver.refuse("/", 503, None);
+    for options in ["--once", "--for 3s", "--once --outboxes out*"] {
+        job(options).failed_with(1, &["is unavailable", "503"]);
+    }
+    receiver.accept("/");
+    job("--once").succeeded();
+    assert_eq!(receiver.received(), 1);
+}

@@ -70,8 +70,9 @@ impl Plan {
             Some(_) => pick(rng, &[[lists[0], listed, lists[0]], [listed, lists[0], listed]]),
             None => [(); 3].map(|()| pick(rng, &lists)),
         };
-        // The last update may stall, so that old and new relays stay side by side.
-        let last_change = if rng.bool() { moment(rng) } else { Duration::MAX };
+        let is_split = rng.u8(..4) == 0;
+        // The last update may stall, so that one side keeps waiting. Split processes would leave a destination unserved.
+        let last_change = if is_split || rng.bool() { moment(rng) } else { Duration::MAX };
         Self {
             seed,
             outboxes: rng.usize(1..3),
@@ -83,7 +84,7 @@ impl Plan {
             keeps_destinations: without_routes.is_none() && rng.bool(),
             freezes: [moment(rng), moment(rng)],
             crashes: rng.bool().then(|| [moment(rng), moment(rng)]),
-            is_split: rng.u8(..4) == 0,
+            is_split,
             batching: DESTINATIONS
                 .map(|_| pick(rng, &[None, None, batches(BatchKeys::Runs), batches(BatchKeys::OnePerKey)])),
             window_rows: pick(rng, &[192, 2_000]),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use posthaste::{
     Admin, DeadPolicy, Destination, Error, IdGenerator, MemoryStore, Message, Relay, RelayBuilder,
-    RelayGroup, RelayHandle, Retain, RetryPolicy, Route, State, Summary,
+    RelayGroup, RelayHandle, RelayWait, Retain, RetryPolicy, Route, State, Summary,
 };
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -118,7 +118,8 @@ impl Run {
                 snapshot.stranded.get(*name).copied().unwrap_or_default()
                     == pending(&outbox.branch_store(name))
             };
-            (asks_for_name && !snapshot.ready) || DESTINATIONS.iter().all(is_reported)
+            let waits_for_relay = matches!(snapshot.wait, Some(RelayWait::ForRelay(_)));
+            waits_for_relay || (asks_for_name && !snapshot.ready) || DESTINATIONS.iter().all(is_reported)
         })
     }
 

@@ -20,23 +20,27 @@ async fn fill_branches(store: &TestStore, two: &Two) -> Vec<Message> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_gives_way_in_every_rollout() {
+async fn each_side_waits_for_the_other_in_every_rollout_and_rollback() {
     for name in [None, Some("a")] {
         let (store, two) = (outbox(4), Two::default());
-        let old = start(name.into_iter().fold(single(&store, &two), RelayBuilder::publisher_name));
+        let start_old = || start(name.into_iter().fold(single(&store, &two), RelayBuilder::publisher_name));
+        let mut old = start_old();
         let (mut all, mut listed) = (Vec::new(), Vec::new());
         for _ in 0..3 {
-            all.extend(send(&store, 20));
-            within(secs(5), two.a.log().until_published(all.len())).await;
-            let new = start(both(&store, &two));
             pass(secs(5)).await;
-            assert_eq!(old.handle.is_ready(), name.is_some());
+            let new = start(both(&store, &two));
+            all.extend(send(&store, 20));
+            pass(secs(5)).await;
+            assert!(new.handle.is_ready() && new.handle.snapshot().lanes_held == 0);
 
+            old.stop().await;
+            pass(secs(5)).await;
+            old = start_old();
             let messages = send(&store, 100);
             all.extend(messages.clone());
             listed.extend(messages);
-            within(secs(2), two.a.log().until_published(all.len())).await;
-            within(secs(2), two.b.log().until_published(listed.len())).await;
+            pass(secs(5)).await;
+            assert!(old.handle.is_ready() && old.handle.snapshot().lanes_held == 0);
             new.stop().await;
         }
         old.stop().await;
@@ -59,10 +63,13 @@ async fn two_of_them_finish_their_branch_and_report_the_other() {
     }
     assert_exactly_once(&all, two.a.log());
 
-    let _again = start(both(&store, &two));
+    let again = start(both(&store, &two));
+    for relay in relays {
+        relay.stop().await;
+    }
     pass(secs(30)).await;
     assert_exactly_once(&early, two.b.log());
-    assert_eq!(relays[0].handle.snapshot().stranded["b"], 0);
+    assert_eq!(again.handle.snapshot().stranded.values().sum::<u64>(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,10 +133,14 @@ async fn crash_a_relay(store: &TestStore) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_waits_for_the_lease_of_a_crashed_relay() {
+async fn a_drain_fails_until_the_lease_of_a_crashed_relay_has_expired() {
     let (store, two) = (outbox(4), Two::default());
     let all = [fill_branches(&store, &two).await, send(&store, 30)].concat();
     crash_a_relay(&store).await;
+    let refused = single(&store, &two).publisher_name("a").build().unwrap().drain().await;
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::RelayConflict);
+
+    pass(secs(11)).await;
     drain(single(&store, &two).publisher_name("a")).await;
     assert_exactly_once(&all, two.a.log());
 }

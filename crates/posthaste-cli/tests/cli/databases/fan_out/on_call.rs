@@ -21,7 +21,7 @@ fn each_destination_has_its_own_history(pair: &Pair) {
 }
 
 #[matrix(sqlite, postgres, slow(mysql, mariadb))]
-fn a_relay_with_to_is_named_while_it_runs(pair: &Pair) {
+fn a_relay_with_to_is_named_while_it_waits(pair: &Pair) {
     let fixture = &pair.fixture;
     pair.ok("migrate");
     let routed = fixture.start(&pair.arguments("relay"));
@@ -29,13 +29,12 @@ fn a_relay_with_to_is_named_while_it_runs(pair: &Pair) {
     until("the first delivery", || pair.counts() == [1, 1]);
     assert!(!pair.ok("status").contains("--to"));
 
-    // The first finds its branch by its address. The second cannot, and waits.
+    // The first knows its branch by its address. The second does not, so it cannot take over.
     let known = fixture.start(&["relay", "--to", &pair.receiver.url("/a"), "--name", "known"]);
     let unknown = fixture.start(&["relay", "--to", &pair.receiver.url("/c"), "--name", "unknown"]);
-    for warning in ["the relay known runs with --to", "the relay unknown runs with --to"] {
-        until(warning, || pair.ok("status").contains(warning));
-        assert!(pair.ok("doctor").contains(warning));
-    }
+    let warning = "(known, unknown) wait for the running relays";
+    until(warning, || pair.ok("status").contains(warning));
+    assert!(pair.ok("doctor").contains(warning));
 
     pair.receiver.refuse("/b", 503, None);
     fixture.enqueue_one(&["--event-type", "a", "--payload", "2"]);

@@ -1,43 +1,18 @@
 //! Fan-out is turned on, turned off and renamed while relays run.
 
-use std::ops::Range;
-
 use posthaste_test_macros::{matrix, needs};
 
-use super::Pair;
-use crate::support::{Engine, Fixture, HttpRelay, check_numbered, numbered_lines, until};
+use super::{Pair, stop};
+use crate::support::{Engine, Fixture, HttpRelay, check_numbered, until};
 
 const STRANDED_AT_B: &str = r#"posthaste_stranded_messages{destination="b"}"#;
-
-fn send(pair: &Pair, numbers: Range<usize>) {
-    let lines = numbered_lines(numbers.end, 10);
-    pair.fixture.enqueue(&lines.lines().skip(numbers.start).collect::<Vec<_>>().join("\n"));
-}
-
-fn start_routed(pair: &Pair, options: &str) -> HttpRelay {
-    let line = format!("relay --http 127.0.0.1:0 {options}");
-    HttpRelay::new(pair.fixture.start(&pair.arguments(&line)))
-}
-
-fn stop(relay: HttpRelay) {
-    relay.process.signal("TERM");
-    assert_eq!(relay.process.end().0, Some(0));
-}
-
-/// Waits until a destination has this many different messages.
-fn await_messages(pair: &Pair, name: &str, count: usize) {
-    until(&format!("{name} has {count} messages"), || {
-        let ids = pair.received(name).into_iter().map(|line| line["id"].to_string());
-        ids.collect::<std::collections::BTreeSet<_>>().len() == count
-    });
-}
 
 /// Leaves the first 20 messages in both branches.
 fn fill_branches(pair: &Pair) {
     for line in ["migrate", "relay --drain", "pause a", "pause b"] {
         pair.ok(line);
     }
-    send(pair, 0..20);
+    pair.send_numbered(0..20);
     for line in ["relay --drain", "resume a", "resume b"] {
         pair.ok(line);
     }
@@ -48,24 +23,23 @@ fn the_first_destination_gets_everything_through_a_rollout_and_its_rollback(pair
     pair.ok("migrate");
     pair.ok("relay --drain");
     let url = pair.receiver.url("/a");
-    let mut old = HttpRelay::start(&pair.fixture, &["--to", &url, "--name", "old", "--lease", "20s"]);
-    send(pair, 0..20);
-    await_messages(pair, "a", 20);
+    let start_old = || HttpRelay::start(&pair.fixture, &["--to", &url, "--name", "old", "--lease", "20s"]);
+    let old = start_old();
+    pair.send_numbered(0..20);
+    pair.await_messages("a", 20);
 
     pair.receiver.refuse("/b", 503, None);
-    let new = start_routed(pair, "--lease 20s");
-    pair.fixture.wait_for_status("the old relay has left the outbox", |status| {
-        let relays = status["relays"].as_array().unwrap();
-        relays.iter().any(|it| it["name"] == "old" && it["destinations"] == serde_json::json!(["a"]))
-            && relays.len() == 2
-    });
-    send(pair, 20..120);
-    await_messages(pair, "a", 120);
-    old.until_ready();
+    let mut new = pair.start_routed("--lease 20s --name new");
+    new.process.wait_for_log("waiting until the relay old has stopped");
+    stop(old);
+    pair.send_numbered(20..120);
+    pair.await_messages("a", 120);
 
+    let mut old = start_old();
+    old.process.wait_for_log("waiting until the relay new has stopped");
     stop(new);
-    send(pair, 120..140);
-    await_messages(pair, "a", 140);
+    pair.send_numbered(120..140);
+    pair.await_messages("a", 140);
     assert_eq!(check_numbered(&pair.received("a"), 140), 0);
     old.until_metric(STRANDED_AT_B, 100.0);
     old.process.wait_for_log("the branch of b has pending messages");
@@ -96,9 +70,12 @@ fn a_relay_that_was_frozen_during_a_rollout_overtakes_nothing_on_postgres() {
     let old = HttpRelay::start(&pair.fixture, &["--to", &alias, "--lease", "3s"]);
     old.until_ready();
     old.process.signal("STOP");
-    send(pair, 0..50);
+    pair.fixture.wait_for_status("the lease has expired", |status| {
+        status["relays"][0]["lease_left_seconds"].is_null()
+    });
+    pair.send_numbered(0..50);
     pair.ok("relay --drain");
-    send(pair, 50..100);
+    pair.send_numbered(50..100);
     old.process.signal("CONT");
     old.until_unready("--to-name");
 
@@ -111,7 +88,7 @@ fn a_relay_that_was_frozen_during_a_rollout_overtakes_nothing_on_postgres() {
 fn a_relay_that_cannot_tell_its_branch_names_the_setting() {
     let pair = &Pair::new(Fixture::new());
     fill_branches(pair);
-    send(pair, 20..40);
+    pair.send_numbered(20..40);
     let moved = pair.receiver.url("/moved");
     let mut relay = HttpRelay::start(&pair.fixture, &["--to", &moved]);
     relay.until_unready("--to-name NAME");
@@ -140,18 +117,14 @@ fn a_running_relay_reports_what_an_old_one_leaves_under_a_former_name() {
     for line in ["migrate --add-branch c", "relay --drain", "pause b"] {
         pair.ok(line);
     }
-    let mut old = start_routed(pair, "--lease 1m");
+    let old = pair.start_routed("--lease 1m");
     until("the old relay has the lanes", || old.readiness().1["lanes_held"] == 3);
     pair.route(&["a", "c"], "");
-    // The new branch is in use already, so the old relay keeps the lanes when the new one starts.
-    pair.ok("relay --drain");
-    old.process.wait_for_log("starting again");
-    until("the old relay has the lanes again", || old.readiness().1["lanes_held"] == 3);
-    let mut new = start_routed(pair, "--lease 1m");
-    new.until_metric(STRANDED_AT_B, 0.0);
+    let mut new = pair.start_routed("--lease 1m");
+    new.process.wait_for_log("waiting until the relay");
 
-    send(pair, 0..20);
-    await_messages(pair, "a", 20);
+    pair.send_numbered(0..20);
+    pair.await_messages("a", 20);
     stop(old);
     new.until_metric(STRANDED_AT_B, 20.0);
     new.process.wait_for_log("posthaste cancel --destination b");
@@ -175,14 +148,14 @@ fn the_advice_after_a_rollback_takes_nothing_from_the_first_destination() {
     until("the branch is empty", || pair.fixture.list(&["--state=ready", "--destination=a"]).is_empty());
     pair.fixture.ok(&["pause", "default"]);
     until("the relay has paused", || relay.readiness().1.to_string().contains("paused"));
-    send(pair, 20..40);
+    pair.send_numbered(20..40);
     // `explain` finds no message until the relay has moved one into the branch.
     until("a message is in the branch", || {
         !pair.fixture.list(&["--state=ready", "--destination=a"]).is_empty()
     });
     until("the pause is explained", || explain("a").contains("posthaste resume default"));
     pair.fixture.ok(&["resume", "default"]);
-    await_messages(pair, "a", 40);
+    pair.await_messages("a", 40);
 
     // Its lease stays valid.
     relay.process.signal("KILL");

@@ -1,5 +1,6 @@
 //! Positions that decrease or occur twice.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use posthaste::{DueRecords, Keys, Lane, Position, ReadRequest, Scan, Store};
@@ -10,7 +11,7 @@ use posthaste_test_support::{Cluster, Halt};
 use posthaste_testkit::FaultProxy;
 
 use super::next_messages;
-use crate::support::{Engine, Fixture, check_numbered, json_lines, postgres_sql, suggested_fix};
+use crate::support::{Engine, Fixture, check_numbered, postgres_sql, suggested_fix};
 
 const RELAY: [&str; 7] = ["relay", "--to", "stdout", "--lease", "5m", "--idle-poll", "50ms"];
 const RESET_SQLITE: &str = "DELETE FROM outbox; DELETE FROM sqlite_sequence";
@@ -50,10 +51,57 @@ fn postgres_keeps_order_after_truncate_restart_identity() {
     check_rewinds(Engine::Postgres, "TRUNCATE outbox RESTART IDENTITY");
 }
 
+/// Inserts the messages of ten keys whose numbers are in the range.
+fn insert_numbered(db: &Fixture, numbers: Range<usize>) {
+    db.sql(&format!(
+        "INSERT INTO outbox (event_type, aggregate_type, aggregate_id, payload)
+         SELECT 'e', 't', 'a' || n % 10, convert_to((n / 10)::text, 'UTF8') FROM generate_series({}, {} - 1) n ORDER BY n",
+        numbers.start, numbers.end
+    ));
+}
+
+fn repair_as_advised(db: &Fixture) {
+    db.sql(suggested_fix(&db.run(&["status"]).stderr));
+    assert!(!db.run(&["status"]).stderr.contains("sequence"));
+}
+
 #[needs(postgres)]
 #[test]
-fn postgres_keeps_order_after_setval() {
-    check_rewinds(Engine::Postgres, SETVAL);
+fn postgres_publishes_nothing_until_a_lagging_sequence_is_repaired() {
+    // The new rows stay below the old ones, repeat their numbers, or pass them.
+    for (first, added) in [(1_000, 50), (1, 0), (1, 50), (1, 300)] {
+        let db = Fixture::many_lanes(Engine::Postgres);
+        db.sql(&format!("SELECT setval('outbox_seq_seq', {first}, false)"));
+        insert_numbered(&db, 0..100);
+        db.sql(SETVAL);
+        insert_numbered(&db, 100..100 + added);
+
+        let refused = db.run(&["relay", "--to=stdout", "--drain"]);
+        refused.failed_with(1, &["fell behind the table"]);
+        assert_eq!(refused.stdout, "");
+
+        repair_as_advised(&db);
+        insert_numbered(&db, 100 + added..120 + added);
+        assert_eq!(check_numbered(&db.drain(), 120 + added), 0);
+    }
+}
+
+#[needs(postgres)]
+#[test]
+fn a_running_relay_stops_for_a_lagging_sequence_and_continues_after_the_repair_on_postgres() {
+    let db = Fixture::many_lanes(Engine::Postgres);
+    db.sql(&insert("b", 200));
+    let mut relay = db.start(&RELAY);
+    next_messages(&mut relay, 200);
+    db.until_settled();
+
+    db.sql(SETVAL);
+    relay.wait_for_log("fell behind the table");
+    // The sequence passes the table again, which does not put the rows in order.
+    insert_numbered(&db, 0..300);
+    assert_eq!(db.status()["ready"], 300);
+    repair_as_advised(&db);
+    assert_eq!(check_numbered(&next_messages(&mut relay, 300), 300), 0);
 }
 
 #[needs(own_postgres)]
@@ -80,7 +128,7 @@ fn postgres_keeps_order_after_promotion_of_a_lagging_standby() {
 
 #[needs(postgres)]
 #[test]
-fn postgres_delivers_duplicate_positions_and_names_the_fix() {
+fn postgres_delivers_duplicate_positions_after_the_repair() {
     let db = Fixture::many_lanes(Engine::Postgres);
     db.sql(&insert("a", 100));
     db.sql(SETVAL);
@@ -91,14 +139,8 @@ fn postgres_delivers_duplicate_positions_and_names_the_fix() {
          SELECT 7, 'e', 't', n, '0' FROM generate_series(1, 100) n",
     );
     db.sql(&insert("b", 50));
-    let relay = db.run(&["relay", "--to=stdout", "--drain"]);
-    assert!(relay.stderr.contains("two pending messages have seq"), "{}", relay.stderr);
-    assert_eq!(check_numbered(&json_lines(&relay.succeeded()), 250), 0);
-    assert_eq!(db.status()["ready"], 0);
-    db.sql(suggested_fix(&db.run(&["status"]).stderr));
-    assert!(!db.run(&["status"]).stderr.contains("sequence"));
-    db.sql("ALTER TABLE outbox ALTER seq RESTART WITH 101");
-    assert!(!db.run(&["status"]).stderr.contains("sequence"));
+    repair_as_advised(&db);
+    assert_eq!(check_numbered(&db.drain(), 250), 0);
 }
 
 #[needs(postgres)]
