@@ -57,21 +57,29 @@ impl Shutdown {
         Err(F::with_hint(problems.join("; "), "the next relay publishes them, which may cause duplicates"))
     }
 
-    /// Describes the first destination that was down when the relay exited. One that asks for a pause is down only if it has
-    /// accepted nothing.
+    /// Describes the first destination that was down when the relay exited.
     pub(crate) fn outage(&self) -> Option<String> {
-        let describe = |destination: DestinationReport| {
-            let outage =
-                destination.outage.filter(|outage| !outage.throttled || destination.published == 0)?;
-            Some(printable(&format!("destination {} is unavailable: {}", destination.name, outage.reason)))
-        };
-        self.handle.snapshot().report.destinations.into_iter().find_map(describe)
+        self.handle.snapshot().report.destinations.iter().find_map(outage_line)
     }
 
     /// Describes why messages remain for each destination that was failing when the relay exited.
     pub(crate) fn failure_lines(&self) -> Vec<String> {
         self.handle.snapshot().report.destinations.iter().filter_map(failure_line).collect()
     }
+}
+
+/// A destination that asks for a pause is down only if it has accepted nothing. So is one with too few messages to prove an
+/// outage.
+fn outage_line(destination: &DestinationReport) -> Option<String> {
+    let has_accepted = destination.published > 0;
+    let reason = match &destination.outage {
+        Some(outage) if !outage.throttled || !has_accepted => &outage.reason,
+        None if !has_accepted && destination.failed > 0 && destination.dead == 0 => {
+            "every publish has failed"
+        }
+        _ => return None,
+    };
+    Some(printable(&format!("destination {} is unavailable: {reason}", destination.name)))
 }
 
 fn failure_line(destination: &DestinationReport) -> Option<String> {

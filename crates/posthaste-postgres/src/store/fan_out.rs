@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use posthaste::fan_out::{Branch, Branching, Transfer};
 use posthaste::internal::backend::branches_keep_history;
 use posthaste::internal::history::may_have_caused;
-use posthaste::{Error, RelayInfo};
+use posthaste::{Error, ErrorKind, RelayInfo};
 
 use super::handle::PostgresStore;
 use crate::connection::Purpose;
@@ -32,6 +32,9 @@ impl Branching for PostgresStore {
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
         let table = self.table().await?;
+        for destination in transfer.copies.keys() {
+            self.require_order_in_branch(destination).await?;
+        }
         if history::is_kept(table).await? && branches_keep_history(self, transfer).await? {
             match fan_out::transfer(table, transfer, true).await {
                 Err(error) if may_have_caused(&error) => table.history.forget(),
@@ -39,5 +42,18 @@ impl Branching for PostgresStore {
             }
         }
         fan_out::transfer(table, transfer, false).await
+    }
+}
+
+impl PostgresStore {
+    /// Fails while a branch's sequence would number new copies too low. The move itself reports a broken branch.
+    async fn require_order_in_branch(&self, destination: &str) -> Result<(), Error> {
+        let table = fan_out::table_of(&self.offline_name(), destination)?.to_string();
+        match self.open_branch(&table)?.jobs().await?.sequence.require_order().await {
+            Err(error) if matches!(error.kind(), ErrorKind::NeedsRepair | ErrorKind::Unavailable) => {
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 }

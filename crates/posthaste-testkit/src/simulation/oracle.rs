@@ -470,6 +470,12 @@ impl Oracle {
         self.entries.iter().filter(is_dead).map(|entry| entry.id).collect()
     }
 
+    /// Whether a redrive may schedule the message again, instead of making it ready.
+    pub(super) fn is_cancelled_reminder(&self, id: MessageId) -> bool {
+        let entry = self.entry(self.numbers[&id]);
+        matches!(entry.state, State::Cancelled(_)) && !entry.spec.delay.is_zero()
+    }
+
     pub(super) fn pending(&self) -> usize {
         self.entries.iter().filter(|entry| entry.state == State::Pending).count()
     }

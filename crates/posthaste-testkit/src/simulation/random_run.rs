@@ -131,9 +131,10 @@ fn random_health(world: &World, rng: &mut Rng) -> DestinationCondition {
 async fn resolve_dead(world: &World, rng: &mut Rng) {
     let dead = world.oracle().dead();
     for id in dead {
+        let is_reminder = world.oracle().is_cancelled_reminder(id);
         match rng.u8(..5) {
             0 => {}
-            1 => world.discard(id).await,
+            choice if choice == 1 || is_reminder => world.discard(id).await,
             _ => world.redrive(id).await,
         }
     }

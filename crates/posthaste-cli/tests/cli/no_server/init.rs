@@ -100,7 +100,7 @@ fn a_mistyped_second_destination_can_be_rolled_back() {
         .file("posthaste.toml", format!("{original}to = '{WEBHOOK}'\n{second}").replacen("\nto", "\n#to", 1));
     ok("migrate");
     ok("enqueue --event-type e --aggregate order/7 --payload 1");
-    ok("relay --once");
+    with_file(&fixture, "relay --once").failed_with(1, &["destination main is unavailable"]);
     assert_eq!(fixture.list(&["--destination", "main"]).len(), 1);
 
     fixture.file("posthaste.toml", original);

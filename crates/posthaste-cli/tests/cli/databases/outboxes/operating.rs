@@ -139,7 +139,7 @@ fn a_repair_has_one_confirmation_and_a_result_for_each_outbox() {
     assert_eq!((unknown.code, unknown.stderr.matches("was not found").count()), (1, 1), "{unknown:?}");
 
     add_broken_outbox(&fixture);
-    let result = all(&fixture, "redrive --all --all-outboxes --json");
+    let result = all(&fixture, "redrive --state cancelled --all-outboxes --json");
     result.failed_with(1, &["1 of 4 outboxes failed: broken"]);
     assert_eq!(per_outbox(&result, "changed"), json!([1, 1, null, 0]));
     assert!(entries(&result)[2]["error"].is_string() && json_lines(&result.stdout)[0]["complete"] == false);

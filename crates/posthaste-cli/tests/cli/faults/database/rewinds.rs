@@ -179,3 +179,27 @@ fn postgres_and_sqlite_do_not_skip_a_message_at_the_position_of_a_buffered_one()
         assert_eq!(read(Vec::new()).records.len(), 20);
     }
 }
+
+#[needs(postgres)]
+#[test]
+fn postgres_moves_nothing_into_a_branch_whose_sequence_is_behind() {
+    let db = Fixture::on(Engine::Postgres);
+    let routes = "destinations = { a.to = 'stdout', b.to = 'null' }\n[[routes]]\nto = ['a', 'b']\n";
+    let config = db.file("routes.toml", routes);
+    let ok = |command: &[&str]| db.ok(&[command, &["--config", &config]].concat());
+    ok(&["migrate"]);
+    ok(&["relay", "--drain"]);
+    ok(&["pause", "a"]);
+    insert_numbered(&db, 0..20);
+    ok(&["relay", "--drain"]);
+
+    db.sql("SELECT setval(pg_get_serial_sequence('outbox_to_a__branch', 'seq'), 1, false)");
+    insert_numbered(&db, 20..40);
+    let mut relay = db.start(&["relay", "--config", &config]);
+    let log = relay.wait_for_log("fell behind the table");
+    assert_eq!(db.list(&["--destination", "a"]).len(), 20);
+
+    db.sql(suggested_fix(&log));
+    ok(&["resume", "a"]);
+    assert_eq!(check_numbered(&next_messages(&mut relay, 40), 40), 0);
+}
