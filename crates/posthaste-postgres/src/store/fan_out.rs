@@ -32,7 +32,8 @@ impl Branching for PostgresStore {
 
     async fn transfer(&self, transfer: &Transfer) -> Result<usize, Error> {
         let table = self.table().await?;
-        for destination in transfer.copies.keys() {
+        // A relay checks a branch with an empty move, and must start although that branch needs a repair.
+        for (destination, _) in transfer.copies.iter().filter(|(_, records)| !records.is_empty()) {
             self.require_order_in_branch(destination).await?;
         }
         if history::is_kept(table).await? && branches_keep_history(self, transfer).await? {

@@ -7,8 +7,9 @@ use posthaste_test_macros::matrix;
 use posthaste_testkit::helpers::maintenance_request;
 use tokio::runtime::Runtime;
 
+use super::next_messages;
 use super::relay_health::open;
-use crate::support::{Engine, Fixture, check_numbered, json_lines, numbered_lines, until};
+use crate::support::{Engine, Fixture, check_numbered, numbered_lines, until};
 
 const BRANCHED: &[&str] = &["outbox", "outbox_to_a__branch", "outbox_to_b__branch"];
 
@@ -51,8 +52,8 @@ fn a_relay_without_routes_takes_over_from_a_dead_one_with_routes(db: &Fixture) {
     crash_with_routes(db);
     step_back(db, BRANCHED);
     db.enqueue(&numbered_lines(20, 10));
-    let published = json_lines(&db.ok(&["relay", "--drain", "--to=stdout"]));
-    assert_eq!(check_numbered(&published, 20), 0);
+    let mut relay = db.start(&["relay", "--to=stdout"]);
+    assert_eq!(check_numbered(&next_messages(&mut relay, 20), 20), 0);
 }
 
 #[test]
