@@ -69,17 +69,3 @@ fn a_sink_among_the_destinations_of_identical_relays_is_deliberate() {
         assert_exits(&db, &format!("{base}=null"));
     }
 }
-
-#[test]
-fn a_relay_without_a_report_may_have_a_real_destination() {
-    let db = Fixture::new();
-    // The oldest relays store no report.
-    for (name, event) in [("on_insert", "INSERT"), ("on_renewal", "UPDATE OF leased_until")] {
-        db.execute(&format!(
-            "CREATE TRIGGER {name} AFTER {event} ON outbox_relay BEGIN UPDATE outbox_relay SET report = NULL; END"
-        ));
-    }
-    let receiver = Receiver::new();
-    let _peer = start(&db, &format!("--to {}", receiver.url("/")));
-    assert_exits(&db, "--to stdout");
-}

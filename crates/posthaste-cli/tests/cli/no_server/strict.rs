@@ -96,5 +96,5 @@ fn a_job_fails_if_it_ends_with_its_destination_down() {
     }
     receiver.accept("/");
     job("--once").succeeded();
-    assert_eq!(receiver.received(), 1);
+    assert_eq!(receiver.requests().len(), 1);
 }

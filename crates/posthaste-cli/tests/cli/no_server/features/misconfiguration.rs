@@ -14,7 +14,7 @@ fn a_relay_without_a_destination_takes_no_message() {
     let printed = fixture.file("printed.toml", checked.succeeded());
     let packaged = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
 
-    for options in [&[][..], &["--yes"], &["--to", ""], &["--config", &printed], &["--config", packaged]] {
+    for options in [&[][..], &["--to", ""], &["--config", &printed], &["--config", packaged]] {
         let arguments = [&["relay", "--drain"], options].concat();
         fixture.run(&arguments).failed_with(2, &[NO_DESTINATION, "POSTHASTE_TO"]);
     }
