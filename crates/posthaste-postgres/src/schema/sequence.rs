@@ -8,7 +8,7 @@ use posthaste::dialect::checks::to_warning;
 use posthaste::{Error, ErrorKind, Finding};
 use tokio_postgres::types::Type;
 
-use crate::connection::Purpose;
+use crate::connection::{Params, Purpose};
 use crate::table::sql::dollar_quote;
 use crate::table::{Table, statements};
 
@@ -96,6 +96,16 @@ impl Sequence {
     }
 
     async fn evidence_of_lag(&self) -> Result<Option<String>, Error> {
+        // A DROP can lock the sequence before the table. Waiting for it here, without a lock on the table, avoids a deadlock.
+        let table = self.table.name().qualified("");
+        let params: Params<'_> = &[(&table, Type::TEXT)];
+        // After such a DROP, the server reports an internal error. The next statement names the missing table.
+        if let Err(error) = self.table.query(Purpose::Other, OPERATION, &self.sql.last_issued, params).await
+            && error.kind() != ErrorKind::Database
+        {
+            return Err(error);
+        }
+
         if let Some(row) =
             self.table.query(Purpose::Other, OPERATION, &self.sql.sequence_lag, &[]).await?.first()
         {
