@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use hashbrown::DefaultHashBuilder;
@@ -37,6 +37,7 @@ struct RowDetails {
     is_adopted: bool,
     typed_headers: BTreeSet<String>,
     replay: Option<u64>,
+    retried_for: Option<Duration>,
 }
 
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
@@ -156,7 +157,8 @@ impl Record {
         let id = take("aggregate_id");
         let (stored_kind, stored_id) = self.aggregate.parts();
         let key = Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
-        let row = RowDetails { is_adopted: true, typed_headers: headers.typed, replay: self.replay() };
+        let stored = self.aggregate.row.as_deref().cloned().unwrap_or_default();
+        let row = RowDetails { is_adopted: true, typed_headers: headers.typed, ..stored };
         record.aggregate = Key { row: Some(Arc::new(row)), outbox: self.aggregate.outbox.clone(), ..key };
         Some(record)
     }
@@ -204,6 +206,20 @@ impl Record {
         let replay = time.map(i64::unsigned_abs).filter(|time| time % 2 == 1);
         if replay != self.replay() {
             self.row_details().replay = replay;
+        }
+    }
+
+    /// If the row is scheduled and has an error: the time from when it was first due until its retry was due.
+    #[doc(hidden)]
+    pub fn retried_for(&self) -> Option<Duration> {
+        self.aggregate.row.as_ref()?.retried_for
+    }
+
+    /// See [`retried_for`](Self::retried_for).
+    #[doc(hidden)]
+    pub fn set_retried_for(&mut self, time: Option<Duration>) {
+        if time != self.retried_for() {
+            self.row_details().retried_for = time;
         }
     }
 

@@ -10,7 +10,7 @@ use super::table::Table;
 use crate::fetch::{
     Blocked, DueCursor, DueProgress, DueRecords, FetchRequest, Fetched, Keys, Page, Reached, Scan,
 };
-use crate::record::{Key, Position, Record};
+use crate::record::{Key, Position};
 
 /// The order in which due rows are searched.
 type DueOrder = (Option<SystemTime>, Position);
@@ -160,9 +160,7 @@ impl<'a> PageBuilder<'a> {
         self.rows.sort_unstable_by_key(|row| row.row_key());
         // Unscheduled rows may have pushed later due rows of their key past the limit.
         let rows = self.rows.iter().filter(|row| self.is_within_key_limit(row));
-        let records = rows
-            .map(|row| Record { held_back: row.next_attempt_at.is_some(), ..row.record.clone() })
-            .collect();
+        let records = rows.map(|row| row.read()).collect();
         let blocked = self.blocked.into_values().filter(|_| self.request.read.name_blocked).collect();
         Page { records, reached, gone: Vec::new(), blocked }
     }

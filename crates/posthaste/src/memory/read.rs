@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
             reached.position = Some(row_key.1);
             self.report_blocked(row);
             if taken {
-                self.take(row, false);
+                self.take(row);
             }
         }
         reached.end = true;
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
     fn take_due(&mut self, rows: &[&'a Row]) {
         for row in rows {
             if self.is_within_key_limit(row) {
-                self.take(row, true);
+                self.take(row);
             }
         }
     }
@@ -127,11 +127,11 @@ impl<'a> Reader<'a> {
         fits
     }
 
-    fn take(&mut self, row: &'a Row, held_back: bool) {
+    fn take(&mut self, row: &'a Row) {
         if let Some(key) = row.record.key() {
             *self.per_key.entry(key).or_default() += 1;
         }
-        self.records.push(Record { held_back, ..row.record.clone() });
+        self.records.push(row.read());
     }
 }
 

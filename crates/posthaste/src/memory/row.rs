@@ -76,6 +76,14 @@ impl Row {
         scheduled.unwrap_or(self.record.enqueued_at)
     }
 
+    /// The record that a read returns.
+    pub(super) fn read(&self) -> Record {
+        let retry_at = self.next_attempt_at.filter(|_| self.has_failed());
+        let mut record = Record { held_back: self.next_attempt_at.is_some(), ..self.record.clone() };
+        record.set_retried_for(retry_at.map(|at| at.duration_since(self.first_due()).unwrap_or_default()));
+        record
+    }
+
     /// Whether it was settled more than `age` ago.
     pub(super) fn settled_before(&self, age: Duration, now: SystemTime) -> bool {
         self.settled_at.is_some_and(|at| is_older(at, age, now))
