@@ -223,6 +223,14 @@ impl Record {
         }
     }
 
+    /// Sets [`retried_for`](Self::retried_for) from the times of a row that is scheduled and has an error. A row without a
+    /// `first_due` time was due when it was enqueued.
+    #[doc(hidden)]
+    pub fn set_retry_times(&mut self, first_due: Option<SystemTime>, retry_due: SystemTime) {
+        let first_due = first_due.unwrap_or(self.enqueued_at);
+        self.set_retried_for(Some(retry_due.duration_since(first_due).unwrap_or_default()));
+    }
+
     fn row_details(&mut self) -> &mut RowDetails {
         Arc::make_mut(self.aggregate.row.get_or_insert_default())
     }

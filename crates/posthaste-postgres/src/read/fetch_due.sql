@@ -9,6 +9,9 @@
 -- every partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are
 -- blocked from their first row on get no payloads. Sets of keys pass through arrays, whose small row estimate
 -- guarantees a hashed subplan.
+--
+-- A due row has two times in columns that it does not need otherwise, so that unscheduled rows do not pay for them:
+-- when its retry was due, if it has failed, and when it was first due. Both are bounded, so that no cast can fail.
 WITH {schedule_checks:}, missed AS MATERIALIZED (
     SELECT FROM unnest($1, $4) AS s(lane, since) CROSS JOIN LATERAL (
         SELECT FROM {outbox} t
@@ -67,10 +70,13 @@ UNION ALL
 SELECT 6::smallint, 0, seq, NULL, NULL, NULL, aggregate_type, aggregate_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
 FROM blocker
 UNION ALL
-SELECT 1::smallint, 0, seq, id, lane, event_type, aggregate_type, aggregate_id,
+SELECT 1::smallint,
+       CASE WHEN last_error IS NOT NULL THEN round(extract(epoch FROM greatest(next_attempt_at, 'epoch')) * 1000000)::bigint END,
+       seq, id, lane, event_type, aggregate_type, aggregate_id,
        CASE WHEN octet_length(payload) <= $11 THEN payload END, octet_length(payload), content_type,
        CASE WHEN pg_column_size(headers) > 8 THEN headers::text END, idempotency_key, attempts, created_at,
-       CASE WHEN isfinite(processed_at) THEN round(extract(epoch FROM processed_at) * 1000000)::bigint END, row_ctid
+       CASE WHEN processed_at BETWEEN 'epoch' AND '9999-12-31' THEN round(extract(epoch FROM processed_at) * 1000000)::bigint END,
+       row_ctid
 FROM due
 UNION ALL
 {ready_rows:(t.aggregate_type, t.aggregate_id) NOT IN (SELECT unnest(types), unnest(ids) FROM blocked)}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Mutex;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use posthaste::dialect::{LoadedRow, PageBuilder, Selection};
@@ -37,6 +38,8 @@ mod kind {
 mod column {
     pub(super) const KIND: usize = 0;
     pub(super) const SCAN: usize = 1;
+    /// For a due record that has failed, the same column has the time at which its retry was due.
+    pub(super) const RETRY_DUE: usize = SCAN;
     pub(super) const SEQ: usize = 2;
     pub(super) const ID: usize = 3;
     pub(super) const LANE: usize = 4;
@@ -125,7 +128,7 @@ impl<'a> Decoder<'a> {
             kind::BLOCKER => self.page.block(key_of(row), Position::from_sequence(row.get(column::SEQ))),
             kind::DUE => {
                 self.observe(row);
-                let loaded = self.load(row, lane(row.get(column::LANE)), key_of(row));
+                let loaded = self.load(row, to_due_record(row));
                 self.page.add_due(loaded);
             }
             kind => self.ready(row, kind == kind::WANTED)?,
@@ -170,14 +173,13 @@ impl<'a> Decoder<'a> {
 
         let key = key_of(row);
         if page.visit(number, position, &key) && is_complete {
-            let loaded = self.load(row, scan.lane, key);
+            let loaded = self.load(row, to_record(row, scan.lane, key));
             self.page.push(number, loaded);
         }
         Ok(())
     }
 
-    fn load(&mut self, row: &Row, lane: Lane, key: Key) -> LoadedRow {
-        let record = to_record(row, lane, key);
+    fn load(&mut self, row: &Row, record: Record) -> LoadedRow {
         if let Some(ctid) = row.get::<_, Option<Ctid>>(column::CTID) {
             self.ctids.push((sequence(record.position), ctid));
         }
@@ -247,6 +249,20 @@ fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
 
     let headers = row.get::<_, Option<Text<'_>>>(column::HEADERS);
     record.set_stored_headers(headers.map_or(b"{}", |json| json.0));
-    record.set_first_due(row.get(column::FIRST_DUE));
     record
+}
+
+/// Decodes a scheduled record that is due.
+fn to_due_record(row: &Row) -> Record {
+    let mut record = to_record(row, lane(row.get(column::LANE)), key_of(row));
+    let first_due: Option<i64> = row.get(column::FIRST_DUE);
+    record.set_first_due(first_due);
+    if let Some(retry_due) = row.get(column::RETRY_DUE) {
+        record.set_retry_times(first_due.map(from_micros), from_micros(retry_due));
+    }
+    record
+}
+
+fn from_micros(since_epoch: i64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_micros(u64::try_from(since_epoch).unwrap_or(0))
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use posthaste::dialect::{DueSearch, LoadedRow, PageBuilder, Selection, revision_in_epoch};
 use posthaste::{DueCursor, DueRecords, Error, Fetched, Key, Page, Position, ReadRequest, Record, Scan};
 use rusqlite::Row;
+use rusqlite::types::ValueRef;
 
 use super::rewind::Rewinds;
 use super::schedule::{self, Cursor, Schedule};
@@ -178,6 +179,7 @@ mod column {
     pub(super) const IDEMPOTENCY_KEY: usize = 6;
     pub(super) const STATUS_AT: usize = 7;
     pub(super) const PAYLOAD: usize = 8;
+    pub(super) const RETRY_DUE: usize = 9;
 }
 
 fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result<Record> {
@@ -196,6 +198,13 @@ fn record(row: &Row<'_>, position: Position, aggregate: Key) -> rusqlite::Result
         held_back: false,
     };
     record.set_stored_headers(row.get_ref(column::HEADERS)?.as_bytes().unwrap_or(b"{}"));
-    record.set_first_due(Some(integer(row.get_ref(column::STATUS_AT)?)).filter(|time| *time < 0));
+
+    let negated_first_due = Some(integer(row.get_ref(column::STATUS_AT)?)).filter(|time| *time < 0);
+    record.set_first_due(negated_first_due);
+    let retry_due = row.get_ref(column::RETRY_DUE)?;
+    if retry_due != ValueRef::Null {
+        let first_due = negated_first_due.map(|millis| time::from_millis(millis.saturating_neg()));
+        record.set_retry_times(first_due, time::from_millis(integer(retry_due)));
+    }
     Ok(record)
 }

@@ -13,8 +13,8 @@ use uuid::Uuid;
 use super::fixture::StoreFixture;
 use super::search::{by_key, check, every_state, filter, operations, with_reversed_ids};
 use super::support::{
-    LONG, Relay, VERY_LONG, allow_missing, dead, dead_letter, delayed, enqueue, everything, fetch, find_now,
-    keyed, label_set, labels, labels_of, ok, read_all, retry, show, unkeyed,
+    LONG, Relay, VERY_LONG, allow_missing, bytes, dead, dead_letter, delayed, enqueue, everything, fetch,
+    find_now, keyed, label_set, labels, labels_of, ok, read_all, retry, show, unkeyed,
 };
 
 async fn plan(f: &dyn StoreFixture, action: Action, filter: Filter) -> Plan {
@@ -133,6 +133,61 @@ pub async fn a_replay_keeps_the_original_order_across_batches(f: &dyn StoreFixtu
     }
     assert_eq!(batches.changed(), 5);
     assert_eq!(labels_of(&read_all(f).await, "a"), ["newer"]);
+}
+
+/// Asserts for how long the message with this label has been retried. The test's own duration may add to that.
+async fn check_retried_for(f: &dyn StoreFixture, label: &str, expected: Duration) {
+    let Some(found) = find_now(f, label).await.retried_for() else {
+        return allow_missing(f, "Record::retried_for");
+    };
+    let range = expected.saturating_sub(Duration::from_secs(1))..expected + LONG / 2;
+    assert!(range.contains(&found), "{label} has been retried for {found:?}, not about {expected:?}");
+}
+
+pub async fn a_failed_record_says_for_how_long_it_has_been_retried(f: &dyn StoreFixture) {
+    // A store may load a large payload separately.
+    let large = unkeyed("large").payload(bytes(100_000));
+    enqueue(f, &[keyed("a", "small"), large, keyed("b", "delayed").delay(VERY_LONG)]).await;
+    f.advance(VERY_LONG).await;
+    let records = read_all(f).await;
+    assert_eq!(records.iter().map(Record::retried_for).collect::<Vec<_>>(), [None; 3], "none has failed");
+
+    let mut relay = Relay::join(f).await;
+    for retries in 1..=2 {
+        relay.renew().await;
+        for record in &records {
+            relay.settle(record, retry(LONG)).await;
+        }
+        f.advance(LONG).await;
+        check_retried_for(f, "small", VERY_LONG + LONG * retries).await;
+        check_retried_for(f, "large", VERY_LONG + LONG * retries).await;
+        check_retried_for(f, "delayed", LONG * retries).await;
+    }
+
+    f.advance(VERY_LONG).await;
+    check_retried_for(f, "delayed", LONG * 2).await;
+}
+
+pub async fn a_redriven_or_replayed_record_is_no_retry(f: &dyn StoreFixture) {
+    enqueue(f, &[keyed("a", "redriven"), keyed("b", "replayed")]).await;
+    let relay = Relay::join(f).await;
+    for record in &read_all(f).await {
+        relay.settle(record, retry(LONG)).await;
+    }
+    f.advance(VERY_LONG).await;
+
+    let relay = relay.renewed().await;
+    relay.settle_now(f, "redriven", dead(true)).await;
+    relay.settle_now(f, "replayed", Outcome::Processed).await;
+    assert_eq!(apply(f, Action::Redrive, Filter::default()).await, 1);
+    assert_eq!(apply(f, Action::Replay, Filter::default()).await, 1);
+    for label in ["redriven", "replayed"] {
+        assert_eq!(find_now(f, label).await.retried_for(), None, "{label}");
+    }
+
+    relay.renewed().await.settle_now(f, "replayed", retry(LONG)).await;
+    f.advance(LONG).await;
+    check_retried_for(f, "replayed", LONG).await;
 }
 
 /// Fails the only readable message twice, and then publishes it. Returns its replay number, which must never change.

@@ -429,6 +429,8 @@ macro_rules! operations_conformance {
                 a_redrive_takes_a_cancelled_message_only_on_request,
                 a_retry_keeps_attempts_and_order,
                 a_replay_keeps_the_original_order_across_batches,
+                a_failed_record_says_for_how_long_it_has_been_retried,
+                a_redriven_or_replayed_record_is_no_retry,
                 only_a_replay_has_a_number_and_each_has_its_own,
                 a_repair_applies_once_and_changes_the_revision,
                 a_late_settle_does_not_undo_a_cancellation_and_old_relays_are_fenced,

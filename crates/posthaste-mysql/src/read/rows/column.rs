@@ -29,7 +29,8 @@ pub(crate) mod record {
     pub(crate) const LANE: usize = 14;
     pub(crate) const CREATED_AT: usize = 15;
     pub(crate) const FIRST_DUE: usize = 16;
-    pub(crate) const BLOCKER: usize = 17;
+    pub(crate) const RETRY_DUE: usize = 17;
+    pub(crate) const BLOCKER: usize = 18;
 }
 
 /// The further column of `pending_entries.sql`.

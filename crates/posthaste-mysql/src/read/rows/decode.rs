@@ -98,7 +98,14 @@ pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
         held_back: false,
     };
     record.set_stored_headers(headers.as_deref().unwrap_or(b"{}"));
-    record.set_first_due(take(&mut row, column::record::FIRST_DUE)?);
+
+    let first_due: Option<i64> = take(&mut row, column::record::FIRST_DUE)?;
+    record.set_first_due(first_due);
+    if let Some(retry_due) = take(&mut row, column::record::RETRY_DUE)? {
+        // A zero date is no time.
+        let first_due = first_due.filter(|micros| *micros > 0).map(system_time);
+        record.set_retry_times(first_due, system_time(retry_due));
+    }
 
     let mut decoded = PendingRow {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
